@@ -20,7 +20,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{
     ClientWriteError, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
 };
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::{Config, EntryPayload, ReadPolicy, Snapshot, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
@@ -34,7 +34,7 @@ use crate::history::History;
 use crate::level::Features;
 use crate::log::{LogId, LogStore};
 use crate::machine::{Answer, View};
-use crate::rpc::{Envelope, Network, SnapshotChunk, SnapshotReply, decode, encode};
+use crate::rpc::{Envelope, Network, SnapshotChunk, SnapshotReply, decode, encode, wire};
 use crate::snapshot_file::{SnapshotEncoder, SnapshotInfo, SnapshotReceiver, SnapshotStore};
 use crate::state_machine::{
     Shared, SnapshotFile, StateMachine, header_of, read_meta, write_records,
@@ -475,45 +475,24 @@ impl Raft {
         match rpc {
             Rpc::Append => {
                 *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-                let request: AppendEntriesRequest<TypeConfig> = self.open(body)?.1;
+                let request: wire::AppendRequest = self.open(body)?.1;
+                let request = request.without_later_commit().into();
                 self.check_room(&request, body.len() as u64)?;
-                encode(
-                    &self
-                        .inner
-                        .append_entries(request)
-                        .await
-                        .map_err(|why| why.to_string()),
-                )
+                let result = self.inner.append_entries(request).await;
+                respond(result.map(wire::AppendResponse::from))
             }
-            Rpc::PreVote => {
-                let request: VoteRequest<TypeConfig> = self.open(body)?.1;
-                encode(
-                    &self
-                        .inner
-                        .pre_vote(request)
-                        .await
-                        .map_err(|why| why.to_string()),
-                )
-            }
-            Rpc::Vote => {
-                let request: VoteRequest<TypeConfig> = self.open(body)?.1;
-                encode(
-                    &self
-                        .inner
-                        .vote(request)
-                        .await
-                        .map_err(|why| why.to_string()),
-                )
+            Rpc::PreVote | Rpc::Vote => {
+                let request = self.open::<wire::VoteRequest>(body)?.1.into();
+                let result = match rpc {
+                    Rpc::PreVote => self.inner.pre_vote(request).await,
+                    _ => self.inner.vote(request).await,
+                };
+                respond(result.map(wire::VoteResponse::from))
             }
             Rpc::TransferLeader => {
-                let request: TransferLeaderRequest<TypeConfig> = self.open(body)?.1;
-                encode(
-                    &self
-                        .inner
-                        .handle_transfer_leader(request)
-                        .await
-                        .map_err(|why| why.to_string()),
-                )
+                let request: wire::TransferRequest = self.open(body)?.1;
+                let result = self.inner.handle_transfer_leader(request.into()).await;
+                respond(result.map(|result| result.map_err(wire::TransferError::from)))
             }
             Rpc::Snapshot => {
                 let (from, chunk) = self.open(body)?;
@@ -629,7 +608,7 @@ impl Raft {
             .install_full_snapshot(chunk.vote, Snapshot { meta, snapshot })
             .await;
         installed
-            .map(SnapshotReply::Done)
+            .map(|response| SnapshotReply::Done(response.vote))
             .map_err(|why| why.to_string())
     }
 
@@ -648,6 +627,10 @@ impl Raft {
             tracing::error!(%why, "closing the storage failed");
         }
     }
+}
+
+fn respond(result: Result<impl Serialize, impl ToString>) -> Result<Bytes, String> {
+    encode(&result.map_err(|why| why.to_string()))
 }
 
 fn config(cluster: ClusterId, options: &RaftOptions) -> io::Result<Config> {

@@ -36,7 +36,10 @@ use crate::types::{CommittedLeaderId, RaftVote, TypeConfig};
 
 mod pipeline;
 #[cfg(test)]
+mod tests;
+#[cfg(test)]
 mod vectors;
+pub(crate) mod wire;
 
 const RPC_FORMAT: u8 = 1;
 
@@ -164,7 +167,7 @@ impl SnapshotChunk {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum SnapshotReply {
     More,
-    Done(SnapshotResponse<TypeConfig>),
+    Done(RaftVote),
     /// The piece at this offset is wanted. Releases that do not know it take it for a refusal.
     At(u64),
 }
@@ -245,8 +248,22 @@ impl Peer {
         request: AppendEntriesRequest<TypeConfig>,
         deadline: Duration,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.rpc(Rpc::Append, RPCTypes::AppendEntries, &request, deadline)
-            .await
+        let request = wire::AppendRequest::from(request).without_later_commit();
+        let response: wire::AppendResponse = self
+            .rpc(Rpc::Append, RPCTypes::AppendEntries, &request, deadline)
+            .await?;
+        Ok(response.into())
+    }
+
+    async fn request_vote(
+        &self,
+        rpc: Rpc,
+        request: wire::VoteRequest,
+        deadline: Duration,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let response: wire::VoteResponse =
+            self.rpc(rpc, RPCTypes::Vote, &request, deadline).await?;
+        Ok(response.into())
     }
 
     fn rpc_error(&self, action: RPCTypes, why: CallError) -> RPCError<TypeConfig> {
@@ -290,9 +307,9 @@ impl Peer {
             };
             let end = chunk.offset.saturating_add(chunk.bytes.len() as u64);
             match self.call(Rpc::Snapshot, &chunk, deadline).await {
-                Ok(SnapshotReply::Done(response)) => {
+                Ok(SnapshotReply::Done(vote)) => {
                     tracing::info!(version, to, bytes = length, "a snapshot was taken");
-                    return Ok(response);
+                    return Ok(SnapshotResponse::new(vote));
                 }
                 Ok(SnapshotReply::More) if chunk.last => {
                     return Err(CallError::Refused("no answer to the last chunk".into()));
@@ -415,7 +432,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.rpc(Rpc::Vote, RPCTypes::Vote, &rpc, option.hard_ttl())
+        self.request_vote(Rpc::Vote, rpc.into(), option.hard_ttl())
             .await
     }
 
@@ -424,7 +441,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.rpc(Rpc::PreVote, RPCTypes::Vote, &rpc, option.hard_ttl())
+        self.request_vote(Rpc::PreVote, rpc.into(), option.hard_ttl())
             .await
     }
 
@@ -433,13 +450,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.rpc(
-            Rpc::TransferLeader,
-            RPCTypes::TransferLeader,
-            &rpc,
-            option.hard_ttl(),
-        )
-        .await
+        let (request, kind) = (wire::TransferRequest::from(rpc), RPCTypes::TransferLeader);
+        let response: Result<(), wire::TransferError> = self
+            .rpc(Rpc::TransferLeader, kind, &request, option.hard_ttl())
+            .await?;
+        Ok(response.map_err(Into::into))
     }
 
     async fn full_snapshot(

@@ -9,10 +9,6 @@ use std::path::Path;
 
 use bytes::Bytes;
 use openraft::Membership;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
-};
 use pennon_evaluator::Version;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -98,21 +94,21 @@ fn entries() -> Vec<RaftEntry> {
 #[test]
 fn requests_are_frozen() {
     let vote = RaftVote::new_committed(3, 1);
-    let append = AppendEntriesRequest::<TypeConfig> {
+    let append = wire::AppendRequest {
         vote,
         prev_log_id: Some(id(2, 4)),
         entries: entries(),
         leader_commit: Some(id(2, 4)),
     };
     frozen("rpc-append-request-1", &(envelope(), append));
-    let ask = |leadership_transfer| VoteRequest::<TypeConfig> {
+    let ask = |leadership_transfer| wire::VoteRequest {
         vote: RaftVote::new(4, 2),
         last_log_id: Some(id(3, 7)),
         leadership_transfer,
     };
     frozen("rpc-vote-request-1", &(envelope(), ask(false)));
     frozen("rpc-vote-request-of-successor-1", &(envelope(), ask(true)));
-    let transfer = TransferLeaderRequest::<TypeConfig>::new(vote, 2, Some(id(3, 7)));
+    let transfer = wire::TransferRequest::from(TransferLeaderRequest::new(vote, 2, Some(id(3, 7))));
     frozen("rpc-transfer-leader-request-1", &(envelope(), transfer));
     let chunk = SnapshotChunk {
         vote,
@@ -126,33 +122,36 @@ fn requests_are_frozen() {
 
 #[test]
 fn answers_are_frozen() {
-    type Append = Result<AppendEntriesResponse<TypeConfig>, String>;
+    type Append = Result<wire::AppendResponse, String>;
     let higher = RaftVote::new(9, 2);
     for (name, answer) in [
-        ("success", AppendEntriesResponse::Success),
+        ("success", wire::AppendResponse::Success),
         (
             "partial",
-            AppendEntriesResponse::PartialSuccess(Some(id(3, 5))),
+            wire::AppendResponse::PartialSuccess(Some(id(3, 5))),
         ),
-        ("conflict", AppendEntriesResponse::Conflict),
-        ("higher-vote", AppendEntriesResponse::HigherVote(higher)),
+        ("conflict", wire::AppendResponse::Conflict),
+        ("higher-vote", wire::AppendResponse::HigherVote(higher)),
     ] {
         frozen(&format!("rpc-append-answer-{name}-1"), &Append::Ok(answer));
     }
     frozen("rpc-refused-1", &Append::Err("why".into()));
-    let vote = VoteResponse::<TypeConfig>::new(higher, Some(id(3, 7)), true);
+    let vote = wire::VoteResponse::from(VoteResponse::new(higher, Some(id(3, 7)), true));
     frozen("rpc-vote-answer-1", &Ok::<_, String>(vote));
-    type Transfer = Result<TransferLeaderResponse<TypeConfig>, String>;
+    type Transfer = Result<Result<(), wire::TransferError>, String>;
     frozen("rpc-transfer-leader-answer-1", &Transfer::Ok(Ok(())));
     let changed = openraft::raft::TransferLeaderError::VoteChanged {
         expected: RaftVote::new_committed(3, 1),
         actual: higher,
     };
-    frozen("rpc-transfer-leader-refused-1", &Transfer::Ok(Err(changed)));
+    frozen(
+        "rpc-transfer-leader-refused-1",
+        &Transfer::Ok(Err(changed.into())),
+    );
     frozen("rpc-snapshot-more-1", &Ok::<_, String>(SnapshotReply::More));
     let at = SnapshotReply::At(3 << 20);
     frozen("rpc-snapshot-at-1", &Ok::<_, String>(at));
-    let done = SnapshotReply::Done(SnapshotResponse::new(higher));
+    let done = SnapshotReply::Done(higher);
     frozen("rpc-snapshot-done-1", &Ok::<_, String>(done));
 }
 
