@@ -115,11 +115,13 @@ impl Core {
             return match refusal(&asked, node, &change) {
                 Some(refused) => Err(MembershipError::Refused(refused)),
                 None if node == self.node() => Ok(()),
-                None => self
-                    .raft
-                    .transfer_leader(node)
-                    .await
-                    .map_err(MembershipError::Refused),
+                None => {
+                    self.check_answers(&asked, node).await?;
+                    self.raft
+                        .transfer_leader(node)
+                        .await
+                        .map_err(MembershipError::Refused)
+                }
             };
         }
         let turn = timeout_at(deadline, self.settled()).await;
@@ -188,6 +190,8 @@ impl Core {
             self.check_level(member).await?;
         } else if let Some(refused) = refusal(status, node, &change) {
             return Err(MembershipError::Refused(refused));
+        } else if change == MemberChange::Promote {
+            self.check_answers(status, node).await?;
         } else if takes_vote(status, node, &change) {
             self.check_quorum_without(status, node).await?;
             if node == self.node() {
@@ -337,6 +341,21 @@ impl Core {
             _ => Err(MembershipError::Unknown(format!(
                 "{} does not lead yet",
                 next.member.name
+            ))),
+        }
+    }
+
+    /// Giving leadership or a vote to a dead node costs the cluster its leader or its quorum.
+    async fn check_answers(&self, status: &Status, node: u64) -> Result<(), MembershipError> {
+        let deadline = Instant::now() + ALIVE_MAX;
+        let Some(target) = status.members.iter().find(|member| member.id == node) else {
+            return Ok(());
+        };
+        match self.peers.status(&target.member, deadline).await {
+            Some(peer) if peer.node == node => Ok(()),
+            _ => Err(MembershipError::Refused(format!(
+                "{} is unreachable from the leader; start it or choose another member",
+                target.member.name
             ))),
         }
     }

@@ -145,3 +145,20 @@ async fn a_vote_that_a_leader_began_to_take_is_taken_by_the_next() {
 async fn a_member_that_a_leader_began_to_remove_loses_its_vote_by_the_next() {
     sweep(MemberChange::Remove).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn leadership_is_not_transferred_to_a_dead_node() {
+    let (mut cluster, leader, core) = Cluster::written().await;
+    let dead = cluster.core((leader + 1) % 3).await.node();
+    cluster.nodes[(leader + 1) % 3]
+        .take()
+        .unwrap()
+        .shutdown()
+        .await;
+    let term = core.status().term;
+    let refused = core.change_member(dead, MemberChange::Lead, WITHIN).await;
+    assert!(refused.unwrap_err().to_string().contains("unreachable"));
+    core.write(flag_on(1), WITHIN).await.unwrap();
+    assert_eq!(core.status().term, term);
+    cluster.stop().await;
+}
