@@ -29,7 +29,10 @@ impl Default for Retention {
 
 /// The name of each field, and what it counts.
 const FIELDS: [(&str, &str); 3] = [
-    ("per_object", "newest changes of an object that are kept"),
+    (
+        "per_object",
+        "newest changes of an object; by default more, up to 16 MiB",
+    ),
     ("total", "newest changes of all objects that are kept"),
     ("days", "days that a change is kept, by the leader's clock"),
 ];

@@ -33,6 +33,7 @@ use crate::state_machine::parse_change;
 
 mod files;
 mod groups;
+mod index;
 mod late;
 mod memory;
 mod sled;
@@ -46,6 +47,10 @@ pub use sled::SledHistory;
 
 /// Most records one read returns, whatever limit it asks for (whole versions may exceed it).
 pub const READ_LIMIT_MAX: usize = 10_000;
+
+/// With the default `per_object`, an object's history is trimmed only beyond this size. A burst of
+/// small changes then evicts nothing, while a large segment that changes often stays bounded.
+pub const OBJECT_BYTES_KEPT: u64 = 16 << 20;
 
 /// One line of an object's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +66,7 @@ pub struct HistoryRecord {
 /// What is kept, from an entry on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Keep {
-    /// Newest records kept per object.
+    /// Newest records kept per object. At the default, older ones also stay up to [`OBJECT_BYTES_KEPT`].
     pub per_object_max: usize,
     /// Newest records kept over all objects.
     pub total_max: u64,
@@ -76,6 +81,20 @@ impl Keep {
         total_max: u64::MAX,
         since_ms: 0,
     };
+
+    /// How many of an object's `count` records of `bytes` in total must go, given their sizes from the oldest.
+    fn excess(&self, count: u64, mut bytes: u64, sizes: impl Iterator<Item = u64>) -> usize {
+        let excess = (count as usize).saturating_sub(self.per_object_max.max(1));
+        if self.per_object_max != Retention::DEFAULT.per_object {
+            return excess;
+        }
+        let is_over = |size: &u64| {
+            let is_over = bytes > OBJECT_BYTES_KEPT;
+            bytes -= size;
+            is_over
+        };
+        sizes.take(excess).take_while(is_over).count()
+    }
 
     /// What a machine says after an entry.
     pub(crate) fn by(machine: &Machine) -> Self {

@@ -569,7 +569,7 @@ fn a_full_queue_blocks_and_keeps_the_order() {
         .iter()
         .map(|record| record.version)
         .collect();
-    assert_eq!(versions, (401..=500).rev().collect::<Vec<_>>());
+    assert_eq!(versions, (1..=500).rev().collect::<Vec<_>>());
     assert_eq!((sled.applied(), sled.drain().unwrap()), (500, 500));
 }
 
@@ -878,4 +878,36 @@ fn what_waits_for_space_is_read_like_the_rest() {
         }
     }
     assert_eq!(sled.applied(), 3);
+}
+
+#[test]
+fn by_default_an_object_keeps_its_records_up_to_a_size_and_at_least_100() {
+    let dir = tempfile::tempdir().unwrap();
+    let sled = SledHistory::open(dir.path(), HistoryOptions::default())
+        .unwrap()
+        .into_history();
+    let memory = MemoryHistory::new(HistoryOptions::default());
+    for history in [&sled as &dyn History, &memory] {
+        let objects = [
+            (b"s", 100, 140),
+            (b"m", 128 << 10, 128),
+            (b"l", 200 << 10, 100),
+        ];
+        for version in 1..=140 {
+            let records = objects.map(|(object, size, _)| HistoryRecord {
+                object: object.to_vec(),
+                version,
+                body: vec![0; size].into(),
+            });
+            history.record(version, records.into());
+        }
+        for (object, _, kept) in objects {
+            let extent = history.extent(object).unwrap();
+            assert_eq!(
+                (extent.of_object, extent.oldest_of_object),
+                (kept, Some(141 - kept))
+            );
+        }
+        history.close();
+    }
 }

@@ -288,8 +288,10 @@ async fn an_object_is_read_as_of_a_version_or_said_not_to_have_been_there() {
 async fn what_is_not_kept_any_more_is_no_wrong_answer() {
     let (node, api) = Api::single().await;
     let path = "/v1/applications/shop";
+    api.create("/v1/settings/history", json!({"per_object": 10}))
+        .await;
     let mut versions = vec![api.create(path, json!({"tags": ["t0"]})).await.version()];
-    for n in 1..=100 {
+    for n in 1..=10 {
         let value = json!({"tags": [format!("t{n}")]});
         versions.push(write_as(&api, "alice", "PUT", path, Some(value)).await);
     }
@@ -302,12 +304,12 @@ async fn what_is_not_kept_any_more_is_no_wrong_answer() {
     let kept = api.get(&format!("{path}/history?at={}", versions[1])).await;
     assert_eq!(kept.ok().json["value"], json!({"tags": ["t1"]}));
     let history = api.get(&format!("{path}/history")).await.ok();
-    let oldest = &items(&history)[99];
+    let oldest = &items(&history)[9];
     assert_eq!(oldest["previous_version"], versions[0]);
     assert!(oldest.get("before").is_none(), "{oldest}");
     let audit = api.get("/v1/audit?kind=application").await.ok();
-    assert!(items(&audit)[99].get("before").is_none());
-    assert_eq!(items(&audit)[98]["before"], json!({"tags": ["t1"]}));
+    assert!(items(&audit)[9].get("before").is_none());
+    assert_eq!(items(&audit)[8]["before"], json!({"tags": ["t1"]}));
     node.shutdown().await;
 }
 
@@ -401,5 +403,26 @@ async fn how_much_is_kept_is_a_setting() {
         .ok();
     let effective = api.get(&format!("{setting}/effective")).await.ok().json;
     assert_eq!(effective["effective"], effective["default"]);
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn toggling_a_flag_does_not_evict_its_earlier_changes() {
+    let (node, api) = crate::support::furnished().await;
+    for action in ["disable", "enable"].repeat(60) {
+        api.send(
+            "POST",
+            &format!("/v1/environments/prod/flags/a:{action}"),
+            &[],
+            None,
+        )
+        .await
+        .ok();
+    }
+    let history = api
+        .get("/v1/environments/prod/policies/a/history?limit=1000")
+        .await
+        .ok();
+    assert_eq!(history.json["items"].as_array().unwrap().len(), 121);
     node.shutdown().await;
 }

@@ -1,12 +1,13 @@
 //! History in memory: the plainest thing with the same answers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
 
 use super::files::closed;
+use super::index::Index;
 use super::sled::lock;
 use super::store::Id;
 use super::{Extent, History, HistoryOptions, HistoryRecord, Keep, READ_LIMIT_MAX, Refill};
@@ -26,7 +27,7 @@ struct Memory {
     /// What was said last; until then what the options say.
     keep: Option<Keep>,
     records: BTreeMap<Id, Bytes>,
-    objects: BTreeMap<Vec<u8>, BTreeSet<u64>>,
+    objects: Index,
 }
 
 impl Memory {
@@ -37,17 +38,15 @@ impl Memory {
         time_of: fn(&[u8]) -> u64,
     ) {
         for record in records {
-            let versions = self.objects.entry(record.object.clone()).or_default();
-            versions.insert(record.version);
+            self.objects
+                .add(&record.object, record.version, record.body.len());
             self.records
                 .insert((record.version, record.object.clone()), record.body);
         }
         // Which records go is the same as if all came first: always the oldest.
-        for (object, versions) in &mut self.objects {
-            while versions.len() > keep.per_object_max.max(1) {
-                let Some(version) = versions.pop_first() else {
-                    break;
-                };
+        for object in self.objects.longer_than(keep.per_object_max) {
+            for version in self.objects.expired(&object, &[], keep) {
+                self.objects.remove(&object, version);
                 self.records.remove(&(version, object.clone()));
             }
         }
@@ -57,12 +56,7 @@ impl Memory {
             let Some(((version, object), _)) = self.records.pop_first() else {
                 break;
             };
-            if let Some(versions) = self.objects.get_mut(&object) {
-                versions.remove(&version);
-                if versions.is_empty() {
-                    self.objects.remove(&object);
-                }
-            }
+            self.objects.remove(&object, version);
         }
     }
 
@@ -163,10 +157,9 @@ impl History for MemoryHistory {
 
     fn extent(&self, object: &[u8]) -> io::Result<Extent> {
         let state = self.open_state()?;
-        let versions = state.objects.get(object);
         Ok(Extent {
-            of_object: versions.map_or(0, BTreeSet::len) as u64,
-            oldest_of_object: versions.and_then(BTreeSet::first).copied(),
+            of_object: state.objects.count(object),
+            oldest_of_object: state.objects.versions(object).next(),
             of_all: state.records.len() as u64,
             oldest: state.records.keys().next().map(|(version, _)| *version),
         })

@@ -9,9 +9,8 @@
 //! ```
 //! Records stand under their version because that is the order in which they are written, dropped and
 //! copied into snapshots. Which versions an object has is kept in memory ([`Index`]), made when all
-//! is checked at open: each key more in sled cost a quarter of a write, and a line here 8 bytes.
+//! is checked at open: each key more in sled cost a quarter of a write, and a line here 16 bytes.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,6 +23,7 @@ use crate::command::ClusterId;
 
 use super::files::{closed, damaged, guarded, trouble};
 use super::groups::decode_group;
+use super::index::Index;
 use super::{Extent, HistoryRecord};
 
 /// In format 1 each record had a key of its own, in format 2 each version.
@@ -84,59 +84,6 @@ pub(super) struct Checked {
 
 /// A record's place in the order of age.
 pub(super) type Id = (u64, Vec<u8>);
-
-/// The versions of each object, oldest first. No object without one.
-#[derive(Debug, Default)]
-pub(super) struct Index(BTreeMap<Vec<u8>, VecDeque<u64>>);
-
-impl Index {
-    pub(super) fn versions(&self, object: &[u8]) -> impl DoubleEndedIterator<Item = u64> {
-        self.0.get(object).into_iter().flatten().copied()
-    }
-
-    pub(super) fn has(&self, object: &[u8], version: u64) -> bool {
-        let versions = self.0.get(object);
-        versions.is_some_and(|versions| versions.binary_search(&version).is_ok())
-    }
-
-    pub(super) fn count(&self, object: &[u8]) -> u64 {
-        self.0.get(object).map_or(0, VecDeque::len) as u64
-    }
-
-    /// The objects with more than `max` versions.
-    pub(super) fn longer_than(&self, max: usize) -> Vec<Vec<u8>> {
-        let long = self.0.iter().filter(|(_, versions)| versions.len() > max);
-        long.map(|(object, _)| object.clone()).collect()
-    }
-
-    pub(super) fn add(&mut self, object: &[u8], version: u64) {
-        let versions = match self.0.get_mut(object) {
-            Some(versions) => versions,
-            None => self.0.entry(object.to_vec()).or_default(),
-        };
-        // Nearly always the newest.
-        if versions.back().is_none_or(|newest| *newest < version) {
-            versions.push_back(version);
-        } else if let Err(at) = versions.binary_search(&version) {
-            versions.insert(at, version);
-        }
-    }
-
-    pub(super) fn remove(&mut self, object: &[u8], version: u64) {
-        let Some(versions) = self.0.get_mut(object) else {
-            return;
-        };
-        // Nearly always the oldest, which is found at once.
-        if let Some(at) = versions.iter().position(|held| *held >= version)
-            && versions.get(at) == Some(&version)
-        {
-            versions.remove(at);
-        }
-        if versions.is_empty() {
-            self.0.remove(object);
-        }
-    }
-}
 
 /// One open sled database. Reading only; the [`Writer`](super::writer::Writer) writes.
 #[derive(Debug)]
@@ -213,7 +160,7 @@ impl Store {
                 let weight = weight(record.version, &record.object, &record.body);
                 found.sum = found.sum.wrapping_add(weight);
                 found.count += 1;
-                index.add(&record.object, record.version);
+                index.add(&record.object, record.version, record.body.len());
                 let (low, _) = span.unwrap_or((record.version, 0));
                 span = Some((low, record.version));
             }
@@ -449,24 +396,6 @@ mod tests {
             assert_eq!(unframe(b"a", &bad), None, "flip at {at}");
             assert_eq!(unframe(b"a", &value[..at]), None);
         }
-    }
-
-    #[test]
-    fn the_index_keeps_versions_in_order() {
-        let mut index = Index::default();
-        for version in [5, 9, 7, 9, 1] {
-            index.add(b"a", version);
-        }
-        index.add(b"b", 3);
-        assert_eq!(index.versions(b"a").collect::<Vec<_>>(), [1, 5, 7, 9]);
-        assert_eq!(index.longer_than(1), [b"a"]);
-        for version in [7, 8, 1, 0, 10] {
-            index.remove(b"a", version);
-        }
-        assert_eq!(index.versions(b"a").collect::<Vec<_>>(), [5, 9]);
-        index.remove(b"b", 3);
-        assert_eq!((index.count(b"a"), index.count(b"b")), (2, 0));
-        assert_eq!(index.0.len(), 1);
     }
 
     /// A change here is a new format number.

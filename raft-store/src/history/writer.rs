@@ -40,7 +40,7 @@ pub(super) struct Writer {
     pub(super) options: HistoryOptions,
     /// What is kept from the next write on.
     pub(super) keep: Keep,
-    /// No object has more records than this.
+    /// The per-object limit that every object was last trimmed to.
     longest_max: usize,
     /// No record is of an earlier time: times rise with versions, so what comes after all others
     /// leaves it true.
@@ -201,16 +201,10 @@ impl Writer {
     /// A crash between two of them leaves a sound store, and the entry comes again.
     fn make_room(&mut self) -> io::Result<()> {
         let per_object_max = self.keep.per_object_max.max(1);
-        if per_object_max < self.longest_max {
+        if per_object_max != self.longest_max {
             let long = self.store.index().longer_than(per_object_max);
             for object in long {
-                let excess = self.store.index().count(&object) as usize - per_object_max;
-                let versions = self
-                    .store
-                    .index()
-                    .versions(&object)
-                    .take(excess)
-                    .collect::<Vec<_>>();
+                let versions = self.store.index().expired(&object, &[], &self.keep);
                 for some in versions.chunks(CHUNK_LEN_MAX) {
                     let ids: Vec<Id> = some
                         .iter()
@@ -266,7 +260,7 @@ impl Writer {
     fn commit(
         &mut self,
         touched: Touched<'_>,
-        (added, removed): (&[Id], &[Id]),
+        (added, removed): (&[(Id, usize)], &[Id]),
         mut totals: Totals,
         bytes: usize,
     ) -> io::Result<()> {
@@ -281,7 +275,9 @@ impl Writer {
         self.is_owned = true;
         self.totals = totals;
         let mut index = self.store.index_mut();
-        added.iter().for_each(|id| index.add(&id.1, id.0));
+        added
+            .iter()
+            .for_each(|(id, size)| index.add(&id.1, id.0, *size));
         removed.iter().for_each(|id| index.remove(&id.1, id.0));
         drop(index);
         self.unflushed += bytes;
@@ -311,24 +307,20 @@ impl Writer {
             applied,
             ..self.totals
         };
-        let mut counts: BTreeMap<&[u8], u64> = BTreeMap::new();
-        for id in staged.keys() {
-            let index = self.store.index();
-            if !index.has(&id.1, id.0) {
-                totals.count += 1;
-                *counts.entry(&id.1).or_insert_with(|| index.count(&id.1)) += 1;
-            }
-        }
-        let removed = self.trim(&staged, counts, &mut totals)?;
+        let new = staged
+            .keys()
+            .filter(|id| !self.store.index().has(&id.1, id.0));
+        totals.count += new.count() as u64;
+        let removed = self.trim(&staged, &mut totals)?;
         let store = Arc::clone(&self.store);
         let mut touched = Touched::new(&store, self.span, totals.sum);
         removed.iter().try_for_each(|id| touched.remove(id))?;
         let mut added = Vec::with_capacity(staged.len());
         for (id, body) in staged.into_iter().filter(|(id, _)| !removed.contains(id)) {
-            touched.insert(id.clone(), body)?;
-            added.push(id);
+            added.push((id.clone(), body.len()));
+            touched.insert(id, body)?;
         }
-        for (version, _) in &added {
+        for ((version, _), _) in &added {
             let (low, high) = self.span.unwrap_or((*version, *version));
             if *version < high {
                 self.oldest_ms = 0; // Not known any more.
@@ -340,26 +332,24 @@ impl Writer {
     }
 
     /// Which records have to go: the oldest of each object that has too many, then the oldest of
-    /// all. `counts` says how many the objects have that get some.
-    fn trim(
-        &self,
-        staged: &BTreeMap<Id, Bytes>,
-        counts: BTreeMap<&[u8], u64>,
-        totals: &mut Totals,
-    ) -> io::Result<BTreeSet<Id>> {
+    /// all.
+    fn trim(&self, staged: &BTreeMap<Id, Bytes>, totals: &mut Totals) -> io::Result<BTreeSet<Id>> {
         let mut removed = BTreeSet::new();
-        let per_object_max = self.keep.per_object_max.max(1) as u64;
-        for (object, count) in counts {
-            let excess = count.saturating_sub(per_object_max);
-            if excess > 0 {
-                let index = self.store.index();
-                let stored = index
-                    .versions(object)
-                    .map(|version| Ok((version, object.to_vec())));
-                let ours = staged.keys().filter(|id| id.1 == object).cloned();
-                removed.extend(oldest(stored, ours, &BTreeSet::new(), excess)?);
-                totals.count -= excess;
-            }
+        let mut by_object: BTreeMap<&[u8], Vec<(u64, u64)>> = BTreeMap::new();
+        for ((version, object), body) in staged {
+            by_object
+                .entry(object)
+                .or_default()
+                .push((*version, body.len() as u64));
+        }
+        for (object, records) in by_object {
+            let expired = self.store.index().expired(object, &records, &self.keep);
+            totals.count -= expired.len() as u64;
+            removed.extend(
+                expired
+                    .into_iter()
+                    .map(|version| (version, object.to_vec())),
+            );
         }
         let excess = totals.count.saturating_sub(self.keep.total_max.max(1));
         for id in oldest(self.store.ids()?, staged.keys().cloned(), &removed, excess)? {

@@ -1,0 +1,132 @@
+//! The versions and record sizes of each object, in memory.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::Keep;
+
+/// Holds no object without a record.
+#[derive(Debug, Default)]
+pub(super) struct Index(BTreeMap<Vec<u8>, Records>);
+
+#[derive(Clone, Debug, Default)]
+struct Records {
+    /// Version and size, oldest first.
+    list: VecDeque<(u64, u64)>,
+    bytes: u64,
+}
+
+impl Records {
+    fn find(&self, version: u64) -> Result<usize, usize> {
+        self.list
+            .binary_search_by_key(&version, |(version, _)| *version)
+    }
+
+    fn add(&mut self, version: u64, size: u64) {
+        self.bytes += size;
+        match self.find(version) {
+            Ok(at) => self.bytes -= std::mem::replace(&mut self.list[at].1, size),
+            Err(at) => self.list.insert(at, (version, size)),
+        }
+    }
+
+    /// `newer` continues the list.
+    fn expired(&self, newer: &[(u64, u64)], keep: &Keep) -> Vec<u64> {
+        let all = self.list.iter().chain(newer);
+        let count = (self.list.len() + newer.len()) as u64;
+        let bytes = self.bytes + newer.iter().map(|(_, size)| size).sum::<u64>();
+        let excess = keep.excess(count, bytes, all.clone().map(|(_, size)| *size));
+        all.take(excess).map(|(version, _)| *version).collect()
+    }
+}
+
+impl Index {
+    pub(super) fn versions(&self, object: &[u8]) -> impl DoubleEndedIterator<Item = u64> {
+        let records = self.0.get(object).into_iter();
+        records
+            .flat_map(|records| &records.list)
+            .map(|(version, _)| *version)
+    }
+
+    pub(super) fn has(&self, object: &[u8], version: u64) -> bool {
+        self.0
+            .get(object)
+            .is_some_and(|records| records.find(version).is_ok())
+    }
+
+    pub(super) fn count(&self, object: &[u8]) -> u64 {
+        self.0.get(object).map_or(0, |records| records.list.len()) as u64
+    }
+
+    /// The objects with more than `max` versions.
+    pub(super) fn longer_than(&self, max: usize) -> Vec<Vec<u8>> {
+        let long = self
+            .0
+            .iter()
+            .filter(|(_, records)| records.list.len() > max);
+        long.map(|(object, _)| object.clone()).collect()
+    }
+
+    /// The versions that an object loses when it gains `staged`: versions and sizes, oldest first.
+    pub(super) fn expired(&self, object: &[u8], staged: &[(u64, u64)], keep: &Keep) -> Vec<u64> {
+        let none = Records::default();
+        let records = self.0.get(object).unwrap_or(&none);
+        match (records.list.back(), staged.first()) {
+            // A refill comes in any order.
+            (Some(newest), Some(first)) if first.0 <= newest.0 => {
+                let mut merged = records.clone();
+                for (version, size) in staged {
+                    merged.add(*version, *size);
+                }
+                merged.expired(&[], keep)
+            }
+            _ => records.expired(staged, keep),
+        }
+    }
+
+    pub(super) fn add(&mut self, object: &[u8], version: u64, size: usize) {
+        let records = match self.0.get_mut(object) {
+            Some(records) => records,
+            None => self.0.entry(object.to_vec()).or_default(),
+        };
+        records.add(version, size as u64);
+    }
+
+    pub(super) fn remove(&mut self, object: &[u8], version: u64) {
+        let Some(records) = self.0.get_mut(object) else {
+            return;
+        };
+        if let Some((_, size)) = records
+            .find(version)
+            .ok()
+            .and_then(|at| records.list.remove(at))
+        {
+            records.bytes -= size;
+        }
+        if records.list.is_empty() {
+            self.0.remove(object);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_index_keeps_versions_in_order() {
+        let mut index = Index::default();
+        for version in [5, 9, 7, 9, 1] {
+            index.add(b"a", version, 1);
+        }
+        index.add(b"b", 3, 1);
+        assert_eq!(index.versions(b"a").collect::<Vec<_>>(), [1, 5, 7, 9]);
+        assert_eq!(index.longer_than(1), [b"a"]);
+        for version in [7, 8, 1, 0, 10] {
+            index.remove(b"a", version);
+        }
+        assert_eq!(index.versions(b"a").collect::<Vec<_>>(), [5, 9]);
+        index.remove(b"b", 3);
+        assert_eq!((index.count(b"a"), index.count(b"b")), (2, 0));
+        assert_eq!(index.0.len(), 1);
+    }
+}
