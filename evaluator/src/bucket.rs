@@ -117,20 +117,21 @@ pub(crate) struct Decimal {
 }
 
 impl Decimal {
-    /// A sign and the sixteen digits of 2^53.
-    const LEN_MAX: usize = 17;
+    /// The length of `u64::MAX`, and of `i64::MIN` with its sign.
+    const LEN_MAX: usize = 20;
 
     /// Writes a number down; nothing when it is not a whole one of at most 2^53 either way.
     pub(crate) fn of(number: f64) -> Option<Decimal> {
-        whole(number).map(Self::write)
+        whole(number).map(|whole| Self::write(whole.into()))
     }
 
-    fn write(number: i64) -> Decimal {
+    /// Writes a number in the range of `i64` or `u64`.
+    pub(crate) fn write(number: i128) -> Decimal {
         let mut decimal = Decimal {
             digits: [0; Self::LEN_MAX],
             start: Self::LEN_MAX,
         };
-        let mut rest = number.unsigned_abs();
+        let mut rest = number.unsigned_abs() as u64;
         loop {
             decimal.put(b'0' + (rest % 10) as u8);
             rest /= 10;

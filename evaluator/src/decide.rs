@@ -14,7 +14,7 @@
 //! out. The leader's Writer lets no such state come about; this is for snapshots that did not come
 //! from it.
 
-use crate::bucket::{Decimal, Salted};
+use crate::bucket::Salted;
 use crate::evaluate::{Decision, Detail, Evaluation, Reason, VariantRef};
 use crate::instant::Instant;
 use crate::key_table::is_same;
@@ -187,6 +187,15 @@ impl<'a> Frame<'a> {
         }
     }
 
+    /// The subject key, if a missing attribute is named as its alias.
+    #[cold]
+    fn alias(&self, number: u32, subject: &'a Subject) -> Option<AttributeRef<'a>> {
+        let name = self.texts.get(self.operands.get(number as usize)?.name);
+        subject
+            .is_key(name)
+            .then(|| AttributeRef::One(ScalarRef::String(subject.key_ref())))
+    }
+
     #[cold]
     fn find(&mut self, number: u32, subject: &'a Subject) -> Option<&'a Entry> {
         let operand = self.operands.get(number as usize)?;
@@ -324,11 +333,7 @@ impl<'a, T: Trace> Decider<'a, T> {
         let bucket = self.bucket(split.by, split.salt, split.total, frame);
         self.trace.bucket(bucket);
         let Some(bucket) = bucket else {
-            let last = split
-                .shares
-                .last()
-                .map_or(VariantRef::NONE, |share| share.variant);
-            return Decision::of(last, Reason::Split).with(Detail::BucketingKeyMissing);
+            return Decision::of(split.fallback, Reason::Split).with(Detail::BucketingKeyMissing);
         };
         Decision::of(split.variant(bucket), Reason::Split).in_bucket(bucket) // I7
     }
@@ -338,8 +343,12 @@ impl<'a, T: Trace> Decider<'a, T> {
         match self.operand(by, frame)? {
             AttributeRef::One(ScalarRef::String(TextRef { text: "", .. })) => None,
             AttributeRef::One(ScalarRef::String(value)) => Some(salt.bucket(value.text, total)),
-            AttributeRef::One(ScalarRef::Number(number)) => {
-                Decimal::of(number).map(|decimal| salt.bucket(decimal.as_str(), total))
+            AttributeRef::One(ScalarRef::Number(_)) => {
+                let Operand::Attribute(operand) = by else {
+                    return None;
+                };
+                let decimal = frame.attribute(operand, self.subject)?.decimal()?;
+                Some(salt.bucket(decimal.as_str(), total))
             }
             AttributeRef::One(ScalarRef::Boolean(_)) | AttributeRef::Many(_) => None,
         }
@@ -351,7 +360,10 @@ impl<'a, T: Trace> Decider<'a, T> {
             Operand::SubjectKey => {
                 Some(AttributeRef::One(ScalarRef::String(self.subject.key_ref())))
             }
-            Operand::Attribute(number) => frame.attribute(number, self.subject).map(Entry::borrow),
+            Operand::Attribute(number) => match frame.attribute(number, self.subject) {
+                Some(entry) => Some(entry.borrow()),
+                None => frame.alias(number, self.subject),
+            },
         }
     }
 

@@ -283,7 +283,7 @@ impl fmt::Display for Reason {
 /// What else there is to say about an evaluation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
-    /// The subject lacks what the rollout buckets by, so the last variant is served.
+    /// The subject lacks what the rollout buckets by, so the [fallback](crate::state::RolloutState::fallback) is served.
     BucketingKeyMissing = 1,
     /// The flag exists but is archived.
     Archived,

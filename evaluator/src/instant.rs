@@ -64,6 +64,21 @@ impl Instant {
         })
     }
 
+    /// Returns a clause value that reads back as exactly this instant.
+    pub(crate) fn to_json(self) -> serde_json::Value {
+        // An offset reaches up to a day beyond the years 0000 to 9999.
+        for (offset, zone) in [(0, "Z"), (OFFSET_MAX, "+23:59"), (-OFFSET_MAX, "-23:59")] {
+            let seconds = self.seconds + offset;
+            if (YEAR_0..YEAR_10000).contains(&seconds) {
+                return Instant { seconds, ..self }
+                    .to_string()
+                    .replace('Z', zone)
+                    .into();
+            }
+        }
+        (self.seconds * 1_000 + i64::from(self.nanoseconds / 1_000_000)).into()
+    }
+
     /// Reads milliseconds since 1970, rounded down to whole ones; nothing when they are not a number
     /// or more than 2^53 away.
     pub fn from_millis(millis: f64) -> Option<Instant> {

@@ -76,7 +76,8 @@
 //! - **`semver_*`**: partial versions are padded, one leading `v` and build metadata are ignored.
 //! - **Rules** without clauses hold for everybody. A rule without id is `rule-<n>`, from 1.
 //! - **Rollouts** of a subject without a usable value (missing, empty, boolean, array, number with a
-//!   fraction) give the last variant with the detail `BUCKETING_KEY_MISSING`, and no exposure is due.
+//!   fraction) give the off variant if its weight is above 0, otherwise the last variant whose weight
+//!   is, with the detail `BUCKETING_KEY_MISSING`, and no exposure is due.
 //! - **Experiments** belong to rules. A subject takes part unless the holdout, a segment, has it, or
 //!   its slot (of 10,000, by the layer's key) is outside the range; it then goes on to the next rule.
 //!   Without a usable value it has no slot, so with a layer it takes no part.
@@ -84,8 +85,8 @@
 //!   a flag that is not found.
 //! - **Archived** flags answer `FLAG_NOT_FOUND`, with the detail `ARCHIVED`, and fail whom they are a
 //!   prerequisite of; so does a disabled flag, whatever its off variant.
-//! - **Growing a share** loses nobody: those who move come from later shares. Between neighbours only
-//!   these two are touched.
+//! - **Changing weights** moves the subjects whose buckets a boundary passes. With two variants the
+//!   growing one loses nobody. With more, a range can shift; [`lint`] reports it.
 
 mod bucket;
 mod compile;
@@ -103,6 +104,7 @@ mod instant;
 mod json;
 mod key_table;
 mod limits;
+pub mod lint;
 mod loaded;
 mod network;
 mod pattern;
@@ -116,6 +118,7 @@ mod sse;
 pub mod state;
 mod subject;
 mod table;
+mod text;
 mod token;
 mod value;
 pub mod wire;
@@ -144,12 +147,13 @@ pub use limits::{CLOSURE_MAX, DEPTH_MAX, Limit, Limits};
 pub use loaded::{LoadError, Snapshot};
 pub use policy::{
     Algorithm, Clause, Experiment, LAYER_SLOTS, Layer, Op, Prerequisite, Rollout, Rule,
-    SUBJECT_KEY, SegmentPolicy, SegmentRule, Serve, Share, Target, TargetingPolicy, WEIGHT_SUM_MAX,
-    Weight,
+    SUBJECT_KEY, SegmentPolicy, SegmentRule, Serve, Share, TARGETING_KEY, Target, TargetingPolicy,
+    WEIGHT_SUM_MAX, Weight,
 };
 pub use retention::Retention;
 pub use snapshot::{ConfigSnapshot, Delta, DeltaRefused, Digest, DigestError, SnapshotRefused};
 pub use state::EvaluationState;
 pub use subject::{Attribute, Scalar, Subject};
+pub use text::{EncodingError, decode_text};
 pub use token::{SecretHash, Token, TokenId, TokenIdError, TokenKind};
 pub use value::ValueRef;

@@ -126,6 +126,20 @@ impl Snapshot {
         Some(moved.into_iter().cloned().collect())
     }
 
+    /// Says whether any variant of a flag is a number written with a fraction or an exponent.
+    pub fn has_float_variant(&self, key: &str) -> bool {
+        let found = self
+            .table
+            .flag_slot(key)
+            .and_then(|(number, slot)| slot.found(number));
+        found.is_some_and(|found| {
+            let values = (0..=u16::MAX).map_while(|index| found.flag.value(index));
+            values
+                .take_while(|value| value.as_f64().is_some())
+                .any(|value| value.as_json().contains(['.', 'e']))
+        })
+    }
+
     /// Says whether there is such a flag, archived or not.
     pub fn has_flag(&self, key: &str) -> bool {
         self.table.find_flag(key).is_some()

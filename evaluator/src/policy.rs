@@ -16,6 +16,9 @@ use crate::ids::{ExperimentKey, FlagKey, KeyError, LayerKey, SegmentKey};
 /// The attribute name, and value of `bucket_by`, that means the subject key itself.
 pub const SUBJECT_KEY: &str = "subject_key";
 
+/// OpenFeature's name for the subject key. It means the key unless the subject has such an attribute.
+pub const TARGETING_KEY: &str = "targetingKey";
+
 /// The greatest sum of weights, and the greatest `of`: 2^31 - 1.
 pub const WEIGHT_SUM_MAX: u32 = (1 << 31) - 1;
 

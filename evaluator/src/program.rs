@@ -110,6 +110,8 @@ pub(crate) struct Split {
     pub(crate) total: u32,
     /// Where each share ends, rising, and its variant. At least one.
     pub(crate) shares: Box<[ShareEnd]>,
+    /// Served when the bucketing key is missing.
+    pub(crate) fallback: VariantRef,
 }
 
 impl Split {
@@ -266,6 +268,7 @@ struct Compiler<'a> {
     segments: Vec<u32>,
     /// The variants of a flag.
     variants: Vec<VariantRef>,
+    off_variant: u32,
 }
 
 impl Flag {
@@ -281,6 +284,7 @@ impl Flag {
         let clauses = state.rules.iter().map(|rule| rule.when.len()).sum();
         compiler.clauses = Vec::with_capacity(clauses);
         compiler.variants = variant_refs(state);
+        compiler.off_variant = state.off_variant;
         let variants = state.variants.iter().map(|variant| Variant {
             name: compiler.texts.add(&variant.name),
             value: compiler.value(state.value_type, &variant.value),
@@ -436,6 +440,7 @@ impl<'a> Compiler<'a> {
             clauses: Vec::new(),
             segments: segments.iter().map(|key| slots.segment(key)).collect(),
             variants: Vec::new(),
+            off_variant: 0,
             slots,
         }
     }
@@ -525,6 +530,7 @@ impl<'a> Compiler<'a> {
         });
         Split {
             shares: shares.collect(),
+            fallback: self.variant(rollout.fallback(self.off_variant)),
             by: self.operand(&rollout.bucket_by),
             salt: Salted::new(&rollout.salt),
             total: rollout.total,

@@ -226,10 +226,7 @@ fn test_json(test: &TestState) -> (&'static str, Vec<Value>) {
                 Comparison::Lt => "before",
                 _ => "after",
             };
-            (
-                op,
-                list.iter().map(|time| json!(time.to_string())).collect(),
-            )
+            (op, list.iter().map(|time| time.to_json()).collect())
         }
         TestState::Networks(list) => {
             let networks = list.iter().map(|network| json!(network.to_string()));

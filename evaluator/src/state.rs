@@ -11,10 +11,12 @@
 //!
 //! Left out: bytes (`encoding.rs`), a form for reading (`readable.rs`), decisions (`evaluate.rs`).
 
+use bincode::Options;
 use serde::{Deserialize, Deserializer, Serialize};
 use smol_str::SmolStr;
 
 use crate::config::{OnStale, ValueType};
+use crate::encoding::{STATE_LEN_MAX, positional};
 use crate::ids::{ExperimentKey, FlagKey, LayerKey, SegmentKey, StateKey, Version};
 use crate::instant::Instant;
 use crate::network::Network;
@@ -37,6 +39,38 @@ impl EvaluationState {
             EvaluationState::Flag(flag) => StateKey::flag(&flag.key),
             EvaluationState::Segment(segment) => StateKey::segment(&segment.key),
         }
+    }
+
+    /// Ends every rollout with its [fallback](RolloutState::fallback), adding an entry of weight 0
+    /// where needed. No assignment changes, but clients from before feature level 3, which serve
+    /// the last entry when the bucketing key is missing, then agree with newer ones.
+    #[must_use]
+    pub fn with_explicit_fallbacks(mut self) -> Self {
+        let EvaluationState::Flag(flag) = &self else {
+            return self;
+        };
+        let growth_max = (flag.rules.len() + 1) * size_of::<WeightState>();
+        let limit = STATE_LEN_MAX.saturating_sub(growth_max + 1);
+        let fits = positional(limit as u64).serialized_size(&self).is_ok();
+        if let (true, EvaluationState::Flag(flag)) = (fits, &mut self) {
+            let serves = flag.rules.iter_mut().map(|rule| &mut rule.serve);
+            for serve in serves.chain([&mut flag.default]) {
+                let rollout = match serve {
+                    ServeState::Variant(_) => continue,
+                    ServeState::Rollout(rollout) => rollout,
+                    ServeState::Experiment(experiment) => &mut experiment.rollout,
+                };
+                let variant = rollout.fallback(flag.off_variant);
+                if rollout
+                    .weights
+                    .last()
+                    .is_some_and(|last| last.variant != variant)
+                {
+                    rollout.weights.push(WeightState { variant, weight: 0 });
+                }
+            }
+        }
+        self
     }
 
     /// Returns the version at which this state last changed. States that it uses may have changed
@@ -209,6 +243,22 @@ pub struct RolloutState {
     pub weights: Vec<WeightState>,
     /// Their sum, 1 to 2^31 - 1.
     pub total: u32,
+}
+
+impl RolloutState {
+    /// Returns the variant for a subject without the bucketing key: the off variant if its weight
+    /// is above 0, otherwise the last variant whose weight is.
+    pub fn fallback(&self, off_variant: u32) -> u32 {
+        let mut served = self
+            .weights
+            .iter()
+            .filter(|share| share.weight > 0)
+            .map(|share| share.variant);
+        match served.clone().any(|variant| variant == off_variant) {
+            true => off_variant,
+            false => served.next_back().unwrap_or(off_variant),
+        }
+    }
 }
 
 /// The share of one variant.

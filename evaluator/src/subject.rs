@@ -1,7 +1,7 @@
 //! Whom a flag is decided for: a subject key and attributes.
 //!
 //! What must hold: looking up an attribute allocates nothing. An attribute is a string, a number, a
-//! boolean or a list of these; nothing can be nested deeper, and a missing attribute and `null`
+//! boolean or a list of these; nested objects become dotted names, and a missing attribute and `null`
 //! are the same. Key, names and texts are hashed when they are set, once, because one subject is
 //! evaluated for many flags.
 //!
@@ -9,10 +9,12 @@
 
 use serde_json::Map;
 
+use crate::bucket::Decimal;
 use crate::fault::{At, Fault, Faults, wrong};
+use crate::ids::KEY_LEN_MAX;
 use crate::key_table::{is_same, text_hash};
 use crate::limits::Limits;
-use crate::policy::SUBJECT_KEY;
+use crate::policy::{SUBJECT_KEY, TARGETING_KEY};
 
 /// Whom a flag is decided for.
 ///
@@ -22,8 +24,8 @@ use crate::policy::SUBJECT_KEY;
 /// assert_eq!(user.key(), "user-42");
 ///
 /// let nested = serde_json::json!({"address": {"city": "Bonn"}});
-/// let faults = Subject::from_json("user-42", nested.as_object().unwrap()).unwrap_err();
-/// assert_eq!(faults[0].pointer, "/address");
+/// let user = Subject::from_json("user-42", nested.as_object().unwrap()).unwrap();
+/// assert_eq!(user.attribute("address.city"), Some(&"Bonn".into()));
 /// ```
 #[derive(Clone, Debug, PartialEq)]
 pub struct Subject {
@@ -40,7 +42,7 @@ pub struct Subject {
 pub(crate) struct Entry {
     name: String,
     value: Attribute,
-    /// The hash of a text; 0 for anything else.
+    /// The hash of a text, the magnitude of an integer beyond 2^53, or 0.
     hash: u64,
 }
 
@@ -101,7 +103,11 @@ impl Subject {
     /// Sets an attribute. The name `subject_key` always means the key, so setting it has no effect.
     #[must_use]
     pub fn with(mut self, name: impl Into<String>, value: impl Into<Attribute>) -> Subject {
-        self.set(name.into(), value.into());
+        let value = value.into();
+        match value.large_integer() {
+            Some(exact) => self.set(name.into(), (exact as f64).into(), Some(exact)),
+            None => self.set(name.into(), value, None),
+        }
         self
     }
 
@@ -114,6 +120,28 @@ impl Subject {
     pub fn attribute(&self, name: &str) -> Option<&Attribute> {
         let found = self.place_of(name);
         found.ok().map(|n| &self.entries[n].value)
+    }
+
+    /// Returns the exact value of an integer attribute beyond 2^53, which [`Subject::attribute`]
+    /// rounds. Rollouts bucket its digits; comparisons use the rounded number.
+    ///
+    /// ```
+    /// let user = pennon_evaluator::Subject::new("u").with("id", u64::MAX);
+    /// assert_eq!(user.large_integer("id"), Some(u64::MAX.into()));
+    /// ```
+    pub fn large_integer(&self, name: &str) -> Option<i128> {
+        self.entries[self.place_of(name).ok()?].large_integer()
+    }
+
+    /// The digits that a number attribute is bucketed by.
+    pub(crate) fn decimal(&self, name: &str) -> Option<Decimal> {
+        self.entries[self.place_of(name).ok()?].decimal()
+    }
+
+    /// Whether an attribute name in a policy refers to this subject's key.
+    pub(crate) fn is_key(&self, name: &str) -> bool {
+        name == SUBJECT_KEY
+            || (name == TARGETING_KEY && !self.key.is_empty() && self.attribute(name).is_none())
     }
 
     /// Returns every attribute that was set, by name.
@@ -142,9 +170,10 @@ impl Subject {
     }
 
     /// Makes a subject from a JSON object of attributes. `null` is the same as leaving out.
+    /// `{"org": {"plan": "pro"}}` sets `org.plan`; a less deeply nested field of that name wins.
     ///
     /// # Errors
-    /// Every fault found: nested objects and lists, an attribute named `subject_key`, too many
+    /// Every fault found: objects and lists in lists, an attribute named `subject_key`, too many
     /// attributes, too many bytes. Pointers are into the object of attributes.
     pub fn from_json_within(
         key: impl Into<String>,
@@ -153,28 +182,28 @@ impl Subject {
     ) -> Result<Subject, Vec<Fault>> {
         let mut faults = Faults::default();
         let mut subject = Subject::new(key);
-        let mut len = subject.key.len();
-        if attributes.len() > limits.attributes_max {
-            let (found, max) = (attributes.len(), limits.attributes_max);
+        subject.read_object("", attributes, &At::ROOT, limits, &mut faults);
+        let (found, max) = (
+            subject.entries.len().max(attributes.len()),
+            limits.attributes_max,
+        );
+        if found > max {
+            let more = if found > attributes.len() {
+                " or more"
+            } else {
+                ""
+            };
             faults.push(
                 &At::ROOT,
-                format!("a subject has at most {max} attributes, not {found}"),
+                format!("a subject has at most {max} attributes, not {found}{more}"),
             );
             return faults.finish(None);
         }
-        for (name, value) in attributes {
-            let root = At::ROOT;
-            let at = root.key(name);
-            if name == SUBJECT_KEY {
-                faults.push(
-                    &at,
-                    "the subject key is given beside the attributes, not among them",
-                );
-            } else if let Some(attribute) = read_attribute(value, &at, &mut faults) {
-                len += name.len() + attribute.len();
-                subject.set(name.clone(), attribute);
-            }
-        }
+        let lens = subject
+            .entries
+            .iter()
+            .map(|entry| entry.name.len() + entry.value.len());
+        let len = subject.key.len() + lens.sum::<usize>();
         if len > limits.context_len_max {
             let max = limits.context_len_max;
             faults.push(
@@ -183,6 +212,39 @@ impl Subject {
             );
         }
         faults.finish(Some(subject))
+    }
+
+    /// Adds the fields of an object under a prefix. Stops once there are too many.
+    fn read_object(
+        &mut self,
+        prefix: &str,
+        fields: &Map<String, serde_json::Value>,
+        at: &At<'_>,
+        limits: &Limits,
+        faults: &mut Faults,
+    ) {
+        let nested = fields.iter().filter(|(_, value)| value.is_object());
+        let plain = fields.iter().filter(|(_, value)| !value.is_object());
+        for (field, value) in nested.chain(plain) {
+            if self.entries.len() > limits.attributes_max {
+                return;
+            }
+            let (name, at) = (format!("{prefix}{field}"), at.key(field));
+            if name == SUBJECT_KEY {
+                faults.push(
+                    &at,
+                    "the subject key is given beside the attributes, not among them",
+                );
+            } else if let Some(fields) = value.as_object() {
+                // No rule can name anything longer.
+                if name.len() < KEY_LEN_MAX {
+                    self.read_object(&(name + "."), fields, &at, limits, faults);
+                }
+            } else if let Some(attribute) = read_attribute(value, &at, faults) {
+                let exact = value.as_number().and_then(serde_json::Number::as_i128);
+                self.set(name, attribute, exact.filter(|exact| is_large(*exact)));
+            }
+        }
     }
 
     /// Returns the key and its hash.
@@ -214,10 +276,10 @@ impl Subject {
             .binary_search_by(|have| have.name.as_str().cmp(name))
     }
 
-    fn set(&mut self, name: String, value: Attribute) {
+    fn set(&mut self, name: String, value: Attribute, exact: Option<i128>) {
         let hash = match &value {
             Attribute::One(Scalar::String(text)) => text_hash(text),
-            _ => 0,
+            _ => exact.map_or(0, |exact| exact.unsigned_abs() as u64),
         };
         match self.place_of(&name) {
             Ok(n) => self.entries[n] = Entry { name, value, hash },
@@ -235,7 +297,30 @@ impl Default for Subject {
     }
 }
 
+/// Whether a 64-bit integer is beyond what `f64` holds exactly.
+fn is_large(integer: i128) -> bool {
+    integer.unsigned_abs() > 1 << 53 && (i64::MIN.into()..=u64::MAX.into()).contains(&integer)
+}
+
 impl Entry {
+    fn large_integer(&self) -> Option<i128> {
+        match self.value {
+            Attribute::One(Scalar::Number(number)) if self.hash != 0 => {
+                Some(i128::from(self.hash) * number.signum() as i128)
+            }
+            _ => None,
+        }
+    }
+
+    /// The digits of a whole number.
+    pub(crate) fn decimal(&self) -> Option<Decimal> {
+        match (self.large_integer(), &self.value) {
+            (Some(exact), _) => Some(Decimal::write(exact)),
+            (None, Attribute::One(Scalar::Number(number))) => Decimal::of(*number),
+            _ => None,
+        }
+    }
+
     #[inline]
     pub(crate) fn borrow(&self) -> AttributeRef<'_> {
         match &self.value {
@@ -251,6 +336,20 @@ impl Entry {
 }
 
 impl Attribute {
+    /// Recognizes what converting an integer beyond 2^53 gives.
+    fn large_integer(&self) -> Option<i128> {
+        let Attribute::Many(values) = self else {
+            return None;
+        };
+        let [Scalar::Number(rounded), Scalar::String(digits)] = values.as_slice() else {
+            return None;
+        };
+        digits
+            .parse()
+            .ok()
+            .filter(|exact| is_large(*exact) && *exact as f64 == *rounded)
+    }
+
     /// Its size in bytes, numbers and booleans counted as eight.
     fn len(&self) -> usize {
         match self {
@@ -286,12 +385,6 @@ fn read_attribute(
     faults: &mut Faults,
 ) -> Option<Attribute> {
     let serde_json::Value::Array(items) = value else {
-        if value.is_object() {
-            faults.push(
-                at,
-                wrong("a string, number, boolean or list of these", value),
-            );
-        }
         return read_scalar(value).map(Attribute::One);
     };
     let mut values = Vec::with_capacity(items.len());
@@ -340,11 +433,31 @@ scalar_from! {
     u8 => |number| Scalar::Number(f64::from(number)),
     i32 => |number| Scalar::Number(f64::from(number)),
     u32 => |number| Scalar::Number(f64::from(number)),
-    // Exact to 2^53, the nearest number beyond.
-    i64 => |number| Scalar::Number(number as f64),
-    u64 => |number| Scalar::Number(number as f64),
-    usize => |number| Scalar::Number(number as f64),
 }
+
+macro_rules! integer_from {
+    ($($from:ty),*) => { $(
+        /// Exact to 2^53, the nearest number beyond.
+        impl From<$from> for Scalar {
+            fn from(integer: $from) -> Scalar {
+                Scalar::Number(integer as f64)
+            }
+        }
+
+        /// [`Scalar`] cannot hold an integer beyond 2^53, so that converts to a pair of the nearest
+        /// number and the digits. [`Subject::with`] stores the pair as one exact number.
+        impl From<$from> for Attribute {
+            fn from(integer: $from) -> Attribute {
+                match is_large(integer as i128) {
+                    true => Attribute::Many(vec![integer.into(), integer.to_string().into()]),
+                    false => Attribute::One(integer.into()),
+                }
+            }
+        }
+    )* };
+}
+
+integer_from!(i64, u64, usize);
 
 impl From<Scalar> for Attribute {
     fn from(value: Scalar) -> Attribute {
@@ -390,7 +503,7 @@ mod tests {
         let faults =
             read(json!({"o": {}, "l": [1, [2], {"x": 1}], "subject_key": "v"})).unwrap_err();
         let pointers: Vec<&str> = faults.iter().map(|fault| fault.pointer.as_str()).collect();
-        assert_eq!(pointers, ["/o", "/l/1", "/l/2", "/subject_key"]);
+        assert_eq!(pointers, ["/l/1", "/l/2", "/subject_key"]);
     }
 
     #[test]

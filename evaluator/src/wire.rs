@@ -40,6 +40,9 @@ pub const HEADER_VERSION: &str = "Pennon-Version";
 pub const HEADER_STALENESS_MS: &str = "Pennon-Staleness-Ms";
 /// Header: the node that answered.
 pub const HEADER_NODE: &str = "Pennon-Node";
+
+/// The request header that tells apart processes that use the same client id.
+pub const HEADER_CLIENT_INSTANCE: &str = "Pennon-Client-Instance";
 /// Header of a snapshot: the cluster that its version is of.
 pub const HEADER_CLUSTER: &str = "Pennon-Cluster";
 /// Header of a snapshot: the staleness bound of its environment in milliseconds.

@@ -89,7 +89,7 @@ fn compiled_evaluation_gives_every_answer() {
             count += 1;
         }
     }
-    assert_eq!(count, 1_172, "a theme or a decision is gone");
+    assert_eq!(count, 1_175, "a theme or a decision is gone");
 }
 
 fn fields(answer: &Value) -> impl Iterator<Item = &String> {

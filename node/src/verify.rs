@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Version};
+use pennon_evaluator::{EnvironmentKey, EvaluationState, StateKey, StateKind, Version};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::machine::{CompiledState, Machine, Since, View};
 use pennon_raft_store::plan::compile_one;
@@ -133,8 +133,13 @@ fn differs(
         Ok(here) => here,
         Err(why) => return Some(format!("{name} does not compile here: {why}")),
     };
+    // A state has explicit fallbacks only if it was written at feature level 3 or later.
+    let is_served = |state: &EvaluationState, served: &CompiledState| {
+        state.encode() == served.encoded.bytes()
+            || state.clone().with_explicit_fallbacks().encode() == served.encoded.bytes()
+    };
     match (here, served) {
-        (Some(state), Some(served)) if state.encode() != served.encoded.bytes() => {
+        (Some(state), Some(served)) if !is_served(&state, served) => {
             Some(format!("{name} compiles to other bytes here"))
         }
         (Some(state), Some(served)) if *state.uses() != *served.uses => Some(format!(

@@ -17,6 +17,7 @@
 //! |---|---|
 //! | 1 | all that the first release has: every kind of object, layers and experiments, states of format 1 |
 //! | 2 | tokens, and change sets that depend on one |
+//! | 3 | compiled rollouts end with their fallback variant, which the self-check of an older node would reject |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -30,7 +31,10 @@ pub const FIRST_LEVEL: u32 = 1;
 
 /// The level of this release. Whoever adds something that an older release cannot read adds a row
 /// to the list below and to the table above, and raises this.
-pub const FEATURE_LEVEL: u32 = 2;
+pub const FEATURE_LEVEL: u32 = 3;
+
+/// The level from which the leader writes explicit fallbacks into rollouts.
+pub(crate) const EXPLICIT_FALLBACKS: u32 = 3;
 
 /// What came after the first level, and with which.
 const BROUGHT: &[(Part, u32)] = &[(Part::Object(ObjectKind::Token), 2)];
@@ -220,7 +224,7 @@ mod tests {
             assert!(brought != FIRST.contains(&part), "{part:?} needs a level");
         }
         let levels = BROUGHT.iter().map(|(_, level)| *level);
-        assert_eq!(levels.max().unwrap_or(FIRST_LEVEL), FEATURE_LEVEL);
+        assert_eq!(levels.fold(EXPLICIT_FALLBACKS, u32::max), FEATURE_LEVEL);
         assert!(BROUGHT.iter().all(|(_, level)| *level > FIRST_LEVEL));
     }
 }

@@ -13,6 +13,7 @@
 //!
 //! Left out: when a batch is closed, proposed and answered (the node's Writer).
 
+mod bounds;
 mod derive;
 mod experiments;
 mod tokens;
@@ -32,6 +33,7 @@ use crate::command::{
     CompiledChange, Expected, Item, ObjectId, ObjectKind, Origin, Outcome, Refusal, Verdict, Write,
     WriteResult,
 };
+use crate::level::EXPLICIT_FALLBACKS;
 use crate::machine::{Machine, Object};
 use crate::window::Known;
 
@@ -321,6 +323,9 @@ impl Draft {
         self.check_level(features.of_writes(&decided.writes, &decided.compiled))?;
         next.put_compiled(self.version, &decided.compiled);
         self.check_references(&next, &decided, restores)?;
+        if !restores {
+            bounds::check_dependents(&self.machine, &next, &decided)?;
+        }
         experiments::check(&self.machine, &next, &decided, restores)?;
         if decided.bytes() > BATCH_BYTES_MAX {
             let what = "bytes of values and compiled states in one change set";
@@ -428,6 +433,10 @@ impl Draft {
             if state.is_none() && before.is_none() {
                 continue;
             }
+            let state = match next.level() >= EXPLICIT_FALLBACKS {
+                true => state.map(EvaluationState::with_explicit_fallbacks),
+                false => state,
+            };
             let uses = state.as_ref().map_or_else(Vec::new, EvaluationState::uses);
             let state = state.map(|state| EncodedState::new(&environment, &state).bytes().clone());
             changes.push(CompiledChange {
@@ -474,6 +483,9 @@ impl Draft {
             ObjectKind::Flag => {
                 let config = parse_flag(object.key(), value).map_err(invalid)?;
                 config.check_within(limits).map_err(invalid)?;
+                if !restores {
+                    bounds::check_nesting(&config).map_err(invalid)?;
+                }
                 match self.salt_of(object).filter(|was| *was != config.salt) {
                     Some(was) if !restores => Err(invalid(vec![salt_fault(&was)])),
                     _ => Ok(()),
@@ -588,16 +600,7 @@ impl Draft {
             if object.is_some_and(|policy| decided.switched.contains(&policy)) {
                 continue;
             }
-            let Some(here) = next.compiled(&change.environment) else {
-                continue;
-            };
-            // A layer or an experiment is named, but is no step of a chain.
-            let uses = |key: &StateKey| {
-                let uses = here.state(key).map(|state| state.uses.iter());
-                let uses = uses.into_iter().flatten();
-                let steps = uses.filter(|used| used.kind().has_state());
-                steps.cloned().collect::<Vec<_>>()
-            };
+            let uses = |key: &StateKey| bounds::dependencies(next, &change.environment, key);
             if uses(&change.key).is_empty() {
                 continue;
             }

@@ -9,13 +9,13 @@ use super::{
     BucketStep, ClauseStep, ExperimentStep, HoldoutStep, LayerStep, Outcome, RuleStep, STEPS_MAX,
     SegmentBy, SegmentStep, ShareStep, Step, VALUES_SHOWN_MAX,
 };
-use crate::bucket::{Decimal, whole};
+use crate::bucket::whole;
 use crate::decide::{Membership, Trace};
 use crate::evaluate::{Decision, Reason, VariantRef};
 use crate::ids::SegmentKey;
 use crate::instant::Instant;
 use crate::network::Networks;
-use crate::policy::{Algorithm, LAYER_SLOTS, SUBJECT_KEY};
+use crate::policy::{Algorithm, LAYER_SLOTS};
 use crate::readable::clause_json;
 use crate::semver::SemVer;
 use crate::state::{
@@ -96,13 +96,16 @@ impl<'a> Recorder<'a> {
     }
 
     fn attribute(&self, name: &str) -> Option<Value> {
+        if let Some(exact) = self.subject.large_integer(name) {
+            return Some(json!(exact));
+        }
         let shown = |value: &Scalar| match value {
             Scalar::String(text) => json!(text),
             Scalar::Number(number) => written(json!(number)),
             Scalar::Boolean(value) => json!(value),
         };
-        match (name, self.subject.attribute(name)) {
-            (SUBJECT_KEY, _) => Some(json!(self.subject.key())),
+        match (self.subject.is_key(name), self.subject.attribute(name)) {
+            (true, _) => Some(json!(self.subject.key())),
             (_, Some(Attribute::One(value))) => Some(shown(value)),
             (_, Some(Attribute::Many(values))) => Some(values.iter().map(shown).collect()),
             (_, None) => None,
@@ -111,13 +114,10 @@ impl<'a> Recorder<'a> {
 
     /// The text that is hashed.
     fn input(&self, by: &str, salt: &str) -> Option<String> {
-        let value = match (by, self.subject.attribute(by)) {
-            (SUBJECT_KEY, _) => self.subject.key().to_owned(),
+        let value = match (self.subject.is_key(by), self.subject.attribute(by)) {
+            (true, _) => self.subject.key().to_owned(),
             (_, Some(Attribute::One(Scalar::String(text)))) => text.clone(),
-            (_, Some(Attribute::One(Scalar::Number(number)))) => {
-                Decimal::of(*number)?.as_str().to_owned()
-            }
-            _ => return None,
+            _ => self.subject.decimal(by)?.as_str().to_owned(),
         };
         (!value.is_empty()).then(|| format!("{salt}{value}"))
     }
@@ -430,8 +430,8 @@ impl Trace for Recorder<'_> {
 impl Recorder<'_> {
     /// Says whether the subject has a value there of a type that the test compares.
     fn subject_has_usable(&self, name: &str, test: &TestState) -> bool {
-        match (name, self.subject.attribute(name)) {
-            (SUBJECT_KEY, _) => is_usable(test, &Scalar::String(self.subject.key().to_owned())),
+        match (self.subject.is_key(name), self.subject.attribute(name)) {
+            (true, _) => is_usable(test, &Scalar::String(self.subject.key().to_owned())),
             (_, Some(Attribute::One(value))) => is_usable(test, value),
             (_, Some(Attribute::Many(values))) => {
                 values.is_empty() || values.iter().any(|value| is_usable(test, value))

@@ -203,7 +203,9 @@ class Decider:
         salt = rollout.get("salt", self.world.flags[flag]["config"].get("salt", flag))
         place = self.bucket(rollout, salt, sum(one["weight"] for one in weights))
         if place is None:
-            return {**found, "variant": weights[-1]["variant"], "detail": "BUCKETING_KEY_MISSING"}
+            served = [one["variant"] for one in weights if one["weight"] > 0]
+            off = self.world.flags[flag]["config"]["off_variant"]
+            return {**found, "variant": off if off in served else served[-1], "detail": "BUCKETING_KEY_MISSING"}
         end = 0
         for one in weights:
             end += one["weight"]
@@ -215,6 +217,7 @@ class Decider:
         value = self.attribute(rollout.get("bucket_by", "subject_key"))
         if is_number(value):
             whole = float(value).is_integer() and abs(float(value)) <= EXACT_MAX
+            whole = whole or (isinstance(value, int) and -(2**63) <= value < 2**64)
             value = str(int(value)) if whole else None
         if not isinstance(value, str) or value == "":
             return None

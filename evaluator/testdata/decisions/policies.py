@@ -196,7 +196,7 @@ def rollouts():
 
 def bucketing_values():
     t = Theme("bucketing-values", "What can be bucketed: a text that is not empty, or a whole number in its decimal form. "
-              "Otherwise the last variant is served, and no exposure is due.")
+              "Otherwise the off variant is served if it has weight, else the last variant that has, and no exposure is due.")
     weights = shares(("red", 1), ("green", 1), ("blue", 0))
     t.flag("by-org", on(default={"rollout": {"bucket_by": "org", "salt": "s", "weights": weights}}), {**COLOURS, "track": True})
 
@@ -205,18 +205,19 @@ def bucketing_values():
 
     for value, text in [("acme", "acme"), ("42", "42"), (42, "42"), (42.0, "42"), (-7, "-7"), (0, "0"), (-0.0, "0"),
                         (1e15, "1000000000000000"), (2**53, "9007199254740992"), (-(2**53), "-9007199254740992"),
+                        (2**53 + 1, "9007199254740993"), (2**64 - 1, "18446744073709551615"), (-(2**63), "-9223372036854775808"),
                         (" ", " "), ("\u0000", "\u0000"), ("null", "null")]:
         why = "a text" if isinstance(value, str) else "a whole number in its decimal form: " + text
         t.decide("by-org", decided(text), why, org=value)
-    missing = "blue SPLIT BUCKETING_KEY_MISSING"
-    t.decide("by-org", missing, "not there: the last variant, even with a weight of 0")
-    for value, why in [(None, "null"), ("", "an empty text"), (0.5, "a fraction"), (2**53 + 2, "a number beyond 2^53"),
+    missing = "green SPLIT BUCKETING_KEY_MISSING"
+    t.decide("by-org", missing, "not there: the off variant has no weight, so the last variant that has")
+    for value, why in [(None, "null"), ("", "an empty text"), (0.5, "a fraction"), (2.0**53 + 2, "a float beyond 2^53"),
                        (1e300, "a number beyond 2^53"), (True, "a boolean"), (False, "a boolean"), (["acme"], "a list"),
                        ([], "an empty list")]:
         t.decide("by-org", missing, why + " cannot be bucketed", org=value)
     t.flag("in-rule", on(rules=[rule([], {"rollout": {"bucket_by": "org", "weights": shares(("on", 1), ("off", 1))}})]))
     t.decide("in-rule", "off SPLIT rule-1 BUCKETING_KEY_MISSING", "the rule has decided; the next one is not tried")
-    t.flag("key", on(default={"rollout": {"weights": shares(("on", 1), ("off", 1))}}))
+    t.flag("key", on(default={"rollout": {"weights": shares(("off", 99), ("on", 1))}}))
     t.decide("key", "off SPLIT BUCKETING_KEY_MISSING", "an empty key is no value either", key="")
     return t
 

@@ -287,12 +287,17 @@ impl Subject<'_> {
         let total = weights.iter().map(|w| w["weight"].as_u64().unwrap()).sum();
         let salt = rollout["salt"].as_str().or(config["salt"].as_str());
         let Some(bucket) = self.bucket(rollout, salt.unwrap_or(flag), total) else {
+            let served: Vec<&Value> = weights
+                .iter()
+                .filter(|w| w["weight"] != 0)
+                .map(|w| &w["variant"])
+                .collect();
+            let off = served
+                .iter()
+                .find(|variant| ***variant == config["off_variant"]);
             return Decision {
                 detail: Some("BUCKETING_KEY_MISSING"),
-                ..decision(
-                    weights.last().unwrap()["variant"].as_str().unwrap(),
-                    "SPLIT",
-                )
+                ..decision(off.or(served.last()).unwrap().as_str().unwrap(), "SPLIT")
             };
         };
         let mut cumulative = 0;
@@ -317,6 +322,9 @@ impl Subject<'_> {
             Some(Value::String(text)) => ("a text", Some(text)),
             Some(Value::Bool(_)) => ("a boolean", None),
             Some(Value::Array(_)) => ("a list", None),
+            Some(Value::Number(number)) if !number.is_f64() => {
+                ("a whole number", Some(number.to_string()))
+            }
             Some(Value::Number(number)) => match number.as_f64().unwrap() {
                 number if number.trunc() != number => ("a fraction", None),
                 number if number.abs() > 2_f64.powi(53) => ("too large a number", None),

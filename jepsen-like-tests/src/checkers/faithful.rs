@@ -140,7 +140,9 @@ impl<'a> Objects<'a> {
         let state = compile_flag(
             &config, config_at, &policy, policy_at, changed_at, self, limits,
         );
-        state.map(Some).map_err(|why| list(&why))
+        state
+            .map(|state| Some(state.with_explicit_fallbacks()))
+            .map_err(|why| list(&why))
     }
 
     fn segment(&self, policy: &GroundObject) -> Result<EvaluationState, String> {
