@@ -24,9 +24,10 @@ use crate::endpoint::{Connector, Endpoint, TcpConnector};
 use crate::error::Error;
 use crate::evaluation::StalePolicy;
 use crate::exposures::{self, Exposures};
-use crate::flags::{Client, Shared};
+use crate::flags::{Client, Shared, TaskGuard};
 use crate::held::Source;
 use crate::http1;
+use crate::process::Instance;
 use crate::readable;
 use crate::receipts::Receipts;
 use crate::session::{Polling, Session, Settings};
@@ -109,7 +110,7 @@ impl ClientBuilder {
         let environment = needed("PENNON_ENV")?;
         let token = match (set("PENNON_TOKEN"), set("PENNON_TOKEN_FILE")) {
             (Some(token), _) => Some(token),
-            (None, Some(path)) => Some(std::fs::read_to_string(&path).map_err(|e| {
+            (None, Some(path)) => Some(crate::read_text(&path).map_err(|e| {
                 Error::settings(format!("PENNON_TOKEN_FILE {path:?} cannot be read: {e}"))
             })?),
             (None, None) => None,
@@ -145,7 +146,13 @@ impl ClientBuilder {
 
     /// Sets the token, if the cluster wants one: the text, or the content of the file that has it.
     pub fn token(mut self, token: impl Into<String>) -> ClientBuilder {
-        self.token = Some(token.into().trim().to_owned());
+        self.token = Some(
+            token
+                .into()
+                .trim_start_matches('\u{feff}')
+                .trim()
+                .to_owned(),
+        );
         self
     }
 
@@ -205,8 +212,7 @@ impl ClientBuilder {
 
     /// Sets the name by which nodes know this client and list it among those who have applied a
     /// version, or have not: 1 to 256 bytes. Unless set it is made of the host's name, the process id
-    /// and some random digits. Two clients must not share one, nor a process with the one that replaces it:
-    /// receipts go by the name, and would credit the new one with what the old one had applied.
+    /// and some random digits. It need not be unique: nodes keep the receipts of each client apart.
     pub fn client_id(mut self, client_id: impl Into<String>) -> ClientBuilder {
         self.client_id = Some(client_id.into());
         self
@@ -343,7 +349,8 @@ impl ClientBuilder {
         driver.bootstrap = bootstrap;
         let shared = Arc::clone(&driver.shared);
         let (alive, gone) = oneshot::channel();
-        runtime.spawn(driver.run(gone));
+        let guard = TaskGuard(Arc::downgrade(&shared));
+        runtime.spawn(driver.run(gone, guard));
         Ok(Client::new(shared, alive))
     }
 
@@ -408,6 +415,7 @@ impl ClientBuilder {
             application,
             client_id,
             token,
+            instance: Instance::new(seed),
             link: Link::Closed,
             offers,
             receipts: Receipts::default(),
@@ -435,7 +443,9 @@ fn bootstrap_of(bytes: &[u8], identity: &Identity) -> Result<Restored, Error> {
         let source = Source::Bootstrap;
         return Ok(Restored { source, ..read });
     }
-    let answer = readable::answer(bytes, &identity.environment).map_err(|e| refused(&e))?;
+    let text = pennon_evaluator::decode_text(bytes).map_err(|e| refused(&e))?;
+    let answer =
+        readable::answer(text.as_bytes(), &identity.environment).map_err(|e| refused(&e))?;
     let config = match answer {
         readable::Answer::Full(config) => config,
         readable::Answer::Changes(delta) => {

@@ -55,15 +55,19 @@ impl Change {
 /// ```
 #[derive(Clone, Debug)]
 pub struct Changes {
+    ended: watch::Receiver<bool>,
     held: watch::Receiver<Option<Arc<Held>>>,
     /// What the reader knows of.
     seen: Option<Arc<Held>>,
 }
 
 impl Changes {
-    pub(crate) fn new(mut held: watch::Receiver<Option<Arc<Held>>>) -> Changes {
+    pub(crate) fn new(
+        mut held: watch::Receiver<Option<Arc<Held>>>,
+        ended: watch::Receiver<bool>,
+    ) -> Changes {
         let seen = held.borrow_and_update().clone();
-        Changes { held, seen }
+        Changes { ended, held, seen }
     }
 
     /// Waits for the next change: all flags at first, if there was no state when this began. Changes
@@ -74,7 +78,11 @@ impl Changes {
     /// came whole, all states of the environment are compared: some milliseconds for ten thousand.
     pub async fn next(&mut self) -> Option<Change> {
         loop {
-            self.held.changed().await.ok()?;
+            tokio::select! {
+                biased;
+                changed = self.held.changed() => changed.ok()?,
+                _ = self.ended.wait_for(|ended| *ended) => return None,
+            }
             let Some(now) = self.held.borrow_and_update().clone() else {
                 continue;
             };

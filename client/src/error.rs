@@ -283,6 +283,16 @@ impl Error {
         Error::new(Kind::Stopped, "the client is stopped".to_owned())
     }
 
+    pub(crate) fn task_ended() -> Error {
+        let why = "the client's background task ended; keep its tokio runtime alive, or create a new client";
+        Error::new(Kind::Stopped, why.to_owned())
+    }
+
+    pub(crate) fn forked() -> Error {
+        let why = "this client was inherited through fork and gets no updates; create a new client in the child process";
+        Error::new(Kind::Stopped, why.to_owned())
+    }
+
     /// Makes the error for an answer that is no success.
     pub(crate) fn refused(status: StatusCode, version: Option<Version>, body: &[u8]) -> Error {
         let problem = Problem::parse(body);

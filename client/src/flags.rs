@@ -8,7 +8,7 @@
 //! (the evaluator).
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use pennon_evaluator::{Freshness, Subject, Version};
@@ -38,6 +38,22 @@ pub(crate) struct Shared {
     /// The state as it was when its version or content last changed; none before the first snapshot.
     changed: watch::Sender<Option<Arc<Held>>>,
     reports: watch::Sender<Report>,
+    /// The basis of a status after a fork, where the lock of `reports` may be held for ever.
+    initial: Report,
+    /// Whether the background task has ended.
+    ended: watch::Sender<bool>,
+}
+
+/// Owned by the background task. Tells the clients when it ends, even by a panic or with its runtime.
+pub(crate) struct TaskGuard(pub(crate) Weak<Shared>);
+
+impl Drop for TaskGuard {
+    fn drop(&mut self) {
+        if let Some(shared) = self.0.upgrade() {
+            shared.show(|report| report.stop(Error::task_ended()));
+            shared.ended.send_replace(true);
+        }
+    }
 }
 
 impl Shared {
@@ -54,7 +70,22 @@ impl Shared {
             exposures: Arc::clone(&first.exposures),
             current: Current::default(),
             changed: watch::Sender::new(None),
+            initial: first.clone(),
+            ended: watch::Sender::new(false),
             reports: watch::Sender::new(first),
+        }
+    }
+
+    /// Waits for an update, or fails once the background task has ended.
+    async fn while_running<T, E>(
+        &self,
+        update: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, Error> {
+        let mut ended = self.ended.subscribe();
+        tokio::select! {
+            biased;
+            update = update => update.map_err(|_| Error::stopped()),
+            _ = ended.wait_for(|ended| *ended) => Err(Error::task_ended()),
         }
     }
 
@@ -121,6 +152,7 @@ fn renew<T>(value: &watch::Sender<T>, change: impl FnOnce(&mut T) -> bool) -> bo
 /// Decides flags inside the application.
 ///
 /// Cloning is cheap and clones share everything; the stream ends when the last one is dropped.
+/// A client inherited through `fork` reports STALE: create a new one in the child process.
 ///
 /// ```no_run
 /// use pennon_client::{Client, Subject};
@@ -276,7 +308,7 @@ impl Client {
         let ready = self.wait_until(timeout, |have| have.is_some()).await;
         ready.map(|_| ()).map_err(|late| {
             let what = format!("no snapshot after {timeout:?}");
-            let last = self.shared.reports.borrow().last_error.clone();
+            let last = self.status().last_error;
             match late.is_timeout() {
                 true => last.unwrap_or(late).during(&what),
                 false => late,
@@ -293,11 +325,13 @@ impl Client {
         let mut reports = self.shared.reports.subscribe();
         let fresh = |report: &Report| report.at(self.shared.clock.now()).is_fresh();
         let what = format!("no fresh state after {timeout:?}");
-        match tokio::time::timeout(timeout, reports.wait_for(fresh)).await {
+        match tokio::time::timeout(timeout, self.shared.while_running(reports.wait_for(fresh)))
+            .await
+        {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(Error::stopped()),
+            Ok(Err(why)) => Err(why),
             Err(_) => {
-                let last = self.shared.reports.borrow().last_error.clone();
+                let last = self.status().last_error;
                 Err(last.map_or_else(|| Error::timed_out(&what), |last| last.during(&what)))
             }
         }
@@ -340,9 +374,9 @@ impl Client {
         let version = |held: &Option<Arc<Held>>| held.as_ref().map(|held| held.snapshot.version());
         let mut changed = self.shared.changed.subscribe();
         let waiting = changed.wait_for(|held| enough(version(held)));
-        match tokio::time::timeout(timeout, waiting).await {
+        match tokio::time::timeout(timeout, self.shared.while_running(waiting)).await {
             Ok(Ok(held)) => Ok(version(&held)),
-            Ok(Err(_)) => Err(Error::stopped()),
+            Ok(Err(why)) => Err(why),
             Err(_) => Err(Error::timed_out(format!("nothing came within {timeout:?}"))),
         }
     }
@@ -350,6 +384,12 @@ impl Client {
     /// Returns where the client is connected, what it holds and how old that is.
     pub fn status(&self) -> Status {
         let now = self.shared.clock.now();
+        if let Some(held) = self.shared.current.get().filter(|held| held.is_inherited()) {
+            let mut report = self.shared.initial.clone();
+            report.held = Some(held);
+            report.stop(Error::forked());
+            return report.at(now);
+        }
         self.shared.reports.borrow().at(now)
     }
 
@@ -414,7 +454,10 @@ impl Client {
     /// Watches for changes of flags, from what is held now on. Versions at which nothing changed in
     /// the environment are not reported.
     pub fn changes(&self) -> Changes {
-        Changes::new(self.shared.changed.subscribe())
+        Changes::new(
+            self.shared.changed.subscribe(),
+            self.shared.ended.subscribe(),
+        )
     }
 }
 

@@ -10,6 +10,7 @@ use pennon_evaluator::{AgeBound, Freshness, Snapshot, judge};
 
 use crate::cache::Restored;
 use crate::clock::Clock;
+use crate::process::Process;
 
 /// An age of which nothing is known: longer than any bound.
 const AGE_UNKNOWN: Duration = Duration::MAX;
@@ -35,6 +36,8 @@ pub(crate) struct Held {
     /// None when it is not known which cluster this is a state of.
     pub(crate) cluster_id: Option<Arc<str>>,
     pub(crate) source: Source,
+    /// The process that received the proof.
+    process: Process,
     proof: AgeBound,
     /// The staleness bound of the environment.
     environment_bound: Duration,
@@ -60,6 +63,7 @@ impl Held {
             environment_bound,
             bound: environment_bound,
             fresh_until: None,
+            process: Process::default(),
         };
         held.set_bound(environment_bound, bound_max);
         held
@@ -75,6 +79,7 @@ impl Held {
             environment_bound: restored.bound,
             bound: restored.bound,
             fresh_until: None,
+            process: Process::default(),
         };
         held.set_bound(restored.bound, bound_max);
         held
@@ -95,12 +100,21 @@ impl Held {
 
     /// How old the state can at most be; none when nothing is known about that.
     pub(crate) fn age_max(&self, now: Duration) -> Option<Duration> {
-        Some(self.proof.age_max(now)).filter(|age| *age != AGE_UNKNOWN)
+        Some(self.proof().age_max(now)).filter(|age| *age != AGE_UNKNOWN)
     }
 
     /// What is proved about the age of the state.
     pub(crate) fn proof(&self) -> AgeBound {
-        self.proof
+        match self.is_inherited() {
+            true => AgeBound::new(Duration::ZERO, Duration::ZERO, AGE_UNKNOWN), // I5
+            false => self.proof,
+        }
+    }
+
+    /// Whether a node proved this state fresh to the process that the caller was forked from.
+    #[inline]
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.process.has_forked() && self.source == Source::Node
     }
 
     /// The staleness bound: that of the environment, or the caller's if it is stricter.
@@ -110,6 +124,7 @@ impl Held {
 
     pub(crate) fn set_proof(&mut self, proof: AgeBound) {
         self.proof = proof;
+        self.process = Process::default();
         self.fresh_until = proof.fresh_until(self.bound);
     }
 
@@ -121,7 +136,7 @@ impl Held {
     }
 
     pub(crate) fn freshness(&self, now: Duration) -> (Duration, Freshness) {
-        let age = self.proof.age_max(now);
+        let age = self.proof().age_max(now);
         (age, judge(age, self.bound)) // I5
     }
 
@@ -130,7 +145,7 @@ impl Held {
     #[inline]
     pub(crate) fn judge_by(&self, clock: &dyn Clock) -> (Duration, Freshness) {
         let at_latest = clock.now_at_latest();
-        if self.fresh_until.is_some_and(|until| at_latest <= until) {
+        if self.fresh_until.is_some_and(|until| at_latest <= until) && !self.is_inherited() {
             return (at_latest, Freshness::Fresh); // I5
         }
         let now = clock.now();

@@ -68,6 +68,7 @@ mod http1;
 #[cfg(feature = "openfeature")]
 pub mod openfeature;
 mod polling;
+mod process;
 mod readable;
 mod receipts;
 mod session;
@@ -77,6 +78,7 @@ mod socket;
 mod states;
 mod status;
 pub mod testing;
+mod text_file;
 mod tls;
 mod transport;
 
@@ -96,3 +98,4 @@ pub use pennon_evaluator::{
 };
 pub use session::Polling;
 pub use status::{Counters, Status, StatusWatch};
+pub use text_file::read_text;

@@ -41,10 +41,10 @@
 //! refused, not rounded. Within an object it is what it was written as (`1` or `1.0`). The SDK has no `null`: a field that is
 //! `null` is not there, and an object with a list that has one is refused.
 //!
-//! The targeting key is the subject key. Without one a subject gets the last variant of a rollout by subject key, and the
+//! The targeting key is the subject key. Without one a subject gets the fallback variant of a rollout by subject key, and the
 //! metadata say so. Custom fields are attributes: a date as its milliseconds since 1970, which `before` and `after` read. A list
 //! is given as `Arc::new(Attribute::from(["beta", "staff"]))`, an [`Attribute`] in the place of a structure, since the SDK has
-//! none. Other structures are left out: no rule can be about them.
+//! none. The fields of a `StructValue` become dotted attributes such as `org.plan`; other structures are ignored.
 //!
 //! Left out: events, which the SDK does not have yet; [`Client::changes`] does.
 
@@ -58,7 +58,9 @@ use open_feature::{
     EvaluationContext, EvaluationContextFieldValue, EvaluationError, EvaluationErrorCode,
     EvaluationReason, EvaluationResult, FlagMetadata, StructValue, Value,
 };
-use pennon_evaluator::{Attribute, Detail, Freshness, Reason as Decided, Subject, ValueRef};
+use pennon_evaluator::{
+    Attribute, Detail, Freshness, Reason as Decided, Scalar, Subject, ValueRef,
+};
 
 use crate::builder::CONNECT_DEADLINE_DEFAULT;
 use crate::evaluation::{Evaluation, Reason};
@@ -184,10 +186,48 @@ impl FeatureProvider for Provider {
 fn subject(context: &EvaluationContext) -> Subject {
     let key = context.targeting_key.clone().unwrap_or_default();
     let fields = context.custom_fields.iter();
+    let structs = fields.clone().filter_map(|(name, value)| match value {
+        EvaluationContextFieldValue::Struct(value) => Some((name, value.downcast_ref()?)),
+        _ => None,
+    });
+    let subject = structs.fold(Subject::new(key), |subject, (name, value)| {
+        with_struct(subject, name, value)
+    });
     let attributes = fields.filter_map(|(name, value)| Some((name, attribute(value)?)));
-    attributes.fold(Subject::new(key), |subject, (name, value)| {
-        subject.with(name, value)
-    })
+    attributes.fold(subject, |subject, (name, value)| subject.with(name, value))
+}
+
+/// Adds the fields of a structure under dotted names. A less deeply nested field wins, as on a node.
+fn with_struct(mut subject: Subject, prefix: &str, value: &StructValue) -> Subject {
+    let scalar = |value: &Value| match value {
+        Value::Bool(value) => Some(Scalar::from(*value)),
+        Value::Int(value) => Some((*value).into()),
+        Value::Float(value) => value.is_finite().then(|| (*value).into()),
+        Value::String(value) => Some(value.into()),
+        Value::Array(_) | Value::Struct(_) => None,
+    };
+    let mut fields: Vec<_> = value.fields.iter().collect();
+    fields.sort_by_key(|(name, value)| (!value.is_struct(), *name));
+    for (name, value) in fields {
+        let name = format!("{prefix}.{name}");
+        let attribute = match value {
+            Value::Struct(inner) => {
+                subject = with_struct(subject, &name, inner);
+                None
+            }
+            Value::Array(items) => items
+                .iter()
+                .map(scalar)
+                .collect::<Option<_>>()
+                .map(Attribute::Many),
+            Value::Int(exact) => Some((*exact).into()),
+            value => scalar(value).map(Attribute::One),
+        };
+        if let Some(attribute) = attribute {
+            subject = subject.with(name, attribute);
+        }
+    }
+    subject
 }
 
 /// What a rule can be about; nothing else reaches a node from other languages either.
@@ -318,5 +358,19 @@ mod tests {
             .with("since", millis)
             .with("groups", groups);
         assert_eq!(subject(&context), expected);
+    }
+
+    #[test]
+    fn a_structure_gives_the_same_subject_as_json_does_on_a_node() {
+        let json = serde_json::json!({"org": {"plan": "pro", "id": i64::MAX, "a.b": 1, "a": {"b": 2, "c": ["x"]}}});
+        let Some(Value::Struct(org)) = converted(json["org"].clone()) else {
+            panic!("not a structure");
+        };
+        let context =
+            EvaluationContext::default().with_custom_field("org", std::sync::Arc::new(org));
+        assert_eq!(
+            Ok(subject(&context)),
+            Subject::from_json("", json.as_object().unwrap())
+        );
     }
 }

@@ -225,6 +225,7 @@ fn wrong(why: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
     use serde_json::json;
 
     use super::*;
@@ -374,5 +375,50 @@ mod tests {
             refusal.to_string().contains("of environment production"),
             "{refusal}"
         );
+    }
+
+    /// Operators with values from the edges of what the compiler accepts.
+    fn any_clause() -> impl Strategy<Value = Value> {
+        let text = |op: &'static str, pattern: &'static str| {
+            pattern.prop_map(move |text| (op, json!(text)))
+        };
+        let op_and_value = prop_oneof![
+            (-(1_i64 << 53)..=1 << 53).prop_map(|millis| ("before", json!(millis))),
+            any::<f64>().prop_map(|number| ("after", json!(number))),
+            any::<f64>().prop_map(|number| ("in", json!(number))),
+            text(
+                "after",
+                "(0000-01-01|9999-12-31)T[01][0-9]:59:60\\.[0-9]{1,11}(Z|[+-]2[0-3]:59)"
+            ),
+            text(
+                "semver_eq",
+                "v?[1-9][0-9]{0,19}(\\.[0-9]){0,2}(-[a1-]{1,25}(\\.0)?)?(\\+b)?"
+            ),
+            text(
+                "in_cidr",
+                "(::|::ffff:|64:ff9b::)?[0-9](\\.[0-9]){3}(/1?[0-9]{1,2})?"
+            ),
+            text("contains", "(?s:.){0,8}"),
+        ];
+        op_and_value.prop_map(|(op, value)| json!({"attribute": "a", "op": op, "values": [value]}))
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2_000))]
+
+        #[test]
+        fn whatever_compiles_is_read_back_from_json_and_from_bytes(clause in any_clause()) {
+            let policy = json!({"rules": [{"when": [clause]}]});
+            let (key, at) = ("s".parse().unwrap(), version(1));
+            let state = SegmentPolicy::parse(&policy.to_string()).and_then(|parsed| {
+                compile_segment(&key, &parsed, at, at, &Named::by(&policy), &Limits::GREATEST)
+            });
+            prop_assume!(state.is_ok());
+            let encoded = EncodedState::new(&environment(), state.as_ref().unwrap());
+            prop_assert_eq!(encoded.decode().ok(), state.ok());
+            let snapshot = ConfigSnapshot::new(environment(), at, vec![encoded]).unwrap();
+            let read = read(&snapshot.to_json().unwrap()).unwrap();
+            prop_assert!(matches!(read, Answer::Full(read) if read.digest() == snapshot.digest()));
+        }
     }
 }

@@ -150,6 +150,12 @@ impl Report {
         }
     }
 
+    /// Records that no more updates will come.
+    pub(crate) fn stop(&mut self, why: Error) {
+        (self.connected_since, self.polling) = (None, false);
+        self.last_error = Some(why);
+    }
+
     // The report is brought up to date after every event, so what is as it was is not copied. Each of
     // these takes a part over and says whether a watcher should hear of it.
 

@@ -81,6 +81,9 @@ mod with {
                     Error::settings(format!("a root certificate: {why}"))
                 };
                 let before = roots.len();
+                let decoded = pennon_evaluator::decode_text(text);
+                // Comments around PEM blocks may be in any encoding.
+                let text = decoded.as_deref().map_or(&text[..], str::as_bytes);
                 for certificate in CertificateDer::pem_slice_iter(text) {
                     let certificate = certificate.map_err(|e| refused(&e))?;
                     roots.add(certificate).map_err(|e| refused(&e))?;

@@ -26,7 +26,9 @@ use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
 use pennon_evaluator::Version;
-use pennon_evaluator::wire::{FrameDecoder, HEADER_NODE, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES};
+use pennon_evaluator::wire::{
+    FrameDecoder, HEADER_CLIENT_INSTANCE, HEADER_NODE, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
+};
 use tokio::sync::oneshot;
 
 use crate::alarm::Alarm;
@@ -35,9 +37,10 @@ use crate::cache::{Cache, Restored};
 use crate::endpoint::{Connector, Endpoint};
 use crate::error::Error;
 use crate::exposures;
-use crate::flags::Shared;
+use crate::flags::{Shared, TaskGuard};
 use crate::http1::{self, Connection, Outgoing, PROBLEM_LEN_MAX};
 use crate::polling::Poll;
+use crate::process::Instance;
 use crate::receipts::Receipts;
 use crate::session::{Attempt, Effect, Event, Polled, ReceiptId, Session};
 
@@ -57,6 +60,7 @@ pub(crate) struct Driver {
     pub(crate) environment: String,
     pub(crate) application: Option<String>,
     pub(crate) client_id: String,
+    pub(crate) instance: Instance,
     pub(crate) token: Option<HeaderValue>,
     pub(crate) link: Link,
     pub(crate) offers: Offers,
@@ -71,7 +75,7 @@ pub(crate) struct Driver {
 
 impl Driver {
     /// Runs until the last client is gone, or it is dropped.
-    pub(crate) async fn run(mut self, mut gone: oneshot::Receiver<()>) {
+    pub(crate) async fn run(mut self, mut gone: oneshot::Receiver<()>, _guard: TaskGuard) {
         self.restore().await;
         let mut now = self.tell(Event::Start);
         let mut alarm = Alarm::new();
@@ -93,6 +97,14 @@ impl Driver {
                 event = saved(&mut self.cache) => event,
                 () = self.exposures.next() => Event::Tick,
             };
+            if self.instance.renew_after_fork() {
+                // A single-threaded runtime can go on in the child. The connections are the
+                // parent's; the session opens new ones when they stay silent.
+                (self.link, self.receipts) = (Link::Closed, Receipts::default());
+                if matches!(event, Event::Message { .. } | Event::Polled { .. }) {
+                    continue;
+                }
+            }
             is_message = matches!(event, Event::Message { .. } | Event::Bytes { .. });
             now = self.tell(event);
         }
@@ -285,7 +297,9 @@ impl Driver {
 
     /// The headers of every request.
     fn headers(&self) -> HeaderMap {
-        http1::headers(self.token.as_ref())
+        let mut headers = http1::headers(self.token.as_ref());
+        headers.insert(HEADER_CLIENT_INSTANCE, self.instance.header());
+        headers
     }
 
     fn stream_request(&self, since: Option<Version>, cluster_id: Option<&str>) -> Outgoing {

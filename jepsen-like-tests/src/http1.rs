@@ -320,8 +320,8 @@ impl Call {
             if let Some(authorization) = authorization {
                 headers.insert(http::header::AUTHORIZATION, authorization.clone());
             }
-            headers.extend(self.headers.clone());
             headers.insert(http::header::HOST, host.clone());
+            headers.extend(self.headers.clone());
         }
         request
             .body(Full::new(self.body.clone()))

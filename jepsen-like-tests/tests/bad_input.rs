@@ -448,17 +448,17 @@ async fn garbage_over_http_is_answered_and_the_cluster_goes_on() {
 async fn bytes_that_are_no_requests(address: &str) {
     let head = |rest: &str| {
         format!(
-            "PUT {} HTTP/1.1\r\nhost: a\r\nif-match: *\r\ncontent-type: application/json\r\n{rest}",
+            "PUT {} HTTP/1.1\r\nhost: localhost\r\nif-match: *\r\ncontent-type: application/json\r\n{rest}",
             path_of("kept")
         )
     };
     let body = flag_config("never").to_string();
     let huge = format!(
-        "GET /livez HTTP/1.1\r\nhost: a\r\nx: {}\r\n\r\n",
+        "GET /livez HTTP/1.1\r\nhost: localhost\r\nx: {}\r\n\r\n",
         "x".repeat(2 << 20)
     );
     let many = format!(
-        "GET /livez HTTP/1.1\r\nhost: a\r\n{}\r\n",
+        "GET /livez HTTP/1.1\r\nhost: localhost\r\n{}\r\n",
         "x: y\r\n".repeat(5_000)
     );
     let cases: Vec<(&str, Vec<u8>)> = vec![
@@ -528,8 +528,8 @@ async fn half_requests_do_not_hold_up_others(address: &str) {
     for n in 0..200 {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let half: &[u8] = match n % 2 {
-            0 => b"PUT /v1/flags/kept HTTP/1.1\r\nhost: a\r\nif-ma",
-            _ => b"PUT /v1/flags/kept HTTP/1.1\r\nhost: a\r\nif-match: *\r\ncontent-type: application/json\r\ncontent-length: 100\r\n\r\n{",
+            0 => b"PUT /v1/flags/kept HTTP/1.1\r\nhost: localhost\r\nif-ma",
+            _ => b"PUT /v1/flags/kept HTTP/1.1\r\nhost: localhost\r\nif-match: *\r\ncontent-type: application/json\r\ncontent-length: 100\r\n\r\n{",
         };
         stream.write_all(half).await.unwrap();
         held.push(stream);

@@ -169,7 +169,7 @@ async fn stalled(address: &str, n: usize) -> TcpStream {
     socket.set_recv_buffer_size(4_096).unwrap();
     let mut stream = socket.connect(address.parse().unwrap()).await.unwrap();
     let request = format!(
-        "GET /v1/environments/e/stream?client=stalled-{n} HTTP/1.1\r\nhost: a\r\naccept: {MEDIA_TYPE_FRAMES}\r\n\r\n"
+        "GET /v1/environments/e/stream?client=stalled-{n} HTTP/1.1\r\nhost: localhost\r\naccept: {MEDIA_TYPE_FRAMES}\r\n\r\n"
     );
     stream.write_all(request.as_bytes()).await.unwrap();
     stream

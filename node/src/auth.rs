@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use pennon_evaluator::{SecretHash, Token, TokenId, TokenKind};
+use pennon_evaluator::{SecretHash, Setting, Token, TokenId, TokenKind};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Ask, AskedWrite};
@@ -217,6 +217,8 @@ impl Caller {
         match (token.kind, object.kind()) {
             (TokenKind::Admin, _) => true,
             (TokenKind::Server | TokenKind::Browser, _) | (_, ObjectKind::Token) => false,
+            // Retention can erase the audit log.
+            (_, ObjectKind::Setting) if object.key() == Setting::History.as_str() => false,
             (TokenKind::Writer, _) => match object.environment() {
                 Some(environment) => token.covers(environment.as_str()),
                 None => token.covers_all(),
@@ -241,6 +243,12 @@ impl Caller {
             Self::Operator => Some(OPERATOR.to_owned()),
             Self::Holder(token) => Some(format!("{HOLDER}{}", token.id)),
         }
+    }
+
+    /// Returns `alice` for the actor `token/ID (alice)` or `operator (alice)`.
+    pub(crate) fn claimed_name(actor: &str) -> Option<&str> {
+        let (_, name) = actor.split_once(" (").filter(|_| Self::is_taken(actor))?;
+        name.strip_suffix(')')
     }
 
     /// Whether a name that somebody gives himself is one of those above.

@@ -21,8 +21,11 @@ use pennon_raft_store::raft::{Change, MemberStatus};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use self::evaluators::{Known, evaluators};
 use crate::core::Core;
-use crate::hub::receipts::{Count, Present, Roll};
+use crate::hub::receipts::{Count, Present, Roll, client_id};
+
+mod evaluators;
 
 /// How often all that the members know is put together while they wait, each for those who are connected
 /// to it: behind a balancer a receipt comes to another one.
@@ -167,6 +170,8 @@ impl Delivery {
 struct Heard {
     name: String,
     said: Option<Said>,
+    /// When the answer arrived, on this node's clock.
+    at: Duration,
     /// Who was connected to it, when it does not answer.
     remembered: Present,
     /// Who was connected to it before it restarted.
@@ -194,53 +199,6 @@ impl Heard {
 /// the bound is still fresh, so it is over only after that. (I5)
 fn left_of(bound: u64, passed: u64) -> u64 {
     (bound + 1).saturating_sub(passed)
-}
-
-/// What the members together say of one evaluator.
-struct Known {
-    version: Version,
-    connected: bool,
-    seen_ms: u64,
-    node: String,
-}
-
-/// What they say of each.
-fn evaluators(heard: &[Heard]) -> BTreeMap<String, Known> {
-    let mut by_id: BTreeMap<String, Known> = BTreeMap::new();
-    for member in heard {
-        let said = member.said.iter();
-        for said in said.flat_map(|said| &said.count.evaluators) {
-            let one = by_id.entry(said.id.clone()).or_insert_with(|| Known {
-                version: Version::ZERO,
-                connected: false,
-                seen_ms: u64::MAX,
-                node: member.name.clone(),
-            });
-            // It went from one node to another: where it is now counts, and the newest receipt.
-            if (said.connected, one.seen_ms) > (one.connected, said.seen_ms) {
-                one.node.clone_from(&member.name);
-            }
-            one.version = one.version.max(said.version);
-            one.connected |= said.connected;
-            one.seen_ms = one.seen_ms.min(said.seen_ms);
-        }
-    }
-    for member in heard {
-        for id in &member.lost.present.evaluators {
-            let known = by_id.entry(id.clone()).or_insert_with(|| Known {
-                version: Version::ZERO,
-                connected: false,
-                seen_ms: member.lost.noticed_ms,
-                node: member.name.clone(),
-            });
-            // Another one may have known it long ago.
-            if !known.connected && member.lost.noticed_ms < known.seen_ms {
-                known.seen_ms = member.lost.noticed_ms;
-                known.node.clone_from(&member.name);
-            }
-        }
-    }
-    by_id
 }
 
 /// Puts the answers of all members together. `bound` is the staleness bound and `left` what is left
@@ -293,7 +251,7 @@ fn merge(
             continue;
         }
         delivery.laggards.push(Laggard {
-            id,
+            id: client_id(&id).to_owned(),
             environment: environment.clone(),
             node: one.node,
             version: one.version,
@@ -334,7 +292,7 @@ fn unreachable(
         }
         let known = by_id.remove(id);
         lost.push(Laggard {
-            id: id.clone(),
+            id: client_id(id).to_owned(),
             environment: environment.clone(),
             node: member.name.clone(),
             version: known.as_ref().map_or(Version::ZERO, |one| one.version),
@@ -475,6 +433,7 @@ impl Core {
                 },
                 lost: self.rolls.lost(member.id, environment, self.now()),
                 said,
+                at: self.now(),
             }
         });
         let mut heard = join_all(heard).await;
@@ -517,7 +476,7 @@ impl Core {
             let _ = tokio::time::timeout_at(deadline, delivered).await;
         }
         self.note_members();
-        let mut count = receipts.count(environment, self.now());
+        let mut count = receipts.report(environment, self.now());
         // Whoever asks may have been started after a member that told a greater one. (I5)
         let elsewhere = self.rolls.bound_ms(environment, self.now());
         count.bound_ms = count.bound_ms.max(elsewhere);
@@ -648,6 +607,7 @@ mod tests {
 
     fn heard(name: &str, evaluators: Vec<Known>) -> Heard {
         Heard {
+            at: Duration::ZERO,
             name: name.into(),
             said: Some(Said {
                 applied: true,
@@ -688,9 +648,15 @@ mod tests {
         let heard = vec![
             heard(
                 "n1",
-                vec![known("a", 6, false, 5_000), known("b", 7, false, 100)],
+                vec![
+                    known("a", 6, false, 5_000),
+                    known("b\u{1f}1", 7, false, 100),
+                ],
             ),
-            heard("n2", vec![known("a", 7, true, 10), known("b", 0, true, 10)]),
+            heard(
+                "n2",
+                vec![known("a", 7, true, 10), known("b\u{1f}1", 0, true, 10)],
+            ),
         ];
         let found = merge(&e(), v(7), heard, 10_000, 9_000);
         assert_eq!((found.connected, found.acknowledged), (2, 2));
@@ -761,7 +727,7 @@ mod tests {
         let expected = [
             ("late", "n2", 6, "connected", 9_000),
             ("cut", "n2", 0, "disconnected", 7_501),
-            ("old", "n2", 6, "disconnected", 7_501),
+            ("old", "n2", 0, "disconnected", 7_501),
         ];
         assert_eq!(laggards(&found), expected);
         assert_eq!(found.nodes[1].doubt_ms, 7_001);
@@ -786,6 +752,7 @@ mod tests {
     #[test]
     fn those_of_a_silent_node_are_named_unless_they_are_elsewhere() {
         let silent = Heard {
+            at: Duration::ZERO,
             name: "n3".into(),
             said: None,
             remembered: Present {
@@ -835,6 +802,7 @@ mod tests {
     #[test]
     fn a_silent_node_without_evaluators_still_leaves_a_doubt() {
         let silent = Heard {
+            at: Duration::ZERO,
             name: "n3".into(),
             said: None,
             remembered: Present::default(),

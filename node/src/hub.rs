@@ -304,6 +304,7 @@ pub struct Streaming {
 
 /// What a stream's client may say.
 pub(crate) struct Receiving {
+    stream: u64,
     hub: Arc<Hub>,
     environment: EnvironmentKey,
     client: Option<Arc<str>>,
@@ -318,7 +319,7 @@ impl Receiving {
         // Nobody has what this node, from which it would have it, does not have.
         let version = version.min(self.hub.source.raft.view().version());
         let (receipts, now) = (&self.hub.receipts, self.hub.source.clock.monotonic());
-        receipts.acknowledge(&self.environment, client, version, now);
+        receipts.acknowledge_on(Some(self.stream), &self.environment, client, version, now);
     }
 }
 
@@ -337,6 +338,7 @@ impl Streaming {
             hub: self.open.hub.clone(),
             environment: self.subscription.scope.environment.clone(),
             client: self.open.seat.client(),
+            stream: self.open.seat.number(),
         }
     }
 

@@ -27,7 +27,7 @@ use crate::confirm::Confirm;
 use crate::core::Core;
 use crate::delivery::{Rolls, call_rolls};
 use crate::exposures::Collector;
-use crate::http::App;
+use crate::http::{AllowedHosts, App};
 use crate::hub::Hub;
 use crate::net::Connect;
 use crate::peer::{Greeter, PeerClient};
@@ -86,6 +86,18 @@ impl Node {
         options: NodeOptions,
         surroundings: Surroundings,
     ) -> Result<Self, NodeError> {
+        Self::start_with_hosts(options, surroundings, Vec::new()).await
+    }
+
+    /// As [`Node::start`], with the names of `--allowed-host`.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start_with_hosts(
+        options: NodeOptions,
+        surroundings: Surroundings,
+        allowed_hosts: Vec<String>,
+    ) -> Result<Self, NodeError> {
         let Surroundings {
             storage,
             clock,
@@ -110,8 +122,10 @@ impl Node {
         let identity = identify(&store, &options.name, &mut random).await?;
         let (failed_tx, failed) = watch::channel(None);
         let stop = CancellationToken::new();
+        let mut app = App::new(options.name.clone(), options.admin_tokens.clone());
+        app.allowed_hosts = AllowedHosts::new(&api.address(), &member.api, &allowed_hosts);
         let shared = Arc::new(Shared {
-            app: Arc::new(App::new(options.name.clone(), options.admin_tokens.clone())),
+            app: Arc::new(app),
             greeter: Greeter::new(connect.clone(), options.admin_tokens.clone()),
             identity: Mutex::new(identity),
             raft: OnceLock::new(),

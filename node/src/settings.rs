@@ -159,6 +159,60 @@ pub struct Given {
     pub log: Option<String>,
 }
 
+/// Further settings. [`Given`] cannot gain fields, because programs may construct it.
+#[derive(Args, Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub(crate) struct Additional {
+    /// Host name to accept while authentication is off, such as that of a proxy. Loopback listeners
+    /// otherwise accept only localhost, IP addresses and --advertise, to prevent DNS rebinding
+    #[arg(
+        long,
+        env = "PENNON_ALLOWED_HOST",
+        value_name = "HOST,…",
+        value_delimiter = ','
+    )]
+    allowed_host: Vec<String>,
+}
+
+impl Additional {
+    /// The allowed hosts given here, or else in `below`.
+    pub(crate) fn allowed_hosts(self, below: Additional) -> Result<Vec<String>, SettingsError> {
+        let given = if self.allowed_host.is_empty() {
+            below
+        } else {
+            self
+        };
+        let hosts = given
+            .allowed_host
+            .iter()
+            .map(|host| host.trim())
+            .filter(|host| !host.is_empty());
+        hosts.map(|host| match host.contains(['/', '*', ' ', ',']) { true => refused(format!("invalid --allowed-host {host:?}: expected a host name such as flags.example.com")), false => Ok(host.to_owned()), }).collect()
+    }
+}
+
+/// Reads a settings file.
+pub(crate) fn read_file(file: &Path) -> Result<(Given, Additional), SettingsError> {
+    let name = file.display();
+    let text = pennon_client::read_text(file)
+        .map_err(|why| SettingsError(format!("the settings file {name} cannot be read: {why}")))?;
+    parse_file(&text).map_err(|why| SettingsError(format!("the settings file {name}: {why}")))
+}
+
+fn parse_file(text: &str) -> Result<(Given, Additional), SettingsError> {
+    let parsed = toml::de::DeTable::parse(text).and_then(|mut table| {
+        table.get_mut().remove("allowed-host");
+        Ok((
+            Given::deserialize(toml::de::Deserializer::from(table))?,
+            toml::from_str(text)?,
+        ))
+    });
+    parsed.map_err(|mut why| {
+        why.set_input(Some(text));
+        SettingsError(why.to_string().trim_end().to_owned())
+    })
+}
+
 /// Settings with nothing left open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -213,14 +267,7 @@ impl Given {
     /// # Errors
     /// When it cannot be read, is no TOML, or has a setting that does not exist.
     pub fn read(file: &Path) -> Result<Given, SettingsError> {
-        let text = std::fs::read_to_string(file).map_err(|why| {
-            SettingsError(format!(
-                "the settings file {} cannot be read: {why}",
-                file.display()
-            ))
-        })?;
-        Given::parse(&text)
-            .map_err(|why| SettingsError(format!("the settings file {}: {why}", file.display())))
+        read_file(file).map(|(given, _)| given)
     }
 
     /// Reads settings from TOML.
@@ -236,7 +283,7 @@ impl Given {
     /// # Ok::<(), pennon_node::settings::SettingsError>(())
     /// ```
     pub fn parse(text: &str) -> Result<Given, SettingsError> {
-        toml::from_str(text).map_err(|why| SettingsError(why.to_string().trim_end().to_owned()))
+        parse_file(text).map(|(given, _)| given)
     }
 
     /// Takes from `below` what is not given here.

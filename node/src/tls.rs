@@ -249,10 +249,13 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, FileError> {
-    std::fs::read(file).map_err(|why| FileError {
-        file: file.to_owned(),
-        why: why.to_string(),
-    })
+    // Comments around PEM blocks may be in any encoding.
+    let text = pennon_client::read_text(file).map(String::into_bytes);
+    text.or_else(|_| std::fs::read(file))
+        .map_err(|why| FileError {
+            file: file.to_owned(),
+            why: why.to_string(),
+        })
 }
 
 fn texts(files: &Files) -> Result<Texts, FileError> {

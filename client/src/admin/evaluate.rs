@@ -283,7 +283,10 @@ fn asked(subject: &Subject) -> Result<Value, Error> {
             continue;
         }
         let value = match attribute {
-            Attribute::One(value) => scalar(name, value)?,
+            Attribute::One(value) => match subject.large_integer(name) {
+                Some(exact) => json!(exact),
+                None => scalar(name, value)?,
+            },
             Attribute::Many(values) => {
                 let values = values.iter().map(|value| scalar(name, value));
                 Value::Array(values.collect::<Result<_, _>>()?)

@@ -247,7 +247,7 @@ async fn reasons_and_metadata_are_those_that_nodes_tell_other_languages() {
     let detail = &nobody.flag_metadata.values["detail"];
     assert_eq!(
         (nobody.value, detail),
-        (false, &"BUCKETING_KEY_MISSING".into())
+        (true, &"BUCKETING_KEY_MISSING".into())
     );
     let archived = refusal(sdk.get_bool_value("archived", None, None).await);
     let expected = "the flag archived is archived".to_owned();

@@ -14,7 +14,7 @@ use super::settings::{Parameters, Settings};
 use crate::failure::Result;
 use crate::http1::Dial;
 use crate::workloads::{
-    Site, access, backups, ended, evaluations, exposures, hostile, pairs, registers, streams,
+    Site, access, backups, ended, evaluations, exposures, hostile, ofrep, pairs, registers, streams,
 };
 
 /// Who writes change sets.
@@ -81,6 +81,7 @@ pub(super) struct Numbers {
     senders: Range<u32>,
     backups: u32,
     hostile: u32,
+    ofrep: u32,
     access: Range<u32>,
 }
 
@@ -101,6 +102,7 @@ impl Numbers {
             senders: take(SENDERS),
             backups: take(1).start,
             hostile: take(1).start,
+            ofrep: take(1).start,
             access: take(HOLDERS as u32 + 1),
         }
     }
@@ -188,6 +190,7 @@ impl Clients {
             clients
                 .others
                 .push(evaluations::start(&reading, &list(&numbers.applications))?);
+            clients.others.push(ofrep::start(&reading, numbers.ofrep));
         }
         if clients.exposures {
             let senders = list(&numbers.senders);

@@ -398,6 +398,7 @@ impl<'a> Parts<'a> {
 
     fn evaluated(&self) -> Vec<Evaluated> {
         let decided = self.events.iter().filter_map(|event| match event {
+            Event::Evaluation(one) if one.client == crate::history::Evaluation::REMOTE => None,
             Event::Evaluation(one) if one_variant::is_decided(one) => Some(Evaluated {
                 client: one.client,
                 flag: one.flag.clone(),

@@ -285,6 +285,11 @@ pub struct Evaluation {
     pub age: Option<u64>,
 }
 
+impl Evaluation {
+    /// The client number of evaluations made by nodes. Each node has its own version, so I6 does not apply.
+    pub const REMOTE: u32 = u32::MAX;
+}
+
 /// A receipt, as whoever asked for it got it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiptSeen {

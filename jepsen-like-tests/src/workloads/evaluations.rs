@@ -21,7 +21,7 @@ use crate::history::{Evaluation, Event, SubjectSeen};
 use crate::until;
 
 /// The subjects that are evaluated, over and over.
-const SUBJECTS: usize = 12;
+pub(super) const SUBJECTS: usize = 12;
 /// Evaluations between two pauses.
 const BURST: usize = 3;
 /// Longest wait for a client that was dropped to let go of its cache.
@@ -53,7 +53,7 @@ pub fn start(site: &Site, clients: &[u32]) -> Result<JoinSet<Result<()>>> {
     Ok(tasks)
 }
 
-fn subject_key(subject: usize) -> String {
+pub(super) fn subject_key(subject: usize) -> String {
     format!("user-{subject}")
 }
 
@@ -84,7 +84,8 @@ impl Application {
         let urls: Vec<String> = ways.map(|way| format!("http://{way}")).collect();
         let client = Client::builder(urls)
             .environment(&*self.site.environment)
-            .client_id(format!("application-{}", self.client))
+            // Shared with a concurrent application, and reused after each restart.
+            .client_id(format!("application-{}", self.client / 2))
             .seed(self.random.random())
             .cache_file(&self.cache);
         let client = match self.site.dial.token() {

@@ -221,7 +221,7 @@ fn of_environment(name: &str) -> Option<OsString> {
 }
 
 fn read_token(file: &Path) -> Result<String, Failure> {
-    let text = std::fs::read_to_string(file).map_err(|why| {
+    let text = pennon_client::read_text(file).map_err(|why| {
         Failure::usage(format!(
             "the token file {} cannot be read: {why}",
             file.display()

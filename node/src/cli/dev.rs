@@ -28,6 +28,7 @@ use super::signals::Signals;
 use super::terminal::{Terminal, counted};
 use crate::net::TcpConnect;
 use crate::server::{Node, NodeOptions};
+use crate::settings::Additional;
 
 /// Nodes of a dev cluster at most.
 const NODES_MAX: u16 = 9;
@@ -64,6 +65,9 @@ pub(crate) struct DevCommand {
     #[arg(long, value_name = "PORT")]
     peer_port: Option<u16>,
 
+    #[command(flatten)]
+    additional: Additional,
+
     /// Start with no flags at all
     #[arg(long)]
     no_sample: bool,
@@ -94,7 +98,7 @@ impl Made {
             Failure::new(Exit::Failure, format!("{} cannot be used: {why}", file.display()))
                 .hint("It says how many nodes this cluster has and their ports. Give --data another directory.")
         };
-        match std::fs::read_to_string(&file) {
+        match pennon_client::read_text(&file) {
             Ok(text) => toml::from_str(&text)
                 .map(Some)
                 .map_err(|why| unusable(why.to_string())),
@@ -164,6 +168,10 @@ impl Made {
 pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), Failure> {
     let made = Made::decide(&command, Made::read(&command.data)?)?;
     serve::start_logging(&command.log)?;
+    let hosts = command
+        .additional
+        .clone()
+        .allowed_hosts(Additional::default())?;
     serve::take_files();
     let mut signals = Signals::take()?;
     let listeners = listen(made).await?;
@@ -172,7 +180,7 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
         .iter()
         .map(|(api, _)| format!("http://{}", serve::address(api)))
         .collect();
-    let nodes = start(&command.data, listeners).await?;
+    let nodes = start(&command.data, listeners, &hosts).await?;
     terminal.note(format!("starting {} …", counted(nodes.len(), "node")));
     let life = async {
         tokio::select! {
@@ -218,6 +226,7 @@ async fn listen(made: Made) -> Result<Vec<(TcpListener, TcpListener)>, Failure> 
 async fn start(
     data: &Path,
     listeners: Vec<(TcpListener, TcpListener)>,
+    hosts: &[String],
 ) -> Result<Vec<Node>, Failure> {
     let join: Vec<String> = listeners
         .iter()
@@ -238,7 +247,7 @@ async fn start(
             peer: Box::new(peer),
             identities: Vec::new(),
         };
-        match serve::start(options, data.join(&name), wires).await {
+        match serve::start(options, data.join(&name), wires, hosts.to_vec()).await {
             Ok(node) => nodes.push(node),
             Err(failure) => {
                 join_all(nodes.into_iter().map(Node::shutdown)).await;
@@ -340,6 +349,7 @@ mod tests {
             port,
             peer_port: None,
             no_sample: false,
+            additional: Additional::default(),
             log: "off".into(),
         }
     }

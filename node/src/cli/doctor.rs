@@ -11,6 +11,7 @@ mod finding;
 mod judge;
 mod look;
 mod member;
+mod policies;
 mod seen;
 
 use clap::Args;
@@ -34,8 +35,16 @@ pub(crate) struct DoctorCommand {
 
 /// `pennon doctor`.
 pub(crate) async fn run(command: DoctorCommand, asking: Asking) -> Result<(), Failure> {
-    let seen = look::look(&asking, command.env.as_deref()).await?;
-    let found = judge::judge(&seen);
+    let environment = command.env.as_deref();
+    let (seen, policies) = tokio::join!(
+        look::look(&asking, environment),
+        policies::check(&asking, environment)
+    );
+    let seen = seen?;
+    let mut found = judge::judge(&seen);
+    if seen.base.is_some() {
+        found.extend(policies);
+    }
     let overall = found.iter().map(|one| one.state).max();
     let overall = overall.unwrap_or(State::Unknown);
     let terminal = &asking.terminal;

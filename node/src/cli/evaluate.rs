@@ -45,6 +45,7 @@ pub(crate) struct EvalCommand {
 
 /// Evaluates one flag or all.
 pub(crate) async fn run(command: EvalCommand, asking: Asking) -> Result<(), Failure> {
+    command.attributes.note_numbers(&asking.terminal);
     let attributes = command.attributes.read()?;
     let flag = command.flag.as_deref();
     let env = &command.scope.env;
@@ -124,9 +125,10 @@ async fn one(asking: &Asking, flag: &str, env: &str, body: &Value) -> Result<(),
         .terminal
         .line(format!("  variant  {}", shown(variant)))?;
     asking.terminal.line(format!(
-        "  reason   {}{bucket}{}",
+        "  reason   {}{bucket}{}{}",
         reason(body),
-        experiment(body)
+        experiment(body),
+        detail(body)
     ))?;
     asking.terminal.line(format!(
         "  version  {} (when the flag last changed)",
@@ -150,7 +152,13 @@ fn all(asking: &Asking, evaluations: &[Value]) -> Result<(), Failure> {
             evaluation["flag"].as_str().unwrap_or_default().into(),
             value,
             evaluation["variant"].as_str().unwrap_or("-").into(),
-            format!("{}{}", reason(evaluation), experiment(evaluation)).into(),
+            format!(
+                "{}{}{}",
+                reason(evaluation),
+                experiment(evaluation),
+                detail(evaluation)
+            )
+            .into(),
         ]
     });
     asking.terminal.line(
@@ -186,4 +194,10 @@ pub(crate) fn reason(evaluation: &Value) -> String {
 pub(crate) fn experiment(evaluation: &Value) -> String {
     let key = evaluation["experiment"].as_str();
     key.map_or_else(String::new, |key| format!(", experiment {}", shown(key)))
+}
+
+/// The detail of the reason, to stand behind it.
+pub(crate) fn detail(evaluation: &Value) -> String {
+    let detail = evaluation["detail"].as_str();
+    detail.map_or_else(String::new, |detail| format!(", {}", shown(detail)))
 }

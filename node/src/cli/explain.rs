@@ -49,6 +49,7 @@ pub(crate) struct ExplainCommand {
 /// Explains one flag.
 pub(crate) async fn run(command: ExplainCommand, asking: Asking) -> Result<(), Failure> {
     let (flag, env) = (&command.flag, &command.scope.env);
+    command.attributes.note_numbers(&asking.terminal);
     let subject = json!({"subject_key": command.subject, "attributes": command.attributes.read()?});
     let path = format!(
         "/v1/environments/{}/explain/{}",
@@ -79,9 +80,7 @@ fn show(asking: &Asking, flag: &str, env: &str, body: &Value) -> Result<(), Fail
     let value = terminal.paint(value, Paint::Bold);
     let variant = shown(body["variant"].as_str().unwrap_or("-"));
     terminal.line(format!("{} = {value}  (variant {variant})", shown(flag)))?;
-    let detail = body["detail"]
-        .as_str()
-        .map_or_else(String::new, |detail| format!(", {}", shown(detail)));
+    let detail = super::evaluate::detail(body);
     terminal.line(format!(
         "  {}{}{detail}; last changed at version {}, decided at version {}, {}",
         reason(body),

@@ -101,18 +101,22 @@ pub(crate) async fn list_flags(asking: &Asking, env: Option<&str>) -> Result<(),
         })
         .await;
     };
-    let (flags, version) = read_list(asking, &Collection::Flags.path()).await?;
+    let (mut flags, version) = read_list(asking, &Collection::Flags.path()).await?;
     let environment = env.to_owned();
     let (policies, _) = read_list(asking, &Collection::Policies { environment }.path()).await?;
-    if !asking.terminal.is_table() {
-        return asking
-            .terminal
-            .value(&json!({"items": flags, "version": version}));
-    }
     let policies = policies
         .iter()
         .filter_map(|policy| Some((policy["key"].as_str()?, &policy["value"])));
     let policies: BTreeMap<&str, &Value> = policies.collect();
+    if !asking.terminal.is_table() {
+        for flag in &mut flags {
+            let policy = flag["key"].as_str().and_then(|key| policies.get(key));
+            flag["enabled"] = policy.map_or(Value::Null, |policy| policy["enabled"].clone());
+        }
+        return asking
+            .terminal
+            .value(&json!({"items": flags, "version": version}));
+    }
     let rows = flags.iter().map(|item| {
         let key = item["key"].as_str().unwrap_or_default();
         let policy = policies.get(key).copied();

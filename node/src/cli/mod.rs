@@ -14,6 +14,7 @@ mod dev;
 mod dev_screen;
 mod differ;
 mod doctor;
+mod document;
 mod evaluate;
 mod explain;
 mod failure;
@@ -31,6 +32,7 @@ pub(crate) mod tls;
 mod token;
 mod trace;
 mod values;
+mod warnings;
 mod watch;
 mod write;
 

@@ -454,7 +454,7 @@ impl CreateCommand {
             let (name, text) = split("--variant", pair)?;
             let value = match self.value_type {
                 ValueType::String => text.into(),
-                _ => serde_json::from_str(text).map_err(|why| {
+                _ => super::document::json(text).map_err(|why| {
                     Failure::usage(format!("--variant {pair:?}: the value is not JSON: {why}"))
                         .hint("Any text is a value with --type string.")
                 })?,

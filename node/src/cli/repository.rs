@@ -27,6 +27,7 @@ use super::connection::Asking;
 use super::delivery;
 use super::failure::{Exit, Failure};
 use super::terminal::agree;
+use super::warnings::Configuration;
 use super::write::{self, ReasonArgs};
 
 /// What the reason of a change begins with that came from files. What begins otherwise was done by hand.
@@ -165,6 +166,11 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
             .line(format!("applied as version {}", body["version"]))?,
     }
     delivery::report(&asking, body)
+}
+
+/// Reads everything that the token may see.
+pub(crate) async fn configuration(asking: &Asking) -> Result<Configuration, Failure> {
+    Ok(cluster::Cluster::read(asking).await?.configuration())
 }
 
 /// Whether a change came from files.

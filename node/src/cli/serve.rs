@@ -26,7 +26,7 @@ use crate::broken::{Broken, VARIABLE};
 use crate::clock::SystemClock;
 use crate::net::{self, Connect, Listen, TcpConnect};
 use crate::server::{Node, NodeOptions, Storage, Surroundings};
-use crate::settings::{Given, Settings, SettingsError};
+use crate::settings::{self, Additional, Given, Settings, SettingsError};
 use crate::tls::{self, Identity, TlsConnect, TlsListener};
 
 /// Between two lines about what is still waited for.
@@ -51,12 +51,21 @@ pub(crate) struct ServeCommand {
 
     #[command(flatten)]
     given: Given,
+
+    #[command(flatten)]
+    additional: Additional,
 }
 
 /// Runs a node until a signal ends it.
 pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
-    let file = command.config.as_deref().map(Given::read).transpose()?;
-    let settings = command.given.or(file.unwrap_or_default()).resolve()?;
+    let file = command
+        .config
+        .as_deref()
+        .map(settings::read_file)
+        .transpose()?;
+    let (given, additional) = file.unwrap_or_default();
+    let hosts = command.additional.allowed_hosts(additional)?;
+    let settings = command.given.or(given).resolve()?;
     let broken = broken()?;
     start_logging(&settings.log)?;
     if let Some(broken) = broken {
@@ -95,7 +104,7 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
         ..NodeOptions::single(&settings.name)
     };
     let wires = wires(&settings, api, peer)?;
-    let node = start(options, settings.data.clone(), wires).await?;
+    let node = start(options, settings.data.clone(), wires, hosts).await?;
     tracing::info!(
         "{} listens: {urls}; data in {}",
         settings.name,
@@ -131,7 +140,7 @@ fn read_tokens(file: &Path) -> Result<AdminTokens, Failure> {
         let file = file.display();
         Failure::usage(format!("--admin-token-file {file}: {why}"))
     };
-    let text = std::fs::read_to_string(file).map_err(|why| wrong(why.to_string()))?;
+    let text = pennon_client::read_text(file).map_err(|why| wrong(why.to_string()))?;
     AdminTokens::parse(&text).map_err(wrong)
 }
 
@@ -235,6 +244,7 @@ pub(crate) async fn start(
     options: NodeOptions,
     data: PathBuf,
     wires: Wires,
+    allowed_hosts: Vec<String>,
 ) -> Result<Node, Failure> {
     let mut random: StdRng = rand::make_rng();
     let surroundings = Surroundings {
@@ -246,7 +256,7 @@ pub(crate) async fn start(
         peer: wires.peer,
     };
     let name = options.name.clone();
-    let started = Node::start(options, surroundings).await;
+    let started = Node::start_with_hosts(options, surroundings, allowed_hosts).await;
     let node = started
         .map_err(|why| Failure::new(Exit::Failure, format!("node {name} does not start: {why}")))?;
     for (purpose, identity) in wires.identities {
@@ -322,9 +332,37 @@ pub(crate) fn address(listener: &TcpListener) -> String {
 /// Sends log lines to stderr. A bare level is about Pennon's own; libraries then only warn.
 pub(crate) fn start_logging(log: &str) -> Result<(), Failure> {
     let levels = ["off", "error", "warn", "info", "debug", "trace"];
-    let filter = match levels.contains(&log.to_ascii_lowercase().as_str()) {
-        true => format!("error,pennon={log}"),
-        false => log.to_owned(),
+    let directive = |given: &str| {
+        let level = given.trim().to_ascii_lowercase();
+        let level = match level.as_str() {
+            "warning" => "warn",
+            "" => "info",
+            level => level,
+        };
+        if levels.contains(&level) {
+            return Ok(level.to_owned());
+        }
+        // A filter takes any other bare word for a module name, and logs nothing else.
+        let modules = ["pennon", "openraft", "hyper", "rustls", "sled"];
+        let is_filter = level.contains(['=', ':', '['])
+            || level.parse::<u8>().is_ok_and(|n| n <= 5)
+            || modules.iter().any(|module| level.starts_with(module));
+        match is_filter {
+            true => Ok(given.trim().replace("=warning", "=warn")),
+            false => Err(Failure::usage(format!(
+                "unknown --log level {given:?}; use one of {}, or MODULE=LEVEL",
+                levels.join(", ")
+            ))),
+        }
+    };
+    let directives: Result<Vec<_>, _> = log
+        .trim_end_matches(',')
+        .split(',')
+        .map(directive)
+        .collect();
+    let filter = match directives?.join(",") {
+        level if levels.contains(&level.as_str()) => format!("error,pennon={level}"),
+        filter => filter,
     };
     let filter = EnvFilter::builder().parse(&filter).map_err(|why| {
         Failure::usage(format!(

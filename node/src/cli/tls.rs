@@ -252,7 +252,7 @@ fn new_key() -> Result<KeyPair, Failure> {
 }
 
 fn read_key(key: &Path, ca: &Path) -> Result<KeyPair, Failure> {
-    let text = std::fs::read_to_string(key).map_err(|why| {
+    let text = pennon_client::read_text(key).map_err(|why| {
         let (key, ca) = (key.display(), ca.display());
         Failure::new(Exit::Failure, format!("{key} cannot be read: {why}")).hint(format!(
             "It belongs to {ca} and signs new certificates. Put it there, or use another --dir for a new authority."

@@ -302,7 +302,7 @@ impl Tree<'_> {
         let bucket = &rollout["bucket"];
         let mut text = self.bucket("bucket", rollout);
         if bucket.is_null() {
-            text.push_str("; so the last variant is served");
+            text.push_str("; so the fallback variant is served");
         }
         self.line(depth, Mark::Neither, text);
         let shares = list(&rollout["shares"]);
@@ -547,7 +547,7 @@ mod tests {
             of_steps(json!([{"step": "default", "rollout": rollout}])),
             [
                 "✓ default serves on",
-                "  · no bucket: team of the subject is neither text nor a whole number; so the last variant is served",
+                "  · no bucket: team of the subject is neither text nor a whole number; so the fallback variant is served",
                 "    · v0     5%  [0, 10)",
                 "    ✓ v1     5%  [10, 20)",
             ]

@@ -3,21 +3,19 @@
 //! What must hold: nothing is sent that could not be read whole, and what could not be read is
 //! named with its place.
 
-use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::{Map, Number, Value};
 
+use super::document::{self, parse, read_file, without_envelope};
 use super::failure::Failure;
-
-/// The longest value that is read, in bytes: more than a node takes.
-const INPUT_LEN_MAX: u64 = 256 << 20;
+use super::terminal::{Terminal, shown};
 
 #[derive(Args, Clone, Debug)]
 #[group(required = true, multiple = false)]
 pub(crate) struct InputArgs {
-    /// File that holds the value as JSON; - for stdin
+    /// File that holds the value as JSON or YAML, or the output of get; - for stdin
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
 
@@ -30,40 +28,11 @@ impl InputArgs {
     /// Reads the value.
     pub(crate) fn read(&self) -> Result<Value, Failure> {
         match (&self.file, &self.value) {
-            (Some(file), _) => read_file(file),
-            (None, Some(text)) => parse("--value", text),
+            (Some(file), _) => read_file(file).and_then(without_envelope),
+            (None, Some(text)) => parse("--value", text).and_then(without_envelope),
             (None, None) => Err(Failure::usage("give the value with --file or --value")),
         }
     }
-}
-
-/// Reads a JSON file; `-` is stdin.
-pub(crate) fn read_file(file: &Path) -> Result<Value, Failure> {
-    let (name, text) = if file == Path::new("-") {
-        ("stdin".to_owned(), read_text(std::io::stdin().lock()))
-    } else {
-        (
-            file.display().to_string(),
-            std::fs::File::open(file).and_then(read_text),
-        )
-    };
-    let text = text.map_err(|why| Failure::usage(format!("{name} cannot be read: {why}")))?;
-    parse(&name, &text)
-}
-
-fn read_text(from: impl std::io::Read) -> std::io::Result<String> {
-    let mut text = String::new();
-    from.take(INPUT_LEN_MAX).read_to_string(&mut text)?;
-    Ok(text)
-}
-
-fn parse(name: &str, text: &str) -> Result<Value, Failure> {
-    if text.trim().is_empty() {
-        return Err(Failure::usage(format!(
-            "{name} is empty; a value is written as JSON"
-        )));
-    }
-    serde_json::from_str(text).map_err(|why| Failure::usage(format!("{name} is not JSON: {why}")))
 }
 
 #[derive(Args, Clone, Debug, Default)]
@@ -76,12 +45,23 @@ pub(crate) struct AttributeArgs {
     #[arg(long = "attr-str", value_name = "NAME=TEXT")]
     text: Vec<String>,
 
-    /// Attribute as JSON, for lists
+    /// Attribute as JSON, for lists and objects
     #[arg(long = "attr-json", value_name = "NAME=JSON")]
     json: Vec<String>,
 }
 
 impl AttributeArgs {
+    /// Points out values that may have been meant as text, such as the version `1.10`.
+    pub(crate) fn note_numbers(&self, terminal: &Terminal) {
+        for (name, text) in self.plain.iter().filter_map(|pair| pair.split_once('=')) {
+            if let Ok(number) = text.parse::<Number>()
+                && (number.to_string() != text || name.to_lowercase().contains("version"))
+            {
+                terminal.note(shown(&format!("note: --attr {name}={text} is read as the number {number}; for text use --attr-str {name}={text}")));
+            }
+        }
+    }
+
     /// Reads the attributes.
     pub(crate) fn read(&self) -> Result<Value, Failure> {
         let mut attributes = Map::new();
@@ -93,7 +73,7 @@ impl AttributeArgs {
             ),
             ("--attr-str", &self.text, |text| Ok(text.into())),
             ("--attr-json", &self.json, |text| {
-                serde_json::from_str(text).map_err(|why| why.to_string())
+                document::json(text).map_err(|why| why.to_string())
             }),
         ] {
             for pair in given {

@@ -18,11 +18,13 @@ use serde_json::{Value, json};
 
 use super::connection::Asking;
 use super::delivery;
+use super::document::read_file;
 use super::failure::{Exit, Failure};
 use super::hints;
 use super::place::Place;
 use super::terminal::{Paint, shown};
-use super::values::{InputArgs, read_file};
+use super::values::InputArgs;
+use super::warnings;
 use crate::auth::Caller;
 
 #[derive(Args, Clone, Debug)]
@@ -108,7 +110,7 @@ The file is a JSON list:
 Kinds: flag, environment, policy, segment, setting, application. expected_version: 0 when it must
 not exist, left out when anything will do. Either all of it happens, at one version, or nothing.")]
 pub(crate) struct ChangeCommand {
-    /// File that holds the change set as JSON; - for stdin
+    /// File that holds the change set as JSON or YAML; - for stdin
     #[arg(short, long, value_name = "FILE")]
     file: PathBuf,
 
@@ -324,6 +326,7 @@ pub(crate) async fn change(command: ChangeCommand, asking: Asking) -> Result<(),
     }
     let version = answer.body()["version"].as_u64().unwrap_or_default();
     asking.terminal.line(format!("all at version {version}"))?;
+    warnings::report(&asking.terminal, answer.body());
     delivery::report(&asking, answer.body())
 }
 
@@ -377,6 +380,7 @@ fn report(
     asking
         .terminal
         .line(format!("{}: {}", shown(key), say(versions)))?;
+    warnings::report(&asking.terminal, body);
     delivery::report(asking, body)
 }
 

@@ -73,6 +73,7 @@ export function change(plan) {
       fill(
         outcome,
         h('p', { class: 'yes' }, same ? `It was so already, since version ${before}.` : `Done, at version ${written.version}.`),
+        (written.warnings ?? []).map(({ pointer, message }) => h('p', { class: 'warn', role: 'alert' }, 'Warning: ', pointer && h('code', null, pointer), ' ', message)),
         who_has_it,
       );
       followAll(plan.environments, written.version, who_has_it, ended.signal);

@@ -209,8 +209,10 @@ function trial(page, where) {
     Object.assign(page.kept, { subject: subject.value, attributes: more.value });
     try {
       const got = await evaluate(where, { subject_key: subject.value, attributes: attributes(more.value) });
+      const notes = [...more.value.matchAll(/([^\s=]+)=(\d+\.\d*0)(?!\S)/g)]
+        .map(([, name, text]) => h('p', { class: 'warn' }, `${name} was read as the number ${Number(text)}. For text, write ${name}="${text}".`));
       const variant = got.variant === null ? 'the default of the program' : `${got.variant} (${short(got.value)})`;
-      fill(answer, h('p', null, 'gets ', h('b', null, variant), ` · ${got.reason}`), tree(got));
+      fill(answer, h('p', null, 'gets ', h('b', null, variant), ` · ${got.reason}`, got.detail && ` · ${got.detail}`), notes, tree(got));
     } catch (why) {
       fill(answer, h('p', { class: 'no' }, why.message));
     }

@@ -109,7 +109,7 @@ function split(rollout) {
   const lines = shares.map((share, at) => (all || at === hit) && line(
     at === hit ? true : null, `${share.variant} ${percent(share.to - share.from, total)}% ${range(share)}`,
   ));
-  const last = number === null ? '; so the last variant is served' : '';
+  const last = number === null ? '; so the fallback variant is served' : '';
   return line(null, `${bucket('bucket', rollout)}${last}`, lines, !all && line(null, `… and ${shares.length - 1} more`));
 }
 

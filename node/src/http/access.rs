@@ -33,6 +33,9 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
         return Ok(Caller::Anybody);
     }
     let caller = identify(call).await?;
+    if let (Caller::Anybody, Some(hosts)) = (&caller, &call.app.allowed_hosts) {
+        hosts.check(call.header("Host")?)?;
+    }
     match allows(&caller, permission, named_environment(call)) {
         true => Ok(caller),
         false => Err(refused(call, &caller)),
@@ -70,6 +73,11 @@ async fn identify(call: &Call) -> Result<Caller, Problem> {
         return Err(unknown(shown));
     }
     let core = call.core()?;
+    // After a restart without a quorum, a state from before the first token is still evaluated.
+    let is_open = !tokens.are_given() && here.is_some_and(|view| !view.has_tokens());
+    if is_open && !may_exist && call.route.permission == Permission::Evaluate {
+        return Ok(Caller::Anybody);
+    }
     let mut confirmed = None;
     if may_exist {
         confirmed = core.confirmed(CONFIRM_MAX).await.ok();
@@ -101,7 +109,8 @@ fn unknown(shown: Option<&str>) -> Problem {
 /// The text of a token in the request.
 fn bearer(call: &Call) -> Result<Option<&str>, Problem> {
     let Some(value) = call.header(AUTHORIZATION.as_str())? else {
-        return Ok(None);
+        // OFREP providers may send the token this way.
+        return Ok(call.header("X-API-Key")?.filter(|text| !text.is_empty()));
     };
     let (scheme, text) = value.split_once(' ').unwrap_or((value, ""));
     Ok(Some(text.trim()).filter(|text| !text.is_empty() && scheme.eq_ignore_ascii_case("bearer")))

@@ -137,6 +137,7 @@ impl Filter {
             let rest = change.origin.actor.strip_prefix(wanted.as_str());
             // A token's name has behind it what its holder calls himself.
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(" ("))
+                || Caller::claimed_name(&change.origin.actor) == Some(wanted)
         };
         self.caller.may_see(object) // I12
             && self.actor.as_ref().is_none_or(by)

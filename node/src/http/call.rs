@@ -252,6 +252,14 @@ impl Call {
         parse::expected(&if_match, &if_none).map_err(|why| Problem::in_header(header, why))
     }
 
+    /// The versions in If-Match when there are several; [`Call::expected`] names only the newest.
+    pub(crate) fn alternatives(&self) -> Result<Vec<Version>, Problem> {
+        let versions = parse::strong_versions(&self.header_values(IF_MATCH.as_str())?);
+        Ok(versions
+            .filter(|versions| versions.len() > 1)
+            .unwrap_or_default())
+    }
+
     /// What the caller of a read has already.
     pub(crate) fn tags(&self) -> Result<Tags, Problem> {
         Ok(parse::tags(&self.header_values(IF_NONE_MATCH.as_str())?))

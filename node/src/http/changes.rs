@@ -63,6 +63,9 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         .filter_map(|(object, deleted)| by_object.get(object).map(|result| shown(result, deleted)))
         .collect();
     let mut body = json!({ "version": done.decided.version, "results": results });
+    if !done.warnings.is_empty() {
+        body["warnings"] = json!(done.warnings);
+    }
     if let Some(delivery) = done.delivery {
         body["delivery"] = delivery;
     }

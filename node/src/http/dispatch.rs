@@ -104,12 +104,16 @@ async fn serve(app: Arc<App>, rows: Rows, request: Request) -> Response {
     if head {
         // The headers of a GET without its body; a stream that was opened for it ends here.
         let length = http_body::Body::size_hint(response.body()).exact();
-        if let Some(length) = length {
+        let has_content =
+            ![StatusCode::NO_CONTENT, StatusCode::NOT_MODIFIED].contains(&response.status());
+        if let Some(length) = length.filter(|_| has_content) {
             response
                 .headers_mut()
                 .insert(CONTENT_LENGTH, HeaderValue::from(length));
         }
-        *response.body_mut() = Body::empty();
+        // Of unknown size, or axum would add `Content-Length: 0`.
+        *response.body_mut() =
+            Body::from_stream(futures_util::stream::empty::<std::io::Result<Bytes>>());
     }
     response
 }

@@ -96,17 +96,21 @@ async fn answer(
     let limits = *call.core()?.view().limits();
     let subject =
         subject(json::parse(&call.body)?, &limits).map_err(|faults| Problem::faults(&faults))?;
-    let (decided, text) = decided(&call, subject, |asked| decide(asked).to_string()).await?;
+    let (decided, text) = decided(&call, Consistency::Bounded, subject, |asked| {
+        decide(asked).to_string()
+    })
+    .await?;
     Ok(Answer::json(decided, text))
 }
 
 /// Decides for somebody on a snapshot that is fresh enough.
 pub(super) async fn decided<T: Send + 'static>(
     call: &Call,
+    consistency: Consistency,
     subject: Subject,
     decide: impl FnOnce(Asked<'_>) -> T + Send + 'static,
 ) -> Result<(Decided, T), Problem> {
-    let read = read::environment(call, Consistency::Bounded, None).await?;
+    let read = read::environment(call, consistency, None).await?;
     let (decided, freshness) = (read.decided, freshness(call, &read)?);
     let core = call.core()?.clone();
     let work = move || {
@@ -263,8 +267,8 @@ mod tests {
             ["/subject_key", "/subject"]
         );
         assert_eq!(
-            pointers(json!({"subject_key": 1, "attributes": {"o": {}}})),
-            ["/subject_key", "/attributes/o"]
+            pointers(json!({"subject_key": 1, "attributes": {"o": [{}]}})),
+            ["/subject_key", "/attributes/o/0"]
         );
     }
 }

@@ -27,7 +27,7 @@ const COMPLAINT: &str =
     "this node found something wrong with itself; its log and GET /v1/cluster say what";
 
 /// What readiness can be asked about.
-pub(crate) const PURPOSES: [&str; 3] = ["write", "evaluate", "stream"];
+pub(crate) const PURPOSES: [&str; 4] = ["write", "evaluate", "stream", "ofrep"];
 
 /// Says that the process lives.
 pub(crate) async fn live(call: Call) -> Result<Answer, Problem> {
@@ -60,13 +60,16 @@ pub(crate) fn look(app: &App, purpose: &str) -> Looked {
     };
     let fresh_at = core.fresh_at();
     let view = core.view();
-    if core.status().leader.is_none() && !matches!(purpose, "evaluate" | "stream") {
+    if core.status().leader.is_none() && !matches!(purpose, "evaluate" | "stream" | "ofrep") {
         reasons.push("no leader is known".to_owned());
     }
     if purpose == "write" {
         reasons.extend(core.shortage().map(|shortage| shortage.to_string()));
     }
-    reasons.extend(stale(&core, &view, fresh_at));
+    // OFREP serves a state of any age.
+    if purpose != "ofrep" || view.environments().next().is_none() {
+        reasons.extend(stale(&core, &view, fresh_at));
+    }
     let on = Some((core, view, fresh_at));
     Looked { reasons, on }
 }

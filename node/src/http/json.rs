@@ -3,7 +3,7 @@
 //! What must hold: a name given twice in one object is refused, and a syntax error names its line
 //! and column. What JSON is here, the evaluator says.
 
-use pennon_evaluator::{CompactJson, StrictJson};
+use pennon_evaluator::{CompactJson, StrictJson, decode_text};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -20,7 +20,9 @@ pub(crate) fn compact(body: &[u8]) -> Result<String, Problem> {
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    serde_json::from_slice(body)
+    // A file may be sent as it was saved. The parser locates bytes that do not decode.
+    let decoded = decode_text(body);
+    serde_json::from_slice(decoded.as_deref().map_or(body, str::as_bytes))
         .map_err(|why| Problem::malformed(&why.to_string(), why.line(), why.column()))
 }
 

@@ -26,6 +26,7 @@ mod exposures;
 mod flags;
 pub(crate) mod health;
 mod history;
+mod hosts;
 mod json;
 mod objects;
 mod openapi;
@@ -45,8 +46,10 @@ mod snapshots;
 mod states;
 mod stream;
 mod tokens;
+mod warnings;
 mod write;
 
+pub(crate) use self::hosts::AllowedHosts;
 pub(crate) use self::problem::named;
 
 /// What the HTTP layer serves from. It exists before the node belongs to a cluster, and says what
@@ -58,6 +61,7 @@ pub struct App {
     waiting: Mutex<String>,
     draining: CancellationToken,
     metrics: Metrics,
+    pub(crate) allowed_hosts: Option<AllowedHosts>,
 }
 
 impl App {
@@ -70,6 +74,7 @@ impl App {
             waiting: Mutex::new("this node is starting".into()),
             draining: CancellationToken::new(),
             metrics: Metrics::default(),
+            allowed_hosts: None,
         }
     }
 

@@ -104,7 +104,7 @@ pub(crate) fn document(table: &[Route]) -> Value {
             "headers": headers,
             "securitySchemes": { TOKEN_SCHEME: {
                 "type": "http", "scheme": "bearer", "bearerFormat": "pn_<kind>_<id>_<secret>",
-                "description": "Needed as soon as the cluster has a token, or the node an admin token file.",
+                "description": "Needed as soon as the cluster has a token, or the node an admin token file. The X-API-Key header is accepted too.",
             } },
         },
     })

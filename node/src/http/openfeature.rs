@@ -1,13 +1,13 @@
 //! The OpenFeature Remote Evaluation Protocol (OFREP 0.3): evaluation for the SDKs of other languages.
 //!
 //! The protocol knows no environments, so a provider is given `…/v1/environments/production` as its base URL; one that
-//! does not keep the path of that sends the header `Pennon-Environment`. Who may ask, how fresh the answer is, and what is decided
+//! does not keep the path of that sends the header `Pennon-Environment`. Who may ask and what is decided
 //! are as for every other evaluation (I5, I7, I12).
 //!
 //! A provider falls back to the default in the code when it is told an error, so here a flag that is not there is one. What goes
 //! wrong is a problem document as everywhere, with the fields that the protocol wants in it.
 //!
-//! Left out: numbers by their type. Some SDKs tell `1` from `1.0`, and a flag does not say which it means.
+//! For the same reason a stale node serves its last good state, marked `STALE`: an error would undo a kill switch.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -23,6 +23,7 @@ use super::call::Call;
 use super::evaluate::{self, Asked};
 use super::json;
 use super::problem::{Problem, Slug};
+use super::read::Consistency;
 
 /// What went wrong, in the words of OpenFeature.
 type Code = &'static str;
@@ -45,7 +46,13 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
                 Err(format!("the flag {flag} is archived"))
             }
             (Reason::FlagNotFound, _) => Err(evaluate::why_not_found(&caller, &asked, &flag)),
-            _ => Ok(value_of(&flag, &evaluation, asked.freshness).to_string()),
+            _ => Ok(value_of(
+                &flag,
+                &evaluation,
+                asked.freshness,
+                asked.snapshot.has_float_variant(flag.as_str()),
+            )
+            .to_string()),
         }
     };
     let (decided, found) = decided(&call, decide).await.map_err(told)?;
@@ -70,7 +77,13 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
                 if !text.ends_with('[') {
                     text.push(',');
                 }
-                text += &value_of(flag, &evaluation, asked.freshness).to_string();
+                text += &value_of(
+                    flag,
+                    &evaluation,
+                    asked.freshness,
+                    asked.snapshot.has_float_variant(flag.as_str()),
+                )
+                .to_string();
             }
         }
         text + "]}"
@@ -100,7 +113,7 @@ async fn decided<T: Send + 'static>(
     let limits = *call.core().map_err(general)?.view().limits();
     let subject = subject(body, &limits);
     let subject = subject.map_err(|why| (Problem::faults(&why), INVALID_CONTEXT))?;
-    let decided = evaluate::decided(call, subject, decide).await;
+    let decided = evaluate::decided(call, Consistency::LastGood, subject, decide).await;
     decided.map_err(general)
 }
 
@@ -133,8 +146,17 @@ fn subject(body: Value, limits: &Limits) -> Result<Subject, Vec<Fault>> {
         Some(Value::String(key)) => key,
         Some(other) => return wrong("/context/targetingKey", "a string", &other),
     };
-    context.retain(|name, value| name != "subject_key" && can_be_named(value));
-    Subject::from_json_within(key, &context, limits).map_err(|faults| {
+    context.retain(|name, value| name != "subject_key" && prune(value));
+    // Nested fields count against the hard maximum only, since SDKs add them to every context.
+    let (nested, mut context): (Map<_, _>, Map<_, _>) = context
+        .into_iter()
+        .partition(|(_, value)| value.is_object());
+    let mut subject = Subject::from_json_within(&key, &context, limits);
+    if subject.is_ok() && !nested.is_empty() {
+        context.extend(nested);
+        subject = Subject::from_json_within(key, &context, &Limits::GREATEST);
+    }
+    subject.map_err(|faults| {
         let faults = faults.into_iter();
         let located =
             faults.map(|fault| Fault::new(format!("/context{}", fault.pointer), fault.message));
@@ -142,17 +164,25 @@ fn subject(body: Value, limits: &Limits) -> Result<Subject, Vec<Fault>> {
     })
 }
 
-/// Whether a rule can be about it. What an SDK adds to every context, structures too, must not turn off all flags.
-fn can_be_named(value: &Value) -> bool {
+/// Removes lists of objects or lists, which no rule can name, and says whether the value stays.
+fn prune(value: &mut Value) -> bool {
     match value {
-        Value::Object(_) => false,
+        Value::Object(fields) => {
+            fields.retain(|_, value| prune(value));
+            true
+        }
         Value::Array(items) => !items.iter().any(|one| one.is_object() || one.is_array()),
         _ => true,
     }
 }
 
 /// What a provider is told of a flag.
-fn value_of(flag: &FlagKey, evaluation: &Evaluation<'_>, freshness: Freshness) -> Value {
+fn value_of(
+    flag: &FlagKey,
+    evaluation: &Evaluation<'_>,
+    freshness: Freshness,
+    as_float: bool,
+) -> Value {
     let mut metadata = json!({ "config_version": evaluation.config_version });
     if let Some(experiment) = evaluation.experiment {
         metadata["experiment"] = json!(experiment);
@@ -169,7 +199,11 @@ fn value_of(flag: &FlagKey, evaluation: &Evaluation<'_>, freshness: Freshness) -
     // I5: without a value the default in the code holds.
     let is_served = freshness == Freshness::Fresh || evaluation.on_stale == OnStale::Serve;
     if let Some(value) = evaluation.value.filter(|_| is_served) {
-        told["value"] = value.to_json();
+        // Some SDKs tell `1` from `1.0`, so all variants of a flag are the same kind of number.
+        told["value"] = match value.as_f64() {
+            Some(number) if as_float => json!(number),
+            _ => value.to_json(),
+        };
     }
     told
 }
@@ -203,7 +237,7 @@ mod tests {
             json!({}),
             json!({"context": null}),
             json!({"context": {}, "new": 1}),
-            json!({"context": {"device": {"os": "linux"}, "all": [[1]], "subject_key": "u"}}),
+            json!({"context": {"device": {"screens": [{}]}, "all": [[1]], "subject_key": "u"}}),
         ] {
             assert_eq!(read(nobody), Ok(Subject::new("")));
         }
@@ -236,7 +270,7 @@ mod tests {
             let snapshot = ConfigSnapshot::new(environment, at, states).unwrap();
             let snapshot = Snapshot::load(&snapshot).unwrap();
             let evaluation = snapshot.evaluate("a", &Subject::default());
-            let told = value_of(&flag, &evaluation, freshness);
+            let told = value_of(&flag, &evaluation, freshness, false);
             let reason = told["reason"].as_str().unwrap().to_owned();
             (told.get("value").is_some(), reason)
         };

@@ -102,10 +102,14 @@ pub(crate) fn expected(
         ([], []) => Ok(None),
         (["*"], []) => Ok(Some(Expected::Present)),
         ([], ["*"]) => Ok(Some(Expected::Absent)),
-        ([tag], []) => match entity_tag(tag) {
-            Some(version) => Ok(Some(Expected::At(version))),
+        (tags, []) => match strong_versions(tags) {
+            // No object has version 0, so a list without any of our tags fails its precondition.
+            Some(versions) => Ok(Some(Expected::At(
+                versions.into_iter().max().unwrap_or(Version::ZERO),
+            ))),
             None => Err(format!(
-                "If-Match: {tag} is not one strong entity tag of a version; {ALLOWED}"
+                "{} is not a list of quoted entity tags; {ALLOWED}",
+                tags.join(", ")
             )),
         },
         ([], [tag]) => Err(format!(
@@ -114,6 +118,25 @@ pub(crate) fn expected(
         _ => Err(format!(
             "more than one precondition is given; {ALLOWED}, and only one of them"
         )),
+    }
+}
+
+/// The versions that an If-Match list can match; weak tags match none (RFC 9110, 13.1.1). `None` if it is malformed.
+pub(crate) fn strong_versions(values: &[&str]) -> Option<Vec<Version>> {
+    const SEPARATORS: [char; 3] = [',', ' ', '\t'];
+    let list = values.join(",");
+    let (mut rest, mut versions) = (list.trim_matches(SEPARATORS), Vec::new());
+    loop {
+        let quoted = rest.strip_prefix("W/").unwrap_or(rest);
+        let (_, after) = quoted.strip_prefix('"')?.split_once('"')?;
+        versions.extend(entity_tag(&rest[..rest.len() - after.len()]));
+        if after.is_empty() {
+            return Some(versions);
+        }
+        rest = after
+            .trim_start()
+            .strip_prefix(',')?
+            .trim_start_matches(SEPARATORS);
     }
 }
 
@@ -249,22 +272,25 @@ mod tests {
         );
         assert_eq!(expected(&["*"], &[]), Ok(Some(Expected::Present)));
         assert_eq!(expected(&[], &["*"]), Ok(Some(Expected::Absent)));
-        let garbage = [
-            "7",
-            "\"7",
+        for tag in [
             "\"\"",
             "W/\"7\"",
-            "\"7\", \"8\"",
             "\"+7\"",
             "\"07\"",
             "\"0\"",
             "\"9007199254740992\"",
-        ];
+        ] {
+            assert_eq!(expected(&[tag], &[]), Ok(Some(Expected::At(Version::ZERO))));
+        }
+        let garbage = ["7", "\"7", "", "*, \"7\""];
         for tag in garbage {
             let refusal = expected(&[tag], &[]).unwrap_err();
             assert!(refusal.contains("allowed are"), "{refusal}");
         }
-        assert!(expected(&["\"7\"", "\"8\""], &[]).is_err());
+        assert_eq!(
+            strong_versions(&["\"7\"", "\"8\""]),
+            Some(vec![version(7), version(8)])
+        );
         assert!(expected(&["\"7\""], &["*"]).is_err());
         assert!(expected(&[], &["\"7\""]).is_err());
     }

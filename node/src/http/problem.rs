@@ -642,6 +642,7 @@ impl Problem {
             None => "it does not exist".into(),
         };
         let wanted = match expected {
+            Expected::At(Version::ZERO) => "matches no strong entity tag in If-Match".into(),
             Expected::At(version) => format!("was expected at version {version}"),
             Expected::Absent => "must not exist yet".into(),
             Expected::Present | Expected::Any => "must exist".into(),

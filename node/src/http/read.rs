@@ -34,6 +34,8 @@ pub(crate) enum Consistency {
     Linearizable,
     /// It lags behind by no more than the staleness bound.
     Bounded,
+    /// As `Bounded`, but beyond the bound the last good state is served instead of an error.
+    LastGood,
     /// Whatever this node has.
     Stale,
 }
@@ -118,7 +120,9 @@ pub(crate) async fn environment(
     let left = || deadline.saturating_duration_since(Instant::now());
     let core = call.core()?;
     let (mut view, mut fresh_at) = fetch(core, how, min_version, left()).await?;
-    if how == Consistency::Bounded && Core::environment(&view, &key).is_none() {
+    if matches!(how, Consistency::Bounded | Consistency::LastGood)
+        && Core::environment(&view, &key).is_none()
+    {
         (view, fresh_at) = fetch(core, Consistency::Linearizable, min_version, left()).await?;
     }
     let Some(environment) = Core::environment(&view, &key) else {
@@ -206,7 +210,11 @@ async fn fetch(
             };
             Ok((view, Some(began))) // I5
         }
-        Consistency::Bounded | Consistency::Stale => {
+        Consistency::Bounded | Consistency::LastGood | Consistency::Stale => {
+            if how == Consistency::LastGood && core.fresh_at().is_none() {
+                // A restarted node gets a moment to catch up. Without a quorum it serves what it stored.
+                let _ = core.proved(left().min(ROUND_MIN)).await;
+            }
             if how == Consistency::Bounded && core.fresh_at().is_none() {
                 core.proved(left()).await.map_err(|_| Problem::unproved())?;
             }

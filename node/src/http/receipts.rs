@@ -20,7 +20,7 @@ use super::objects::time;
 use super::problem::Problem;
 use super::read::{self, Consistency};
 use super::route::WAIT_MAX;
-use super::stream::CLIENT_LEN_MAX;
+use super::stream::{self, CLIENT_LEN_MAX};
 use crate::core::Core;
 use crate::delivery::{Delivery, Laggard, NodePart};
 use crate::hub::receipts::Known;
@@ -95,6 +95,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         let object = ObjectId::environment_object(environment.shared());
         return Err(Problem::missing(&object));
     }
+    let client = stream::evaluator(&call, &client)?;
     // Nobody has what this node, from which it would have it, does not have.
     let version = version.min(view.version());
     core.hub()

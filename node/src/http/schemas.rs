@@ -369,7 +369,13 @@ fn writes() -> Value {
             "version": to("Version"),
             "previous_version?": { "$ref": "#/components/schemas/Version", "description": "Absent when it did not exist." },
             "delivery?": to("WriteDelivery"),
+            "warnings?": to("Warnings"),
         })),
+        "Warnings": { "type": "array", "items": object("A probable mistake in a value that was written.", json!({
+            "code": { "type": "string" },
+            "pointer": { "type": "string", "description": "A JSON pointer into the request body." },
+            "message": { "type": "string" },
+        })) },
         "ChangeSet": { "type": "array", "minItems": 1, "items": object("One write.", json!({
             "op": { "enum": ["put", "delete"] },
             "kind": kind,
@@ -389,6 +395,7 @@ fn writes() -> Value {
                 "previous_version?": to("Version"),
             }))),
             "delivery?": to("WriteDelivery"),
+            "warnings?": to("Warnings"),
         })),
     })
 }
@@ -481,7 +488,7 @@ fn evaluations() -> Value {
             "subject_key": { "type": "string" },
             "attributes?": {
                 "type": "object", "maxProperties": Limits::GREATEST.attributes_max,
-                "description": "Strings, numbers, booleans, or lists of these. How many there can be and how many bytes \
+                "description": "Strings, numbers, booleans, lists of these, or objects (read as dotted names). How many there can be and how many bytes \
                     they have is in the setting limits.",
             },
         })),

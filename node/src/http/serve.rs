@@ -155,7 +155,9 @@ async fn serve_peer(io: Stalling<BoxedIo>, node: Arc<dyn Answering>, stop: Cance
     let answering = node.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         let node = answering.clone();
-        let response = match node.tokens().knows_peer(request.headers()) {
+        // No node sends `Origin`; a web page that reaches this port does.
+        let is_browser = request.headers().contains_key(http::header::ORIGIN);
+        let response = match !is_browser && node.tokens().knows_peer(request.headers()) {
             false => Some(turned_away(&*node)), // I12
             true if asks_for_line(&request) => {
                 asked.of(&mut request);

@@ -26,6 +26,16 @@ fn named(call: &Call) -> Result<ObjectId, Problem> {
     Ok(ObjectId::setting(setting(call)?.as_str()))
 }
 
+fn writable(call: &Call) -> Result<ObjectId, Problem> {
+    let object = named(call)?;
+    match call.caller.may_write(&object) {
+        true => Ok(object),
+        false => Err(Problem::forbidden(format!(
+            "changing the {object} requires an admin token"
+        ))),
+    }
+}
+
 /// One page of those that are stored, by key.
 pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     objects::list(&call, ObjectKind::Setting).await
@@ -38,12 +48,12 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
 
 /// Creates or replaces one.
 pub(crate) async fn put(call: Call) -> Result<Answer, Problem> {
-    objects::put(&call, named(&call)?).await
+    objects::put(&call, writable(&call)?).await
 }
 
 /// Deletes one: its defaults hold again.
 pub(crate) async fn delete(call: Call) -> Result<Answer, Problem> {
-    objects::delete(&call, named(&call)?).await
+    objects::delete(&call, writable(&call)?).await
 }
 
 /// Who changed it, when and why, from newest.

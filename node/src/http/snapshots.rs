@@ -26,7 +26,7 @@ use crate::auth::Caller;
 
 /// The newest snapshot; with `?since=V` what takes the caller from there to it.
 pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
-    stream::check_client(&call)?;
+    let client = stream::client(&call)?;
     let core = call.core()?;
     let (since, tags) = match (call.version("since")?, call.tags()?) {
         _ if stream::is_foreign(&call, core) => (None, Tags::Of(Vec::new())),
@@ -36,7 +36,7 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
         Tags::Of(versions) => since.max(versions.iter().max().copied()),
         Tags::Any => since,
     };
-    let (receipts, client) = (core.hub().receipts(), call.param("client"));
+    let (receipts, client) = (core.hub().receipts(), client.as_deref());
     let mut read = read::environment(&call, Consistency::Bounded, have).await?; // I6
     loop {
         let bound = read.environment.staleness_bound();

@@ -19,7 +19,9 @@ use futures_util::StreamExt;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONNECTION, HeaderName, HeaderValue, UPGRADE};
 use pennon_evaluator::Version;
-use pennon_evaluator::wire::{MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES};
+use pennon_evaluator::wire::{
+    HEADER_CLIENT_INSTANCE, MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
+};
 use tokio::time::Instant;
 
 use super::answer::{Answer, Decided};
@@ -28,6 +30,7 @@ use super::parse;
 use super::problem::{Problem, Slug};
 use super::read;
 use crate::core::Core;
+use crate::hub::receipts::evaluator_key;
 use crate::hub::{Encoding, Hub, Scope, Subscription};
 use pennon_raft_store::command::ObjectId;
 
@@ -43,7 +46,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         );
         return Err(Problem::new(Slug::NotAcceptable, detail));
     };
-    check_client(&call)?;
+    let client = client(&call)?;
     let core = call.core()?;
     let since = since(&call, core)?;
     let deadline = Instant::now() + call.wait()?;
@@ -82,7 +85,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
             environment,
             application: application.map(Arc::from),
         },
-        client: call.param("client").map(str::to_owned),
+        client,
         since,
         encoding,
         caller: call.caller.clone(),
@@ -127,12 +130,20 @@ pub(super) fn is_foreign(call: &Call, core: &Core) -> bool {
     cluster.is_some_and(|cluster| cluster != core.cluster().to_string())
 }
 
-/// Checks what the evaluator calls itself.
-pub(super) fn check_client(call: &Call) -> Result<(), Problem> {
-    match call.param("client") {
-        Some(client) if client.is_empty() || client.len() > CLIENT_LEN_MAX => Err(
-            Problem::parameter("client", format!("must have 1 to {CLIENT_LEN_MAX} bytes")),
-        ),
-        _ => Ok(()),
+/// The key of the evaluator that the query names. The route has checked the length of the id.
+pub(super) fn client(call: &Call) -> Result<Option<String>, Problem> {
+    call.param("client")
+        .map(|id| evaluator(call, id))
+        .transpose()
+}
+
+/// The key that the caller's receipts are kept under.
+pub(super) fn evaluator(call: &Call, id: &str) -> Result<String, Problem> {
+    match call.header(HEADER_CLIENT_INSTANCE)? {
+        Some(instance) if !(1..=64).contains(&instance.len()) => Err(Problem::in_header(
+            HEADER_CLIENT_INSTANCE,
+            "must have 1 to 64 bytes",
+        )),
+        instance => Ok(evaluator_key(id, instance)),
     }
 }

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Digest, Version};
 use pennon_raft_store::command::{
     Expected, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
@@ -25,6 +26,7 @@ use super::objects;
 use super::problem::Problem;
 use super::receipts;
 use super::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
+use super::warnings::Review;
 use crate::auth::Caller;
 use crate::core::Core;
 
@@ -47,6 +49,7 @@ pub(crate) struct Done {
     pub(crate) results: Vec<WriteResult>,
     /// What came of waiting for more than the commit, if that was asked for.
     pub(crate) delivery: Option<Value>,
+    pub(crate) warnings: Vec<Warning>,
 }
 
 /// What is answered to a write of one object.
@@ -58,6 +61,8 @@ struct One<'a> {
     previous_version: Option<Version>,
     #[serde(skip_serializing_if = "Option::is_none")]
     delivery: Option<Value>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<Warning>,
 }
 
 /// Writes one object and answers [`One`].
@@ -68,6 +73,9 @@ pub(crate) async fn one(
     expected: Expected,
 ) -> Result<Answer, Problem> {
     let gone = ask == Ask::Delete;
+    let expected = matching(call, &object)
+        .await?
+        .map_or(expected, Expected::At);
     let asked = AskedWrite {
         object: object.clone(),
         ask,
@@ -82,6 +90,7 @@ pub(crate) async fn one(
         version: result.version,
         previous_version: result.previous,
         delivery: done.delivery,
+        warnings: done.warnings,
     });
     let body = body.map_err(|why| Problem::internal(&why.to_string()))?;
     let answer = Answer::json(done.decided, body);
@@ -90,6 +99,23 @@ pub(crate) async fn one(
     } else {
         answer.etag(result.version)
     })
+}
+
+/// Which of several versions in If-Match the object has. The write is then conditional on that one.
+async fn matching(call: &Call, object: &ObjectId) -> Result<Option<Version>, Problem> {
+    let alternatives = call.alternatives()?;
+    if alternatives.is_empty() {
+        return Ok(None);
+    }
+    let view = call
+        .core()?
+        .confirmed(call.wait()?)
+        .await
+        .map_err(|why| Problem::read(&why))?;
+    Ok(view
+        .object(object)
+        .map(|found| found.version)
+        .filter(|version| alternatives.contains(version)))
 }
 
 /// The precondition of a path that asks for one.
@@ -113,6 +139,7 @@ pub(crate) async fn submit(
     let ack = receipts::ack(call);
     let deadline = Instant::now() + timeout;
     let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
+    let review = onto.is_none().then(|| Review::begin(core, &writes));
     let relied = call.caller.relies_on(&core.view()); // I12
     let request = ChangeRequest {
         onto,
@@ -131,10 +158,16 @@ pub(crate) async fn submit(
     match outcome {
         Outcome::Written { results, version } => {
             let left = deadline.saturating_duration_since(Instant::now());
+            let delivery = receipts::waited(core, ack, &written, version, left).await;
+            let warnings = match review {
+                Some(review) => review.finish(core, version, &results, in_list).await,
+                None => Vec::new(),
+            };
             Ok(Done {
                 decided,
                 results,
-                delivery: receipts::waited(core, ack, &written, version, left).await,
+                delivery,
+                warnings,
             })
         }
         Outcome::Refused {
@@ -267,6 +300,9 @@ fn fingerprint(call: &Call) -> Result<u128, Problem> {
     for part in parts.chain([&*call.body]) {
         hasher.update(&(part.len() as u64).to_le_bytes());
         hasher.update(part);
+    }
+    for version in call.alternatives()? {
+        hasher.update(&version.get().to_le_bytes());
     }
     Ok(hasher.digest128()) // I9
 }

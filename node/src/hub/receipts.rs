@@ -30,6 +30,31 @@ const REMEMBERED: Duration = Duration::from_secs(10 * 60);
 /// Evaluators that left and are remembered, per environment at most; the oldest go first.
 const GONE_MAX: usize = 10_000;
 
+/// Joins a client id and its instance in the key that receipts are kept under, also between nodes.
+const INSTANCE_SEPARATOR: char = '\u{1f}';
+
+/// The `seen_ms` that marks a receipt of a stream that has ended; see [`Receipts::report`].
+pub(crate) const OF_ENDED_STREAM: u64 = u64::MAX;
+
+/// The key of an evaluator.
+pub(crate) fn evaluator_key(id: &str, instance: Option<&str>) -> String {
+    match instance {
+        Some(instance) => format!("{id}{INSTANCE_SEPARATOR}{instance}"),
+        None => id.to_owned(),
+    }
+}
+
+/// The client id in a key.
+pub(crate) fn client_id(key: &str) -> &str {
+    key.rsplit_once(INSTANCE_SEPARATOR)
+        .map_or(key, |(id, _)| id)
+}
+
+/// Whether a key stands for exactly one process. Otherwise every stream or poll may be a new one.
+pub(crate) fn has_instance(key: &str) -> bool {
+    key.contains(INSTANCE_SEPARATOR)
+}
+
 /// The receipts of one node.
 pub struct Receipts {
     inner: Mutex<Inner>,
@@ -62,8 +87,12 @@ struct Evaluators {
 
 #[derive(Clone, Debug, Default)]
 struct Evaluator {
-    streams: usize,
+    /// The number of each open stream, and what was acknowledged for it.
+    streams: Vec<(u64, Version)>,
+    /// The lowest of those; without streams, the last known.
     acknowledged: Version,
+    /// Whether that was acknowledged while there was no stream here, as behind a load balancer.
+    is_detached: bool,
     /// When something was heard of it last.
     seen: Duration,
 }
@@ -135,6 +164,7 @@ pub(crate) struct Start(u64);
 
 /// The place of a stream among the evaluators; given up when it is dropped.
 pub(crate) struct Seat {
+    number: u64,
     receipts: Arc<Receipts>,
     environment: EnvironmentKey,
     id: Option<Arc<str>>,
@@ -194,19 +224,25 @@ impl Receipts {
         let id: Option<Arc<str>> = id.map(Arc::from);
         let mut inner = self.lock();
         inner.generation += 1;
+        let number = inner.generation;
         let here = inner.environments.entry(environment.clone()).or_default();
         match &id {
             None => here.unnamed += 1,
             Some(id) => {
                 let evaluator = here.by_id.entry(id.clone()).or_default();
                 here.gone.remove(&(evaluator.seen, id.clone()));
-                evaluator.streams += 1;
+                if !has_instance(id) {
+                    evaluator.acknowledged = Version::ZERO;
+                }
+                evaluator.streams.push((number, evaluator.acknowledged));
+                evaluator.is_detached = false;
                 evaluator.seen = now();
             }
         }
         let floor = here.floor;
         drop(inner);
         let seat = Seat {
+            number,
             receipts: self.clone(),
             environment: environment.clone(),
             id,
@@ -224,9 +260,21 @@ impl Receipts {
         version: Version,
         now: Duration,
     ) {
+        self.acknowledge_on(None, environment, id, version, now);
+    }
+
+    /// The same for a receipt that came over a known stream.
+    pub(crate) fn acknowledge_on(
+        &self,
+        stream: Option<u64>,
+        environment: &EnvironmentKey,
+        id: &str,
+        version: Version,
+        now: Duration,
+    ) {
         let mut inner = self.lock();
         let here = inner.environments.entry(environment.clone()).or_default();
-        here.acknowledge(id, version, now);
+        here.acknowledge(stream.filter(|_| !has_instance(id)), id, version, now);
     }
 
     /// Notes a poll: what an evaluator asks to go on from, it has applied. What it is given now it may
@@ -246,7 +294,12 @@ impl Receipts {
         here.told.entry(bound).or_default().ended = now;
         match id {
             None => here.doubt = Some(now),
-            Some(id) => here.acknowledge(id, have.unwrap_or(Version::ZERO), now),
+            Some(id) => {
+                if let Some(known) = here.by_id.get_mut(id).filter(|_| !has_instance(id)) {
+                    known.acknowledged = Version::ZERO;
+                }
+                here.acknowledge(None, id, have.unwrap_or(Version::ZERO), now);
+            }
         }
         here.floor
     }
@@ -277,6 +330,32 @@ impl Receipts {
 
     /// Says who has what in an environment.
     pub fn count(&self, environment: &EnvironmentKey, now: Duration) -> Count {
+        self.list(environment, now, |known, _| {
+            let id = client_id(&known.id).to_owned();
+            [Some(Known { id, ..known }), None]
+        })
+    }
+
+    /// The same for other nodes, by key. An ended stream without an instance has a second entry marked
+    /// [`OF_ENDED_STREAM`], so that its receipt is not credited to a stream elsewhere. Older nodes
+    /// merge the two entries into the first.
+    pub(crate) fn report(&self, environment: &EnvironmentKey, now: Duration) -> Count {
+        self.list(environment, now, |known, is_detached| {
+            let ended = !known.connected && !is_detached && !has_instance(&known.id);
+            let mark = ended.then(|| Known {
+                seen_ms: OF_ENDED_STREAM,
+                ..known.clone()
+            });
+            [Some(known), mark]
+        })
+    }
+
+    fn list(
+        &self,
+        environment: &EnvironmentKey,
+        now: Duration,
+        entries: fn(Known, bool) -> [Option<Known>; 2],
+    ) -> Count {
         let inner = self.lock();
         let since = |then: Duration| {
             let passed = now.saturating_sub(then).as_millis();
@@ -288,14 +367,17 @@ impl Receipts {
                 ..Count::default()
             };
         };
-        let known = here.by_id.iter().map(|(id, evaluator)| Known {
-            id: id.to_string(),
-            version: evaluator.acknowledged,
-            connected: evaluator.streams > 0,
-            seen_ms: since(evaluator.seen),
+        let known = here.by_id.iter().flat_map(|(id, evaluator)| {
+            let known = Known {
+                id: id.to_string(),
+                version: evaluator.acknowledged,
+                connected: !evaluator.streams.is_empty(),
+                seen_ms: since(evaluator.seen),
+            };
+            entries(known, evaluator.is_detached)
         });
         Count {
-            evaluators: known.collect(),
+            evaluators: known.flatten().collect(),
             unnamed: here.unnamed as u64,
             doubt_ms: inner.doubt.max(here.doubt).map(since),
             bound_ms: here.bound_ms(now),
@@ -309,7 +391,7 @@ impl Receipts {
             return None;
         }
         let here = inner.environments.iter().map(|(environment, here)| {
-            let ids = here.by_id.iter().filter(|(_, one)| one.streams > 0);
+            let ids = here.by_id.iter().filter(|(_, one)| !one.streams.is_empty());
             let present = Present {
                 evaluators: ids.map(|(id, _)| id.to_string()).collect(),
                 bound_ms: here.bound_ms(now),
@@ -338,6 +420,12 @@ impl Roll {
     pub(crate) fn follows(&self, earlier: &Roll) -> bool {
         let changes = self.generation.checked_sub(earlier.generation);
         changes.is_some_and(|changes| changes >> Start::CHANGES == 0)
+    }
+}
+
+impl Evaluator {
+    fn lowest(&self) -> Option<Version> {
+        self.streams.iter().map(|(_, version)| *version).min()
     }
 }
 
@@ -370,18 +458,29 @@ impl Evaluators {
 
     fn missing(&self, version: Version) -> BTreeSet<Arc<str>> {
         let missing = self.by_id.iter();
-        let missing = missing.filter(|(_, one)| one.streams > 0 && one.acknowledged < version);
+        let missing =
+            missing.filter(|(_, one)| !one.streams.is_empty() && one.acknowledged < version);
         missing.map(|(id, _)| id.clone()).collect()
     }
 
-    fn acknowledge(&mut self, id: &str, version: Version, now: Duration) {
+    fn acknowledge(&mut self, stream: Option<u64>, id: &str, version: Version, now: Duration) {
         let known = self.by_id.get_key_value(id);
         let id = known.map_or_else(|| Arc::from(id), |(id, _)| id.clone());
         let evaluator = self.by_id.entry(id.clone()).or_default();
-        evaluator.acknowledged = evaluator.acknowledged.max(version);
-        match evaluator.streams {
-            0 => self.gone(&id, now),
-            _ => evaluator.seen = now,
+        for (number, acknowledged) in &mut evaluator.streams {
+            if stream.is_none_or(|stream| stream == *number) {
+                *acknowledged = version.max(*acknowledged);
+            }
+        }
+        evaluator.is_detached = evaluator.streams.is_empty()
+            && (evaluator.is_detached || version >= evaluator.acknowledged);
+        let version = evaluator
+            .lowest()
+            .unwrap_or(evaluator.acknowledged.max(version));
+        evaluator.acknowledged = version;
+        match evaluator.streams.is_empty() {
+            true => self.gone(&id, now),
+            false => evaluator.seen = now,
         }
         self.waiting.retain(|waiting| !waiting.hears(&id, version));
     }
@@ -424,6 +523,10 @@ impl Waiting {
 }
 
 impl Seat {
+    pub(crate) fn number(&self) -> u64 {
+        self.number
+    }
+
     /// What the evaluator calls itself.
     pub(crate) fn client(&self) -> Option<Arc<str>> {
         self.id.clone()
@@ -463,8 +566,13 @@ impl Drop for Seat {
         let Some(evaluator) = here.by_id.get_mut(id) else {
             return;
         };
-        evaluator.streams = evaluator.streams.saturating_sub(1);
-        if evaluator.streams == 0 {
+        evaluator
+            .streams
+            .retain(|(number, _)| *number != self.number);
+        if let Some(version) = evaluator.lowest() {
+            evaluator.acknowledged = version;
+            here.waiting.retain(|waiting| !waiting.hears(id, version));
+        } else {
             here.gone(id, (self.now)());
             here.waiting.retain(|waiting| !waiting.lacks(id));
         }
@@ -506,6 +614,13 @@ mod tests {
         receipts.acknowledge(&e(), "a", v(5), NOW);
         assert_eq!(named(&receipts), [("a".to_owned(), 7, true)], "never back");
         let again = sit(&receipts, Some("a"));
+        receipts.acknowledge_on(Some(a.number()), &e(), "a", v(8), NOW);
+        assert_eq!(
+            named(&receipts),
+            [("a".to_owned(), 0, true)],
+            "may be another process"
+        );
+        receipts.acknowledge_on(Some(again.number()), &e(), "a", v(7), NOW);
         drop(a);
         assert_eq!(named(&receipts), [("a".to_owned(), 7, true)]);
         drop(again);

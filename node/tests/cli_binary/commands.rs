@@ -586,7 +586,7 @@ fn a_kill_switch_says_who_has_it_and_who_has_not() {
 
     // An application that reads its stream and acknowledges nothing.
     let mut silent = std::net::TcpStream::connect(node.url.trim_start_matches("http://")).unwrap();
-    let request = "GET /v1/environments/prod/stream?client=silent HTTP/1.1\r\nhost: n\r\naccept: text/event-stream\r\n\r\n";
+    let request = "GET /v1/environments/prod/stream?client=silent HTTP/1.1\r\nhost: localhost\r\naccept: text/event-stream\r\n\r\n";
     silent.write_all(request.as_bytes()).unwrap();
     let mut read = String::new();
     let mut buffer = [0; 4096];

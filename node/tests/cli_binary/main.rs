@@ -20,6 +20,7 @@ mod encryption;
 mod explain;
 mod files;
 mod history;
+mod input;
 mod members;
 mod nodes;
 mod outputs;

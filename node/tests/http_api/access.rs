@@ -108,7 +108,9 @@ async fn until(stream: &mut Incoming, said: &str) -> String {
 async fn raised(api: &Api) {
     let holder = Holder::of(api, OPERATOR);
     let raised = async {
-        while holder.get("/v1/cluster").await.ok().json["feature_level"] != 2 {
+        while holder.get("/v1/cluster").await.ok().json["feature_level"]
+            != pennon_raft_store::level::FEATURE_LEVEL
+        {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -506,7 +508,9 @@ async fn the_first_token_closes_an_open_cluster_and_the_last_one_opens_it() {
     let (node, api) = Api::single().await;
     api.create("/v1/environments/prod", json!({})).await;
     let raised = async {
-        while api.get("/v1/cluster").await.ok().json["feature_level"] != 2 {
+        while api.get("/v1/cluster").await.ok().json["feature_level"]
+            != pennon_raft_store::level::FEATURE_LEVEL
+        {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -646,4 +650,57 @@ async fn a_node_with_another_file_says_so_and_gets_nothing() {
         .problem(401, "unauthenticated");
     first.shutdown().await;
     second.shutdown().await;
+}
+
+#[tokio::test]
+async fn only_an_admin_changes_retention() {
+    let (node, api) = furnished().await;
+    let admin = Holder::of(&api, OPERATOR).token(&NewToken::admin()).await;
+    let writer = admin.token(&NewToken::writer(["*"])).await;
+    let (path, any) = ("/v1/settings/history", [("if-match", "*")]);
+    admin.create(path, json!({"days": 400})).await.ok();
+    writer
+        .send("PUT", path, &any, Some(json!({"total": 1})))
+        .await
+        .problem(403, "forbidden");
+    writer
+        .send("DELETE", path, &any, None)
+        .await
+        .problem(403, "forbidden");
+    let write = json!({"op": "put", "kind": "setting", "key": "history", "value": {"total": 1}});
+    writer
+        .post("/v1/changes", json!([write]))
+        .await
+        .problem(403, "forbidden");
+    writer.create("/v1/settings/limits", json!({})).await.ok();
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_token_may_come_as_an_api_key_and_audit_finds_its_user() {
+    let (node, api) = furnished().await;
+    let token = NewToken::admin();
+    let admin = Holder::of(&api, OPERATOR).token(&token).await;
+    let path = "/v1/environments/prod/ofrep/v1/evaluate/flags";
+    let headers = [("x-api-key", token.text()), ("pennon-actor", "alice")];
+    api.send("POST", path, &headers, Some(json!({}))).await.ok();
+    assert_eq!(
+        api.send("POST", path, &[("x-api-key", "wrong")], Some(json!({})))
+            .await
+            .status,
+        401
+    );
+    api.send(
+        "POST",
+        "/v1/environments/prod/flags/a:disable",
+        &headers,
+        None,
+    )
+    .await
+    .ok();
+    for (actor, count) in [("alice", 1), ("ali", 0)] {
+        let found = admin.get(&format!("/v1/audit?actor={actor}")).await.json;
+        assert_eq!(found["items"].as_array().unwrap().len(), count);
+    }
+    node.shutdown().await;
 }

@@ -182,12 +182,12 @@ async fn evaluations_say_what_they_rest_on() {
         bare.text
     );
     let refused = api
-        .post(path, json!({"attributes": {"o": {}}, "who": 1}))
+        .post(path, json!({"attributes": {"o": [{}]}, "who": 1}))
         .await
         .problem(400, "validation");
     assert_eq!(
         refused.pointers(),
-        ["/subject_key", "/who", "/attributes/o"]
+        ["/subject_key", "/who", "/attributes/o/0"]
     );
     let nowhere = "/v1/environments/none/evaluate/a";
     api.post(nowhere, json!({"subject_key": "u"}))

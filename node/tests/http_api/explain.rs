@@ -408,14 +408,14 @@ async fn requests_are_refused_as_evaluate_does() {
     let (node, api) = furnished().await;
     let path = "/v1/environments/prod/explain/a";
     let subject = json!({"subject_key": "u"});
-    let wrong = json!({"attributes": {"o": {}, "l": [1, [2]], "": 1}, "who": 1, "trace": true});
+    let wrong = json!({"attributes": {"o": [{}], "l": [1, [2]], "": 1}, "who": 1, "trace": true});
     let refused = api.post(path, wrong.clone()).await;
     let refused = refused.problem(400, "validation");
     let same = api.post("/v1/environments/prod/evaluate/a", wrong).await;
     assert_eq!(refused.pointers(), same.pointers());
     assert_eq!(
         refused.pointers()[..4],
-        ["/subject_key", "/trace", "/who", "/attributes/o"]
+        ["/subject_key", "/trace", "/who", "/attributes/o/0"]
     );
     api.post(path, json!([])).await.problem(400, "validation");
     let json_type = [("content-type", "application/json")];

@@ -11,6 +11,8 @@
 mod access;
 mod applications;
 mod backup;
+mod conditional;
+mod contexts;
 mod degraded;
 mod derived;
 mod explain;
@@ -23,3 +25,4 @@ mod settings;
 mod stream;
 mod support;
 mod surface;
+mod warnings;

@@ -237,3 +237,44 @@ async fn what_is_no_receipt_is_refused() {
     api.post(RECEIPTS, receipt).await.problem(413, "too-large");
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_reused_client_id_does_not_inherit_a_receipt() {
+    let (node, api) = furnished().await;
+    let counts = async || {
+        let body = api.get(&format!("{RECEIPTS}?wait=1ms")).await.ok().json;
+        (
+            body["acknowledged"].as_u64().unwrap(),
+            body["complete"] == true,
+        )
+    };
+    let version = api.get(RECEIPTS).await.version();
+    let first = open(&api, "&client=shop").await;
+    acknowledge(&api, "shop", version).await;
+    assert_eq!(counts().await, (1, true));
+    drop(first);
+    let _second = open(&api, "&client=shop").await;
+    assert_eq!(counts().await, (0, false));
+    acknowledge(&api, "shop", version).await;
+    assert_eq!(counts().await, (1, true));
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn instances_that_share_a_client_id_acknowledge_separately() {
+    let (node, api) = furnished().await;
+    let path = format!("{STREAM}?client=shop");
+    let (old, new) = (
+        [("pennon-client-instance", "1")],
+        [("pennon-client-instance", "2")],
+    );
+    let _old = api.open("GET", &path, &old, Bytes::new()).await;
+    let _new = api.open("GET", &path, &new, Bytes::new()).await;
+    let receipt = json!({"client": "shop", "version": api.get("/v1/flags").await.version()});
+    api.send("POST", RECEIPTS, &old, Some(receipt.clone()))
+        .await;
+    assert_eq!(ids(&api.get(RECEIPTS).await.json), [("shop", "connected")]);
+    api.send("POST", RECEIPTS, &new, Some(receipt)).await;
+    assert_eq!(api.get(RECEIPTS).await.json["acknowledged"], 2);
+    node.shutdown().await;
+}

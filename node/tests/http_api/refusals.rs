@@ -107,9 +107,6 @@ async fn requests_that_are_wrong_in_themselves() {
         .problem(400, "validation");
     for (name, value) in [
         ("if-match", "7"),
-        ("if-match", "W/\"7\""),
-        ("if-match", "\"7\", \"8\""),
-        ("if-match", "\"x\""),
         ("if-none-match", "\"7\""),
         ("idempotency-key", "a b"),
         ("pennon-actor", ""),
@@ -537,5 +534,59 @@ async fn every_query_parameter_is_held_to_the_document() {
         }
     }
     assert!(accepted.is_empty(), "{}", accepted.join("\n"));
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_segment_write_cannot_take_a_flag_past_the_dependency_limit() {
+    let (node, api) = furnished().await;
+    let put = |kind: &str, key: &str, value| json!({"op": "put", "kind": kind, "environment": "prod", "key": key, "value": value});
+    let using =
+        |keys: &[String]| json!({"rules": [{"when": [{"op": "in_segment", "values": keys}]}]});
+    let leaves: Vec<String> = (0..4_095).map(|n| format!("s{n}")).collect();
+    let mut writes: Vec<_> = leaves
+        .iter()
+        .map(|key| put("segment", key, json!({})))
+        .collect();
+    writes.push(put("segment", "wide", using(&leaves[2..])));
+    let when = json!([{"op": "in_segment", "values": ["wide", "beta"]}]);
+    let mut policy = crate::support::serving("on");
+    policy["rules"] = json!([{"when": when, "serve": {"variant": "on"}}]);
+    writes.push(put("policy", "a", policy));
+    api.post("/v1/changes", writes.into()).await.ok();
+    // Exactly 4,096: shared segments count once.
+    let beta = "/v1/environments/prod/segments/beta";
+    api.replace(beta, using(&leaves[1..10])).await.ok();
+    let refused = api.replace(beta, using(&leaves[..10])).await;
+    assert!(
+        refused.status.is_client_error() && refused.text.contains("4096"),
+        "{}",
+        refused.text
+    );
+    let flag = api
+        .post(
+            "/v1/environments/prod/evaluate/a",
+            json!({"subject_key": "u"}),
+        )
+        .await;
+    assert_eq!(flag.json["variant"], "on");
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_accepted_variant_is_never_too_deep_for_a_json_snapshot() {
+    let (node, api) = furnished().await;
+    for (depth, accepted) in [(120, true), (124, false)] {
+        let value = (0..depth).fold(json!(1), |inner, _| json!({"a": inner}));
+        let config =
+            json!({"type": "object", "variants": {"on": value, "off": {}}, "off_variant": "off"});
+        assert_eq!(
+            api.replace("/v1/flags/a", config).await.status.is_success(),
+            accepted
+        );
+        for path in ["/v1/environments/prod/snapshot", "/v1/flags", "/v1/audit"] {
+            assert!(api.get(path).await.ok().json.is_object(), "{path}");
+        }
+    }
     node.shutdown().await;
 }

@@ -520,3 +520,11 @@ pub(crate) async fn furnished() -> (Node, Api) {
     .await;
     (node, api)
 }
+
+/// What a rule or default serves: these variants by weight.
+pub(crate) fn rollout(weights: &[(&str, u32)]) -> Value {
+    let weights = weights
+        .iter()
+        .map(|(variant, weight)| json!({"variant": variant, "weight": weight}));
+    json!({"rollout": {"weights": weights.collect::<Value>()}})
+}

@@ -266,3 +266,56 @@ async fn who_is_served_by_a_node_that_was_removed_is_not_fresh_for_long() {
         client_of_a_removed_node(votes, written).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_id_reused_on_another_node_does_not_inherit_a_receipt() {
+    use pennon_node::hub::{Encoding, Hub, Scope, Subscription};
+
+    let (cluster, leader, core) = Cluster::written().await;
+    let other = cluster.core((leader + 1) % 3).await;
+    let version = core.view().version();
+    let open = |core: &Arc<Core>| {
+        let subscription = Subscription {
+            scope: Scope {
+                environment: environment(),
+                application: None,
+            },
+            client: Some("shop".into()),
+            since: None,
+            encoding: Encoding::Frames,
+            caller: pennon_node::auth::Caller::Anybody,
+        };
+        Hub::open(core, subscription, core.now())
+    };
+    let acknowledge = || {
+        core.hub()
+            .receipts()
+            .acknowledge(&environment(), "shop", version, core.now())
+    };
+    let is_delivered = async || {
+        core.delivery(&[environment()], version, HEARTBEAT)
+            .await
+            .is_delivered()
+    };
+    let first = open(&core);
+    acknowledge();
+    assert!(is_delivered().await);
+    let second = open(&other);
+    assert!(!is_delivered().await, "while both run");
+    drop(first);
+    assert!(!is_delivered().await, "after the first has left");
+    acknowledge();
+    assert!(
+        is_delivered().await,
+        "a load balancer may send its receipt to any node"
+    );
+    drop(second);
+    tokio::time::sleep(HEARTBEAT).await;
+    let third = open(&other);
+    assert!(
+        !is_delivered().await,
+        "that receipt is older than this stream"
+    );
+    drop(third);
+    cluster.stop().await;
+}

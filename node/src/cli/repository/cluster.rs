@@ -17,6 +17,7 @@ use crate::cli::connection::Asking;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::lists::{moment, read_list};
 use crate::cli::place::Place;
+use crate::cli::warnings::Configuration;
 
 /// Changes read at a time.
 const PAGE: usize = 50;
@@ -79,6 +80,16 @@ impl Cluster {
             }
         }
         Ok(cluster)
+    }
+
+    /// The values alone.
+    pub(super) fn configuration(&self) -> Configuration {
+        Configuration(
+            self.objects
+                .iter()
+                .map(|(object, held)| (object.clone(), held.value.to_string()))
+                .collect(),
+        )
     }
 
     async fn add(

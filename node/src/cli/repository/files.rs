@@ -24,16 +24,16 @@ use pennon_raft_store::command::{ObjectId, ObjectKind};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
+use crate::cli::document::{EXPORTED_VERSION as VERSION, is_yaml, read_file, without_envelope};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::terminal::pretty;
-use crate::cli::values::read_file;
 
 const EXPORTED: &str = "pennon.json";
 const ENVIRONMENTS: &str = "environments";
 const ENVIRONMENT: &str = "environment.json";
 
-/// The field with the version. No value has one of that name.
-const VERSION: &str = "exported_version";
+/// Ends the name of a folder that holds the rest of a name too long for one file.
+const CONTINUED: char = '+';
 
 /// The folders of objects that belong to no environment, and of those in one.
 const SHARED: [(ObjectKind, &str); 3] = [
@@ -177,7 +177,7 @@ impl Files {
         for name in names(root, within)?.unwrap_or_default() {
             let folder = SCOPED.into_iter().find(|(_, folder)| *folder == name);
             match folder {
-                _ if name == ENVIRONMENT => {
+                _ if stem(&name) == stem(ENVIRONMENT) => {
                     let object = ObjectId::environment_object(environment.as_str());
                     self.add(root, object, within.join(name))?;
                 }
@@ -205,10 +205,13 @@ impl Files {
         };
         for name in names {
             let path = within.join(&name);
-            let key = name.strip_suffix(".json").and_then(key_of);
+            let key = stem(&name).and_then(key_of);
             let object = key.and_then(|key| object_of(kind, environment, &key));
             let Some(object) = object else {
-                let wanted = format!("the file of a {}, named KEY.json", kind.as_str());
+                let wanted = format!(
+                    "the file of a {}, named KEY.json or KEY.yaml",
+                    kind.as_str()
+                );
                 return Err(stranger(root, &path, &wanted));
             };
             self.add(root, object, path)?;
@@ -241,7 +244,7 @@ impl Files {
         };
         let file = File {
             path,
-            value,
+            value: without_envelope(value)?,
             version,
         };
         self.objects.insert(object, file);
@@ -259,14 +262,6 @@ pub(crate) fn write(
     let names = Names::of(steps.keys());
     let paths = steps.keys().map(|object| (object, names.path(object)));
     let paths: BTreeMap<&ObjectId, PathBuf> = paths.collect();
-    for (object, path) in &paths {
-        // While it is written it has a longer one.
-        let name = path.file_name().map_or(0, |name| name.len());
-        if name + ASIDE.len() > NAME_LEN_MAX {
-            let text = format!("the name of a file for {object} would be too long");
-            return Err(Failure::new(Exit::Failure, text));
-        }
-    }
     let known = before.exported.as_ref();
     if known.is_none_or(|known| known.cluster != from.cluster) {
         let begun = Exported {
@@ -335,14 +330,23 @@ impl Names {
             let found = all.iter().find(|(kind, _)| *kind == object.kind());
             found.map(|(_, folder)| *folder)
         };
-        let file = format!("{name}.json");
+        let file = fitted(&name, NAME_LEN_MAX - ASIDE.len() - ".json".len()) + ".json";
         match (object.environment(), folder(&SHARED), folder(&SCOPED)) {
             (Some(environment), _, Some(folder)) => {
                 let environment = self.name(ObjectKind::Environment, None, environment.as_str());
-                [ENVIRONMENTS, &environment, folder, &file].iter().collect()
+                [
+                    ENVIRONMENTS,
+                    &fitted(&environment, NAME_LEN_MAX),
+                    folder,
+                    &file,
+                ]
+                .iter()
+                .collect()
             }
             (None, Some(folder), _) => [folder, &file].iter().collect(),
-            _ => [ENVIRONMENTS, &name, ENVIRONMENT].iter().collect(),
+            _ => [ENVIRONMENTS, &fitted(&name, NAME_LEN_MAX), ENVIRONMENT]
+                .iter()
+                .collect(),
         }
     }
 
@@ -368,8 +372,28 @@ impl Names {
     }
 }
 
+/// Spreads an encoded name over nested folders until its last part fits.
+fn fitted(name: &str, len_max: usize) -> String {
+    if name.len() <= len_max {
+        return name.to_owned();
+    }
+    let (head, rest) = name.split_at(200);
+    let rest = rest
+        .strip_prefix('.')
+        .map_or_else(|| rest.to_owned(), |rest| format!("%2E{rest}"));
+    format!("{head}{CONTINUED}/{}", fitted(&rest, len_max))
+}
+
+/// The name of a JSON or YAML file without its extension.
+fn stem(name: &str) -> Option<&str> {
+    [".json", ".yaml", ".yml"]
+        .iter()
+        .find_map(|end| name.strip_suffix(end))
+}
+
 fn key_of(name: &str) -> Option<String> {
-    let key = percent_decode_str(name).decode_utf8().ok()?;
+    let name = name.replace(&format!("{CONTINUED}/"), "");
+    let key = percent_decode_str(&name).decode_utf8().ok()?;
     (!key.is_empty()).then(|| key.into_owned())
 }
 
@@ -404,7 +428,10 @@ fn names(root: &Path, within: &Path) -> Result<Option<Vec<String>>, Failure> {
     for entry in entries {
         let entry = entry.map_err(unreadable)?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if name.starts_with('.') || name.ends_with('~') || name.ends_with(".md") {
+        let is_folder = entry.path().is_dir();
+        let is_extra =
+            !is_folder && (name.ends_with(".md") || ["Thumbs.db", "desktop.ini"].contains(&&*name));
+        if name.starts_with('.') || name.ends_with('~') || is_extra {
             continue;
         }
         if entry.file_type().map_err(unreadable)?.is_symlink() {
@@ -414,7 +441,12 @@ fn names(root: &Path, within: &Path) -> Result<Option<Vec<String>>, Failure> {
                 "a file or folder but a link",
             ));
         }
-        names.push(name);
+        if is_folder && name.ends_with(CONTINUED) {
+            let rests = self::names(root, &within.join(&name))?.unwrap_or_default();
+            names.extend(rests.iter().map(|rest| format!("{name}/{rest}")));
+        } else {
+            names.push(name);
+        }
     }
     names.sort_unstable();
     Ok(Some(names))
@@ -434,23 +466,33 @@ fn save(path: &Path, value: &Value, version: u64) -> Result<(), Failure> {
         // Beside what matters most, `enabled`: of two changes to lines that touch each other git makes a conflict.
         fields.shift_insert(0, VERSION.to_owned(), version.into());
     }
-    replace(path, &(pretty(&value) + "\n"))
+    let text = match is_yaml(path) {
+        true => serde_saphyr::to_string(&value)
+            .map_err(|why| unwritable(path, &io::Error::other(why)))?,
+        false => pretty(&value) + "\n",
+    };
+    replace(path, &text)
 }
 
 /// Says another version in a file and leaves the rest as somebody wrote it.
 fn renumber(path: &Path, version: u64) -> Result<(), Failure> {
     let unreadable = |why| Failure::usage(format!("{} cannot be read: {why}", path.display()));
-    let text = std::fs::read_to_string(path).map_err(unreadable)?;
-    let Some((before, rest)) = text.split_once(&format!("\"{VERSION}\":")) else {
-        return Ok(());
-    };
-    let digits = rest.trim_start();
-    let space = &rest[..rest.len() - digits.len()];
+    let text = pennon_client::read_text(path).map_err(unreadable)?;
+    let digits = text.match_indices(VERSION).find_map(|(at, _)| {
+        let is_comment = text[..at]
+            .rsplit('\n')
+            .next()?
+            .trim_start()
+            .starts_with('#');
+        let rest = text[at + VERSION.len()..].trim_start_matches(['"', '\'', ' ']);
+        rest.strip_prefix(':')
+            .filter(|_| !is_comment)
+            .map(str::trim_start)
+    });
+    let Some(digits) = digits else { return Ok(()) };
+    let before = &text[..text.len() - digits.len()];
     let rest = digits.trim_start_matches(|c: char| c.is_ascii_digit());
-    replace(
-        path,
-        &format!("{before}\"{VERSION}\":{space}{version}{rest}"),
-    )
+    replace(path, &format!("{before}{version}{rest}"))
 }
 
 /// Puts a text in the place of a file, whole or not at all.
@@ -603,7 +645,8 @@ mod tests {
                 r#"{"exported_version": "x"}"#,
                 "is no version",
             ),
-            ("flags/a.yaml", "a: 1", "named KEY.json"),
+            ("flags/a.yaml", "a: 1", "are both flag a"),
+            ("flags/a.toml", "a = 1", "named KEY.json"),
             ("flags/more/a.json", "{}", "named KEY.json"),
             ("flags/%61.json", "{}", "are both flag a"),
             ("environments/prod.json", "{}", "a folder with the key"),
@@ -639,10 +682,6 @@ mod tests {
     #[test]
     fn an_export_that_breaks_off_can_be_repeated() {
         let root = tempfile::tempdir().unwrap();
-        let long = ObjectId::flag("k".repeat(252));
-        let refused = write(root.path(), &Files::default(), &saves([long]), &from());
-        assert!(refused.unwrap_err().text().contains("too long"));
-        assert!(!root.path().join("flags").exists());
         // A folder in the place of a file.
         std::fs::create_dir_all(root.path().join("flags/b.json")).unwrap();
         let steps = saves(["a", "b"].map(ObjectId::flag));

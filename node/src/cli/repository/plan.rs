@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
 use serde_json::{Map, Value, json};
 
@@ -22,6 +23,7 @@ use crate::cli::differ;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::past::print_lines;
 use crate::cli::terminal::{Paint, shown};
+use crate::cli::warnings::{Configuration, describe};
 use crate::http::named;
 
 /// Everything that differs.
@@ -33,6 +35,8 @@ pub(super) struct Plan {
     only_there: usize,
     /// What was changed by hand and stays.
     kept: Vec<String>,
+    /// The cluster once the plan is applied.
+    after: Configuration,
 }
 
 struct Difference {
@@ -82,6 +86,7 @@ impl Plan {
             same: 0,
             only_there: if prune { 0 } else { missed.len() },
             kept: Vec::new(),
+            after: cluster.configuration(),
         };
         for (object, file) in files.objects {
             match cluster.objects.remove(&object) {
@@ -114,7 +119,22 @@ impl Plan {
             one.by_hand = by_hand;
         }
         plan.differences.sort_by_key(|one| one.by_hand.is_empty());
+        plan.project();
         Ok(plan)
+    }
+
+    fn project(&mut self) {
+        for one in &self.differences {
+            match &one.then {
+                Some(value) => self.after.0.insert(one.object.clone(), value.to_string()),
+                None => self.after.0.remove(&one.object),
+            };
+        }
+    }
+
+    fn warnings(&self, one: &Difference) -> Vec<Warning> {
+        self.after
+            .warnings(&one.object, one.now.as_ref().map(|held| &held.value))
     }
 
     /// Whether there is nothing to apply.
@@ -132,6 +152,7 @@ impl Plan {
             self.kept.extend(kept);
             one.keep();
         }
+        self.project();
         self.differences.retain(Difference::is_some);
     }
 
@@ -216,6 +237,16 @@ impl Plan {
                 print_lines(terminal, "  ", &differ::lines(Some(&now.value), Some(then)))?;
             }
         }
+        for one in &self.differences {
+            for warning in self.warnings(one) {
+                let label = terminal.paint("warning:", Paint::Warn);
+                terminal.line(format!(
+                    "{label} {} {}",
+                    shown(&one.object.to_string()),
+                    describe(&warning)
+                ))?;
+            }
+        }
         let only_there = match self.only_there {
             0 => String::new(),
             n => format!("; {n} without a file (--prune deletes them)"),
@@ -247,6 +278,7 @@ impl Plan {
             let by_hand = one.by_hand.iter();
             let by_hand = by_hand.map(|by| json!({"fields": by.fields, "change": by.change}));
             line["by_hand"] = by_hand.collect();
+            line["warnings"] = json!(self.warnings(one));
             line
         });
         json!({

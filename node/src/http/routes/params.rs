@@ -105,7 +105,7 @@ pub(super) const AUDIT: &[Param] = &[
         ParamKind::Text {
             max: write::ACTOR_LEN_MAX,
         },
-        "Only changes by exactly this one.",
+        "Filter by actor: a name, or token/ID.",
     ),
     param(
         "kind",
@@ -170,7 +170,8 @@ const CLIENT: Param = param(
     ParamKind::Text {
         max: stream::CLIENT_LEN_MAX,
     },
-    "Names the evaluator, for receipts; two that run at once have two names.",
+    "Client id shown in receipts. Processes that share an id must each send their own \
+     Pennon-Client-Instance header (1 to 64 bytes) with streams, polls and receipts.",
 );
 
 pub(super) const SNAPSHOT: &[Param] = &[
@@ -248,7 +249,7 @@ pub(super) const EXPOSURE_ERRORS: &[Slug] = &[
 pub(super) const PURPOSE: &[Param] = &[param(
     "for",
     ParamKind::Word(&health::PURPOSES),
-    "What the node is to be ready for; everything unless given.",
+    "The traffic to check readiness for; all by default. With ofrep, a stale node stays ready.",
 )];
 
 pub(super) const READ_ERRORS: &[Slug] = &[Slug::NotFound, Slug::NoQuorum, Slug::NotFreshEnough];

@@ -1,0 +1,46 @@
+//! Identifies the process that a freshness proof or a receipt belongs to.
+//!
+//! A forked child inherits its parent's snapshot but not its stream. Nodes count the parent's
+//! receipts only, so the child must not report FRESH on the parent's proof (I5).
+
+use http::HeaderValue;
+
+/// The process in which this value was created.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Process(forkguard::Guard);
+
+impl Process {
+    /// Whether the caller runs in a fork of that process. Costs one atomic load.
+    #[inline]
+    pub(crate) fn has_forked(&self) -> bool {
+        self.0.clone().detected_fork()
+    }
+}
+
+/// One client in one process. Nodes keep receipts per instance, so a client id can be reused.
+pub(crate) struct Instance {
+    process: Process,
+    id: u64,
+}
+
+impl Instance {
+    pub(crate) fn new(id: u64) -> Instance {
+        Instance {
+            process: Process::default(),
+            id,
+        }
+    }
+
+    pub(crate) fn header(&self) -> HeaderValue {
+        self.id.into()
+    }
+
+    /// Becomes a new instance if the process has forked, and says so.
+    pub(crate) fn renew_after_fork(&mut self) -> bool {
+        let forked = self.process.has_forked();
+        if forked {
+            *self = Instance::new(self.id.wrapping_add(std::process::id().into()));
+        }
+        forked
+    }
+}
