@@ -7,8 +7,8 @@
     reason = "a helper of tests fails like a test"
 )]
 
-mod common;
-mod slow;
+use crate::common;
+use crate::slow;
 
 use std::fs;
 use std::path::Path;

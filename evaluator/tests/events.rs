@@ -5,7 +5,7 @@
     reason = "a helper of tests fails like a test"
 )]
 
-mod common;
+use crate::common;
 
 use common::{World, environment, serving, switch, version};
 use pennon_evaluator::wire::{Ages, Intent, SharedEvent, StreamMessage};

@@ -10,8 +10,7 @@
     reason = "a helper of tests fails like a test"
 )]
 
-#[path = "../fuzz/src/targets/mod.rs"]
-mod targets;
+use crate::targets;
 
 use std::path::PathBuf;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -83,7 +82,7 @@ fn replay(name: &str, what: &str, input: &[u8]) -> String {
     let file = file.display();
     format!(
         "an input of {} bytes {what}; run it alone:\n\
-         {ONE_INPUT}={file} cargo test -p pennon-evaluator --test fuzz_targets -- --exact {name}",
+         {ONE_INPUT}={file} cargo test -p pennon-evaluator --test suite -- --exact fuzz_targets::{name}",
         input.len()
     )
 }

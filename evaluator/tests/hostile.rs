@@ -6,8 +6,7 @@
     reason = "a helper of tests fails like a test"
 )]
 
-#[path = "../fuzz/src/targets/mod.rs"]
-mod targets;
+use crate::targets;
 
 use bytes::Bytes;
 use pennon_evaluator::state::{ClauseState, TestState};

@@ -13,7 +13,7 @@
     reason = "a helper of tests fails like a test"
 )]
 
-mod common;
+use crate::common;
 
 use common::{World, serving, switch};
 use pennon_evaluator::{Evaluation, Snapshot, Subject};

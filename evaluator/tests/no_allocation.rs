@@ -1,7 +1,7 @@
 //! `evaluate` allocates nothing, whatever decides. Its own file, because `allocation-counter` brings an allocator for
 //! the whole process; it counts by thread.
 
-mod common;
+use crate::common;
 
 use std::collections::BTreeSet;
 

@@ -7,7 +7,7 @@
 //! it the seed is 1). So a million:
 //!
 //! ```text
-//! PENNON_CASES=1000000 PROPTEST_RNG_SEED=7 cargo test --release -p pennon-evaluator --test reference -- --nocapture
+//! PENNON_CASES=1000000 PROPTEST_RNG_SEED=7 cargo test --release -p pennon-evaluator --test suite reference -- --nocapture
 //! ```
 #![allow(
     clippy::unwrap_used,
@@ -16,9 +16,9 @@
 )]
 #![allow(clippy::print_stderr, reason = "a long run says what it did")]
 
-mod common;
-mod slow;
-mod worlds;
+use crate::common;
+use crate::slow;
+use crate::worlds;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

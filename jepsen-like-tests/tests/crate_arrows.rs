@@ -75,7 +75,8 @@ const TIME_OF_DAY: [(&str, &str); 9] = [
     ),
 ];
 
-const TOP_LEVEL: [&str; 14] = [
+const TOP_LEVEL: [&str; 15] = [
+    "docs",
     "Cargo.toml",
     "Cargo.lock",
     "node",

@@ -105,6 +105,7 @@ fn copy_dir(from: &Path, to: &Path) {
 
 /// Not a test of its own: the process that is killed. Without the variable it does nothing.
 #[test]
+#[ignore = "entry point of a child process"]
 fn child_writes_until_it_is_killed() {
     let Some(dir) = std::env::var_os(CHILD_DIR) else {
         return;
@@ -129,7 +130,12 @@ fn kill_minus_nine_keeps_the_entries_up_to_applied() {
     let mut held = 0;
     for round in 0..6 {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "child_writes_until_it_is_killed", "--nocapture"])
+            .args([
+                "--ignored",
+                "--exact",
+                "history_damage::child_writes_until_it_is_killed",
+                "--nocapture",
+            ])
             .env(CHILD_DIR, dir.path())
             .stdout(Stdio::piped())
             .spawn()

@@ -34,6 +34,7 @@ fn term(index: u64) -> u64 {
 
 /// Not a test of its own: what the child does. Without the variable there is nothing to do.
 #[test]
+#[ignore = "entry point of a child process"]
 fn writing_child() {
     let Ok(dir) = std::env::var(DIRECTORY) else {
         return;
@@ -90,7 +91,7 @@ fn a_killed_process_loses_nothing_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     for round in 0..ROUNDS {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "kill::writing_child", "--nocapture"])
+            .args(["--ignored", "--exact", "kill::writing_child", "--nocapture"])
             .env(DIRECTORY, dir.path())
             .stdout(Stdio::piped())
             .spawn()
