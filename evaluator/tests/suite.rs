@@ -8,7 +8,7 @@
 
 mod common;
 mod slow;
-#[path = "../fuzz/src/targets/mod.rs"]
+#[path = "../../jepsen-like-tests/fuzz/src/targets/mod.rs"]
 mod targets;
 mod worlds;
 

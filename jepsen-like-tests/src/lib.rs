@@ -10,30 +10,20 @@
 //! passes for valid; whatever was started is stopped, also when a test panics, and what a failed
 //! run wrote is kept and its place printed.
 
-pub mod bench;
-pub mod binary;
-pub mod browser;
 pub mod chaos;
 pub mod checkers;
-pub mod cluster;
-pub mod disk_probe;
-mod failure;
+mod harness;
 pub mod history;
-pub mod http1;
-pub mod mounts;
 pub mod nemesis;
-pub mod places;
-pub mod ports;
-pub mod process;
-pub mod proxy;
 pub mod report;
-pub mod shim;
 pub mod simulation;
 pub mod streams;
 pub mod tool;
 pub mod workloads;
 
-pub use failure::{Failure, Result, until};
+use harness::failure;
+pub use harness::failure::{Failure, Result, until};
+pub use harness::{binary, cluster, http1, mounts, places, ports, process, proxy, shim};
 
 /// Writes a line for whoever runs the tests, to standard error and past any capture of output.
 pub fn say(line: impl std::fmt::Display) {

@@ -5,8 +5,8 @@
 //! bytes that end early or make no sense are an error. The numbers are those of etcd's
 //! `rpc.proto` and `kv.proto`, which its clients depend on.
 
-use crate::{Failure, Result};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use jepsen_like_tests::{Failure, Result};
 
 /// In front of each message: whether it is compressed, and its length.
 const PREFIX_LEN: usize = 5;

@@ -1,6 +1,7 @@
 //! What benches have in common: what they are asked, figures, what the machine says of itself, and etcd
 //! beside us.
 
+pub mod disk_probe;
 pub mod etcd;
 pub mod figures;
 pub mod grpc;

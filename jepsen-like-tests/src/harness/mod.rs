@@ -1,0 +1,12 @@
+//! Runs real nodes and controls their processes, disks and network.
+
+pub mod binary;
+pub mod cluster;
+pub(crate) mod failure;
+pub mod http1;
+pub mod mounts;
+pub mod places;
+pub mod ports;
+pub mod process;
+pub mod proxy;
+pub mod shim;
