@@ -22,4 +22,5 @@ mod kill_switch;
 mod kubernetes;
 mod links;
 mod openfeature;
+mod released;
 mod simulation;

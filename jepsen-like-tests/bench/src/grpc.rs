@@ -1,24 +1,24 @@
-//! Just enough gRPC to watch a key of etcd and to put one: message framing, and protobuf by hand.
+//! Just enough gRPC to read, write and watch a key of etcd.
 //!
-//! Pure. Seven messages with a few fields each do not need generated code, and the build stays free
-//! of `protoc`. What must hold: fields that are not named here are skipped, whatever their type, and
-//! bytes that end early or make no sense are an error. The numbers are those of etcd's
-//! `rpc.proto` and `kv.proto`, which its clients depend on.
+//! Field numbers are those of etcd's `rpc.proto` and `kv.proto`. Deriving the messages needs no `protoc`.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use jepsen_like_tests::{Failure, Result};
+use prost::Message;
 
 /// In front of each message: whether it is compressed, and its length.
 const PREFIX_LEN: usize = 5;
 /// No message read here is longer.
 const MESSAGE_LEN_MAX: usize = 4 << 20;
 
-/// What an answer says of the member that gave it and of the store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The header of every response.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Header {
-    /// The member.
+    /// The responding member.
+    #[prost(uint64, tag = "2")]
     pub member: u64,
     /// The revision of the store.
+    #[prost(uint64, tag = "3")]
     pub revision: u64,
 }
 
@@ -35,174 +35,178 @@ pub struct WatchAnswer {
     pub events: Vec<u64>,
 }
 
-/// What a member says of itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The status of a member.
+#[derive(Clone, PartialEq, Eq, Message)]
 pub struct MemberStatus {
-    /// Who says so.
+    /// The response header.
+    #[prost(message, required, tag = "1")]
     pub header: Header,
     /// Its release.
+    #[prost(string, tag = "2")]
     pub version: String,
     /// The member that it follows.
+    #[prost(uint64, tag = "4")]
     pub leader: u64,
+}
+
+/// A put; without a value also a range or a watch of one key.
+#[derive(Clone, PartialEq, Eq, Message)]
+struct Pair {
+    #[prost(bytes = "vec", tag = "1")]
+    key: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    value: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct WatchRequest {
+    #[prost(message, required, tag = "1")]
+    create: Pair,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct Operation {
+    #[prost(message, required, tag = "2")]
+    put: Pair,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct Compare {
+    #[prost(uint64, tag = "2")]
+    target: u64,
+    #[prost(bytes = "vec", tag = "3")]
+    key: Vec<u8>,
+    #[prost(uint64, required, tag = "6")]
+    mod_revision: u64,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct TxnRequest {
+    #[prost(message, required, tag = "1")]
+    compare: Compare,
+    #[prost(message, required, tag = "2")]
+    success: Operation,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct TxnResponse {
+    #[prost(message, required, tag = "1")]
+    header: Header,
+    #[prost(bool, tag = "2")]
+    succeeded: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct KeyValue {
+    #[prost(uint64, tag = "3")]
+    mod_revision: u64,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct Event {
+    #[prost(message, required, tag = "2")]
+    kv: KeyValue,
+}
+
+/// The response to a range or a put.
+#[derive(Clone, PartialEq, Eq, Message)]
+struct KvResponse {
+    #[prost(message, required, tag = "1")]
+    header: Header,
+    #[prost(message, repeated, tag = "2")]
+    kvs: Vec<KeyValue>,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct WatchResponse {
+    #[prost(message, required, tag = "1")]
+    header: Header,
+    #[prost(bool, tag = "3")]
+    created: bool,
+    #[prost(bool, tag = "4")]
+    canceled: bool,
+    #[prost(message, repeated, tag = "11")]
+    events: Vec<Event>,
+}
+
+fn pair(key: &[u8], value: &[u8]) -> Pair {
+    let (key, value) = (key.into(), value.into());
+    Pair { key, value }
 }
 
 /// Asks to watch one key from now on.
 pub fn watch_request(key: &[u8]) -> Bytes {
-    let mut create = BytesMut::new();
-    put_bytes(&mut create, 1, key);
-    let mut request = BytesMut::new();
-    put_bytes(&mut request, 1, &create);
-    framed(&request)
+    let create = pair(key, b"");
+    framed(&WatchRequest { create })
 }
 
 /// Asks to put a value.
 pub fn put_request(key: &[u8], value: &[u8]) -> Bytes {
-    let mut request = BytesMut::new();
-    put_bytes(&mut request, 1, key);
-    put_bytes(&mut request, 2, value);
-    framed(&request)
+    framed(&pair(key, value))
 }
 
 /// Asks to put a value if the key was last changed at this revision; 0: if it is not there.
 pub fn put_if_request(key: &[u8], value: &[u8], revision: u64) -> Bytes {
     const MOD: u64 = 2;
-    let mut compare = BytesMut::new();
-    put_number(&mut compare, 2, MOD);
-    put_bytes(&mut compare, 3, key);
-    put_number(&mut compare, 6, revision);
-    let mut put = BytesMut::new();
-    put_bytes(&mut put, 1, key);
-    put_bytes(&mut put, 2, value);
-    let mut operation = BytesMut::new();
-    put_bytes(&mut operation, 2, &put);
-    let mut request = BytesMut::new();
-    put_bytes(&mut request, 1, &compare);
-    put_bytes(&mut request, 2, &operation);
-    framed(&request)
+    let compare = Compare {
+        target: MOD,
+        key: key.into(),
+        mod_revision: revision,
+    };
+    let success = Operation {
+        put: pair(key, value),
+    };
+    framed(&TxnRequest { compare, success })
 }
 
-/// The revision that a conditional put made.
-///
-/// # Errors
-/// When the condition did not hold, and as [`read_watch_answer`].
+/// The revision that a conditional put made; an error when the condition did not hold.
 pub fn read_put_if_answer(message: &[u8]) -> Result<u64> {
-    let (mut revision, mut succeeded) = (0, false);
-    each_field(message, |number, value| {
-        match (number, value) {
-            (1, Value::Bytes(bytes)) => revision = read_header(bytes)?.revision,
-            (2, Value::Number(number)) => succeeded = number != 0,
-            _ => {}
-        }
-        Ok(())
-    })?;
-    match succeeded {
-        true => Ok(revision),
+    let response: TxnResponse = read(message)?;
+    match response.succeeded {
+        true => Ok(response.header.revision),
         false => Err(Failure::new("the key was changed by somebody else")),
     }
 }
 
 /// Asks for a value, linearizably.
 pub fn get_request(key: &[u8]) -> Bytes {
-    let mut request = BytesMut::new();
-    put_bytes(&mut request, 1, key);
-    framed(&request)
+    framed(&pair(key, b""))
 }
 
 /// How many values were found.
-///
-/// # Errors
-/// As [`read_watch_answer`].
 pub fn read_get_answer(message: &[u8]) -> Result<usize> {
-    let mut found = 0;
-    each_field(message, |number, value| {
-        found += usize::from(matches!((number, value), (2, Value::Bytes(_))));
-        Ok(())
-    })?;
-    Ok(found)
+    Ok(read::<KvResponse>(message)?.kvs.len())
 }
 
-/// Asks a member what it is.
+/// Asks for a member's status.
 pub fn status_request() -> Bytes {
-    framed(&[])
+    framed(&())
 }
 
-/// Reads what a watch is told.
-///
-/// # Errors
-/// When the bytes are cut off or make no sense; so for all that is read here.
+/// Reads a watch response.
 pub fn read_watch_answer(message: &[u8]) -> Result<WatchAnswer> {
-    let mut answer = WatchAnswer::default();
-    each_field(message, |number, value| {
-        match (number, value) {
-            (1, Value::Bytes(bytes)) => answer.header = read_header(bytes)?,
-            (3, Value::Number(number)) => answer.created = number != 0,
-            (4, Value::Number(number)) => answer.canceled = number != 0,
-            (11, Value::Bytes(bytes)) => answer.events.push(read_event(bytes)?),
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(answer)
+    let response: WatchResponse = read(message)?;
+    let events = response.events.iter().map(|event| event.kv.mod_revision);
+    Ok(WatchAnswer {
+        header: response.header,
+        created: response.created,
+        canceled: response.canceled,
+        events: events.collect(),
+    })
 }
 
-/// The header of the answer to a put: all that is of use in it.
+/// The header of the response to a put.
 pub fn read_put_answer(message: &[u8]) -> Result<Header> {
-    let mut header = Header::default();
-    each_field(message, |number, value| {
-        if let (1, Value::Bytes(bytes)) = (number, value) {
-            header = read_header(bytes)?;
-        }
-        Ok(())
-    })?;
-    Ok(header)
+    Ok(read::<KvResponse>(message)?.header)
 }
 
-/// Reads what a member says of itself.
-///
-/// # Errors
-/// As [`read_watch_answer`].
+/// Reads a member's status.
 pub fn read_member_status(message: &[u8]) -> Result<MemberStatus> {
-    let mut status = MemberStatus::default();
-    each_field(message, |number, value| {
-        match (number, value) {
-            (1, Value::Bytes(bytes)) => status.header = read_header(bytes)?,
-            (2, Value::Bytes(bytes)) => status.version = String::from_utf8_lossy(bytes).into(),
-            (4, Value::Number(number)) => status.leader = number,
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(status)
+    read(message)
 }
 
-fn read_header(message: &[u8]) -> Result<Header> {
-    let mut header = Header::default();
-    each_field(message, |number, value| {
-        match (number, value) {
-            (2, Value::Number(member)) => header.member = member,
-            (3, Value::Number(revision)) => header.revision = revision,
-            _ => {}
-        }
-        Ok(())
-    })?;
-    Ok(header)
-}
-
-/// The revision of an event: `mod_revision` of its key and value.
-fn read_event(message: &[u8]) -> Result<u64> {
-    let mut revision = 0;
-    each_field(message, |number, value| {
-        if let (2, Value::Bytes(pair)) = (number, value) {
-            each_field(pair, |number, value| {
-                if let (3, Value::Number(number)) = (number, value) {
-                    revision = number;
-                }
-                Ok(())
-            })?;
-        }
-        Ok(())
-    })?;
-    Ok(revision)
+fn read<T: Message + Default>(message: &[u8]) -> Result<T> {
+    T::decode(message).map_err(Failure::new)
 }
 
 /// Takes messages out of bytes that come in any portions.
@@ -237,7 +241,8 @@ impl Unframer {
     }
 }
 
-fn framed(message: &[u8]) -> Bytes {
+fn framed(message: &impl Message) -> Bytes {
+    let message = &message.encode_to_vec();
     let mut framed = BytesMut::with_capacity(PREFIX_LEN + message.len());
     framed.put_u8(0);
     framed.put_u32(message.len() as u32);
@@ -245,82 +250,17 @@ fn framed(message: &[u8]) -> Bytes {
     framed.freeze()
 }
 
-/// The value of a field, as far as it matters here.
-enum Value<'a> {
-    Number(u64),
-    Bytes(&'a [u8]),
-    /// Of a fixed length; nothing here has one.
-    Other,
-}
-
-fn each_field(
-    mut message: &[u8],
-    mut field: impl FnMut(u64, Value<'_>) -> Result<()>,
-) -> Result<()> {
-    while !message.is_empty() {
-        let tag = varint(&mut message)?;
-        let value = match tag & 7 {
-            0 => Value::Number(varint(&mut message)?),
-            1 => take(&mut message, 8).map(|_| Value::Other)?,
-            2 => {
-                let len = varint(&mut message)?;
-                Value::Bytes(take(&mut message, len)?)
-            }
-            5 => take(&mut message, 4).map(|_| Value::Other)?,
-            kind => return Err(Failure::new(format!("there is no wire type {kind}"))),
-        };
-        field(tag >> 3, value)?;
-    }
-    Ok(())
-}
-
-fn take<'a>(message: &mut &'a [u8], len: u64) -> Result<&'a [u8]> {
-    let taken = usize::try_from(len)
-        .ok()
-        .and_then(|len| message.split_at_checked(len));
-    let (taken, rest) = taken.ok_or_else(cut)?;
-    *message = rest;
-    Ok(taken)
-}
-
-fn varint(message: &mut &[u8]) -> Result<u64> {
-    let mut number = 0u64;
-    for shift in (0..64).step_by(7) {
-        let byte = take(message, 1)?[0];
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Ok(number);
-        }
-    }
-    Err(Failure::new("a number is longer than ten bytes"))
-}
-
-fn cut() -> Failure {
-    Failure::new("a message is cut off")
-}
-
-fn put_bytes(message: &mut BytesMut, number: u64, value: &[u8]) {
-    put_varint(message, number << 3 | 2);
-    put_varint(message, value.len() as u64);
-    message.put_slice(value);
-}
-
-fn put_number(message: &mut BytesMut, number: u64, value: u64) {
-    put_varint(message, number << 3);
-    put_varint(message, value);
-}
-
-fn put_varint(message: &mut BytesMut, mut number: u64) {
-    while number >= 0x80 {
-        message.put_u8(number as u8 | 0x80);
-        number >>= 7;
-    }
-    message.put_u8(number as u8);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn put_varint(message: &mut BytesMut, number: u64) {
+        prost::encoding::encode_varint(number, message);
+    }
+
+    fn put_bytes(message: &mut BytesMut, tag: u32, value: &[u8]) {
+        prost::encoding::bytes::encode(tag, &value.to_vec(), message);
+    }
 
     #[test]
     fn requests_have_the_bytes_that_etcd_reads() {
@@ -339,10 +279,7 @@ mod tests {
             [&[0x0a, 8], &compare[..], &[0x12, 8], &put[..]].concat()
         );
         // A length of two bytes.
-        assert_eq!(
-            &put_request(b"", &[7; 300])[5..10],
-            &[0x0a, 0, 0x12, 0xac, 2]
-        );
+        assert_eq!(&put_request(b"", &[7; 300])[5..8], &[0x12, 0xac, 2]);
     }
 
     #[test]

@@ -407,7 +407,7 @@ impl Desk {
     /// Two people change one thing: the second is told, and loses nothing that he wrote.
     async fn lost_race(&mut self) -> Result<()> {
         self.browser.click("details summary").await?;
-        let mine = r#"{"enabled":true,"rules":[{"when":[{"attribute":"build","op":"in","values":[7.0]}],"serve":{"variant":"on"}}],"default":{"variant":"off"}}"#;
+        let mine = r#"{"enabled":true,"rules":[{"when":[{"attribute":"build","op":"in","values":[7.0]}],"serve":{"variant":"on"}},{"when":[{"attribute":"at","op":"after","values":[1893456000]}],"serve":{"variant":"on"}}],"default":{"variant":"off"}}"#;
         self.browser.write("details textarea", mine).await?;
         let theirs = json!({"enabled": true, "default": {"variant": "on"}});
         let version = self.policy().await?["version"].as_u64().unwrap_or_default();
@@ -436,7 +436,10 @@ impl Desk {
             .await?;
         self.browser.click("dialog button.primary").await?;
         self.shows("Replace that").await?;
-        self.confirm("button.primary").await?;
+        self.browser.click("dialog button.primary").await?;
+        self.shows("looks like seconds").await?;
+        self.picture("a warning").await?;
+        self.close().await?;
         let text = self.ask(Call::get(POLICY)).await?.shown();
         match text.contains("[7.0]") {
             true => self.done("a lost race").await,

@@ -74,7 +74,7 @@ pub async fn run(settings: &Settings, directory: &Path) -> Result<Ran> {
     if disks.is_empty() {
         parameters.kinds.retain(|kind| *kind != Kind::DiskFull);
     }
-    let library = library(directory, &mut parameters);
+    let library = library(directory, &parameters)?;
     let planned = schedule_all(settings.seed, settings.seconds, &parameters.kinds);
     let binary = keep_binary(&binary::pennon()?, directory)?;
     let mut header = Header::new(
@@ -153,20 +153,10 @@ fn certificates(binary: &Path, directory: &Path) -> Result<Vec<String>> {
     Ok(options.into_iter().flatten().collect())
 }
 
-/// Finds what stands between nodes and the system, if a fault takes that; without it there are no such
-/// faults.
-fn library(directory: &Path, parameters: &mut Parameters) -> Option<Library> {
-    if !parameters.kinds.iter().any(|kind| kind.needs_library()) {
-        return None;
-    }
-    let found = Library::find(directory);
-    if let Err(why) = &found {
-        say(format!(
-            "SKIPPED: calls to the system cannot be taken over, clocks not moved, power not cut: {why}"
-        ));
-        parameters.kinds.retain(|kind| !kind.needs_library());
-    }
-    found.ok()
+/// Finds the preload library if a fault needs it.
+fn library(directory: &Path, parameters: &Parameters) -> Result<Option<Library>> {
+    let is_needed = parameters.kinds.iter().any(|kind| kind.needs_library());
+    is_needed.then(|| Library::find(directory)).transpose()
 }
 
 /// Nodes that can lose power. What a small disk loses cannot be kept beside it.

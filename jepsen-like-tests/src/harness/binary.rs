@@ -68,7 +68,7 @@ fn find(variable: &str, what: &[&str], name: &str) -> Result<PathBuf> {
 /// Builds into the target directory that this executable is in.
 fn build(directory: &Path, what: &[&str]) -> Result<()> {
     let profile = match directory.file_name().and_then(|name| name.to_str()) {
-        Some("debug") | None => "dev",
+        Some("debug") | None => "test",
         Some(other) => other,
     };
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.toml");

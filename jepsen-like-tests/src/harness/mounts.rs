@@ -29,18 +29,17 @@ impl SmallDisk {
             .args(["-t", "tmpfs", "-o", &size, "tmpfs"])
             .arg(&path)
             .output();
-        match mounted {
-            Ok(output) if output.status.success() => Ok(Some(SmallDisk { path })),
-            Ok(output) => {
-                let why = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-                say(format!("SKIPPED: a small disk cannot be mounted: {why}"));
-                Ok(None)
-            }
-            Err(why) => {
-                say(format!("SKIPPED: a small disk cannot be mounted: {why}"));
-                Ok(None)
-            }
+        let why = match mounted {
+            Ok(output) if output.status.success() => return Ok(Some(SmallDisk { path })),
+            Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+            Err(why) => why.to_string(),
+        };
+        // `.ci/run` sets it unless the machine cannot mount.
+        if std::env::var_os("PENNON_REQUIRE_MOUNTS").is_some() {
+            return Err(crate::Failure::during("mounting a small disk", why));
         }
+        say(format!("SKIPPED: a small disk cannot be mounted: {why}"));
+        Ok(None)
     }
 
     /// Where it is.

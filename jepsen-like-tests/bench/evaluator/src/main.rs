@@ -9,19 +9,14 @@ use std::io::Write as _;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
+use clap::Parser;
+use clap::builder::RangedU64ValueParser;
 use pennon_bench_evaluator::node::Node;
 use pennon_bench_evaluator::report::Report;
 use pennon_bench_evaluator::rounds::{self, Effort};
 use pennon_bench_evaluator::store::{FLAGS, Plan, SEGMENTS, Store, Workload};
 use pennon_bench_evaluator::{Failure, Result, contestants, loading, pennon, threads};
 use serde_json::{Value, json};
-
-const USAGE: &str = "\
-Usage: scripts/bench evaluator [--json] [--quick] [--rounds N]
-
-  --rounds N   rounds; medians are shown [default: 21]
-  --quick      three short rounds: shows that it works, not how fast it is
-  --json       one JSON object instead of a table";
 
 /// The releases whose figures are shown are those of the lock file.
 const LOCK: &str = include_str!("../Cargo.lock");
@@ -31,18 +26,23 @@ const PEERS: [&str; 3] = [
     "eppo_core",
 ];
 
+/// Times in-process evaluation beside other engines
+#[derive(Parser)]
+#[command(bin_name = "scripts/bench evaluator")]
 struct Settings {
+    /// Print one JSON object instead of a table
+    #[arg(long)]
     json: bool,
+    /// Run three short rounds as a smoke test
+    #[arg(long)]
     quick: bool,
+    /// Number of rounds; medians are shown
+    #[arg(long, default_value_t = 21, value_parser = RangedU64ValueParser::<usize>::new().range(1..=1_000))]
     rounds: usize,
 }
 
 fn main() -> ExitCode {
-    let settings = match settings(std::env::args().skip(1)) {
-        Ok(Some(settings)) => settings,
-        Ok(None) => return said(USAGE, ExitCode::SUCCESS),
-        Err(why) => return said(&format!("error: {why}\n{USAGE}"), ExitCode::from(2)),
-    };
+    let settings = Settings::parse();
     let report = match run(&settings) {
         Ok(report) => report,
         Err(why) => return said(&format!("error: {why}"), ExitCode::FAILURE),
@@ -68,32 +68,6 @@ fn said(text: &str, code: ExitCode) -> ExitCode {
     // Nothing is left to be done about a closed terminal.
     let _ = writeln!(std::io::stderr(), "{text}");
     code
-}
-
-/// Reads the command line; `None` when help is asked for.
-fn settings(mut arguments: impl Iterator<Item = String>) -> Result<Option<Settings>> {
-    let mut settings = Settings {
-        json: false,
-        quick: false,
-        rounds: 21,
-    };
-    while let Some(argument) = arguments.next() {
-        match argument.as_str() {
-            "--help" | "-h" => return Ok(None),
-            "--json" => settings.json = true,
-            "--quick" => settings.quick = true,
-            "--rounds" => {
-                let number = arguments.next().ok_or("--rounds needs a value")?;
-                let number = number
-                    .parse()
-                    .ok()
-                    .filter(|number| (1..=1_000).contains(number));
-                settings.rounds = number.ok_or("--rounds takes a number from 1 to 1000")?;
-            }
-            other => return Err(format!("there is no option {other:?}").into()),
-        }
-    }
-    Ok(Some(settings))
 }
 
 fn run(settings: &Settings) -> Result<Report> {
@@ -207,10 +181,11 @@ mod tests {
 
     #[test]
     fn settings_and_releases() {
-        let read = |line: &str| settings(line.split_whitespace().map(str::to_owned));
-        let given = read("--json --rounds 7").unwrap_or(None);
-        assert!(given.is_some_and(|given| given.json && !given.quick && given.rounds == 7));
-        assert!(read("--help").is_ok_and(|settings| settings.is_none()));
+        let read = |line: &str| Settings::try_parse_from(format!("bench {line}").split(' '));
+        assert!(
+            read("--json --rounds 7")
+                .is_ok_and(|given| given.json && !given.quick && given.rounds == 7)
+        );
         for wrong in ["--rounds", "--rounds 0", "-x"] {
             assert!(read(wrong).is_err(), "{wrong}");
         }

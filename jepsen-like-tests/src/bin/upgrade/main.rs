@@ -10,6 +10,8 @@
 //!
 //! Left out: going back, faults beside the upgrade, and so many writes that there are snapshots.
 
+mod old_clients;
+
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -23,6 +25,8 @@ use jepsen_like_tests::http1::{Call, Dial};
 use jepsen_like_tests::tool::{number, seconds};
 use jepsen_like_tests::workloads::registers::{self, Plan};
 use jepsen_like_tests::{Failure, Result, binary, tool, until};
+
+use old_clients::OldClients;
 
 const NODES: usize = 3;
 const ANSWER_MAX: Duration = Duration::from_secs(3);
@@ -49,6 +53,9 @@ struct Settings {
     /// Clients
     #[arg(long, value_name = "N", default_value = "8", value_parser = number::<u32>(1..=1_000))]
     clients: u32,
+    /// compat/released_client.rs built with the older release; it streams and polls throughout
+    #[arg(long, value_name = "PROGRAM")]
+    old_client: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
@@ -65,10 +72,11 @@ async fn run(settings: Settings) -> Result<Judgement> {
         ..Options::default()
     };
     let mut cluster = Cluster::start(NODES, options).await?;
+    let old = OldClients::start(&cluster, settings.old_client.as_deref()).await?;
     let recorder = Recorder::default();
     let plan = plan(&cluster, settings.clients);
     let clients = registers::start(&plan, &recorder);
-    let upgraded = upgrade(&mut cluster, &new, &recorder, settings.seconds).await;
+    let upgraded = upgrade(&mut cluster, &new, &recorder, &old, settings.seconds).await;
     clients.stop().await?;
     let agreed = match upgraded {
         Ok(()) => cluster.converged(STEP_MAX).await, // I4
@@ -126,10 +134,12 @@ async fn upgrade(
     cluster: &mut Cluster,
     new: &Path,
     recorder: &Recorder,
+    old: &OldClients,
     between: Duration,
 ) -> Result<()> {
     work(recorder, between).await?;
     let before = level(cluster, 0).await?;
+    let assignments = old.follow(cluster, 0, "").await?;
     tool::print(format!("three nodes of the older release, {before}"))?;
     for at in 0..NODES {
         let began = Instant::now();
@@ -144,6 +154,7 @@ async fn upgrade(
         }
         let now = level(cluster, at).await?;
         tool::print(format!("n{} was away for {away:?}, then {now}", at + 1))?;
+        old.follow(cluster, at, &assignments).await?;
         if !last && now.cluster != before.cluster {
             return Err(Failure::new("the feature level rose before the last node"));
         }
@@ -157,6 +168,9 @@ async fn upgrade(
     };
     let risen = until("the feature level of the newer release", STEP_MAX, risen).await?;
     tool::print(format!("all are of the newer release, {risen}"))?;
+    // From feature level 3 on, they also agree about a missing bucketing key.
+    old.follow(cluster, at, &format!("off {assignments}"))
+        .await?;
     work(recorder, between).await
 }
 
