@@ -50,6 +50,7 @@
 
 pub mod admin;
 mod alarm;
+pub mod api;
 mod bare;
 #[doc(hidden)]
 pub mod broken;

@@ -21,5 +21,6 @@ mod interrupted;
 mod kill_switch;
 mod kubernetes;
 mod links;
+mod manual;
 mod openfeature;
 mod simulation;

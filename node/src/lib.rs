@@ -21,6 +21,7 @@ pub mod exposures;
 pub mod formation;
 pub mod http;
 pub mod hub;
+mod kinds;
 mod lint;
 pub mod membership;
 mod metrics;
