@@ -1,1 +1,214 @@
 //! The table of stored object kinds.
+//!
+//! A row gives a kind its HTTP routes (list, get, put, delete, history), permissions, CLI command and
+//! export folder. Its name, scope and validation belong to [`ObjectKind`] in the store.
+
+use pennon_raft_store::command::ObjectKind;
+
+const KIB: usize = 1 << 10;
+const MIB: usize = 1 << 20;
+
+/// How one object kind is exposed.
+#[derive(Debug)]
+pub(crate) struct KindSpec {
+    pub(crate) kind: ObjectKind,
+    /// The collection's path segment, OpenAPI tag and export folder.
+    pub(crate) plural: &'static str,
+    /// The path parameter that holds the key.
+    pub(crate) key_parameter: &'static str,
+    /// The component schema of the value.
+    pub(crate) schema: &'static str,
+    /// The maximum size of a PUT body, in bytes.
+    pub(crate) value_len_max: usize,
+    pub(crate) access: Access,
+    /// Whether `pennon export`, `diff` and `apply` include the kind.
+    pub(crate) exported: bool,
+    /// The CLI command.
+    pub(crate) command: &'static str,
+    /// The command's line in `pennon --help`.
+    pub(crate) about: &'static str,
+}
+
+/// Which tokens may read and write a kind. Admin tokens always may; server and browser tokens never.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// Writer tokens, within their environments. Writing an unscoped kind requires all environments.
+    Writer,
+    /// Like `Writer`, but writing one of these keys requires an admin token.
+    AdminWrites(&'static [&'static str]),
+    /// Admin tokens only.
+    Admin,
+}
+
+/// Every kind, in documentation order. The length makes a missing row a compile error.
+pub(crate) static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
+    KindSpec {
+        kind: ObjectKind::Flag,
+        plural: "flags",
+        key_parameter: "flag",
+        schema: "FlagConfig",
+        value_len_max: 16 * MIB,
+        access: Access::Writer,
+        exported: true,
+        command: "flag",
+        about: "Manage flag definitions, and enable or disable flags",
+    },
+    KindSpec {
+        kind: ObjectKind::Environment,
+        plural: "environments",
+        key_parameter: "environment",
+        schema: "Environment",
+        value_len_max: 64 * KIB,
+        access: Access::Writer,
+        exported: true,
+        command: "env",
+        about: "Manage environments",
+    },
+    KindSpec {
+        kind: ObjectKind::Policy,
+        plural: "policies",
+        key_parameter: "flag",
+        schema: "TargetingPolicy",
+        value_len_max: 16 * MIB,
+        access: Access::Writer,
+        exported: true,
+        command: "policy",
+        about: "Manage targeting policies: how a flag is served in one environment",
+    },
+    KindSpec {
+        kind: ObjectKind::Segment,
+        plural: "segments",
+        key_parameter: "segment",
+        schema: "SegmentPolicy",
+        value_len_max: 16 * MIB,
+        access: Access::Writer,
+        exported: true,
+        command: "segment",
+        about: "Manage segments: reusable groups of subjects in one environment",
+    },
+    KindSpec {
+        kind: ObjectKind::Application,
+        plural: "applications",
+        key_parameter: "application",
+        schema: "Application",
+        value_len_max: 256 * KIB,
+        access: Access::Writer,
+        exported: true,
+        command: "app",
+        about: "Manage applications: the flags a program needs, selected by tag",
+    },
+    KindSpec {
+        kind: ObjectKind::Setting,
+        plural: "settings",
+        key_parameter: "setting",
+        schema: "Setting",
+        value_len_max: 64 * KIB,
+        // Shortening retention can erase the audit log.
+        access: Access::AdminWrites(&["history"]),
+        exported: true,
+        command: "setting",
+        about: "Manage cluster settings: limits and history retention",
+    },
+    KindSpec {
+        kind: ObjectKind::Token,
+        plural: "tokens",
+        key_parameter: "token",
+        schema: "Token",
+        value_len_max: 64 * KIB,
+        access: Access::Admin,
+        exported: false,
+        command: "token",
+        about: "Manage access tokens",
+    },
+];
+
+impl KindSpec {
+    /// Returns the row of a kind.
+    pub(crate) fn of(kind: ObjectKind) -> &'static KindSpec {
+        let row = KINDS.iter().find(|row| row.kind == kind);
+        row.unwrap_or_else(|| unreachable!("KINDS has one row per kind"))
+    }
+
+    /// The singular name, as in change sets and `policyHistory`.
+    pub(crate) fn name(&self) -> &'static str {
+        self.kind.as_str()
+    }
+
+    /// The capitalized name, as in `getPolicy`, `PolicyObject` and `PolicyList`.
+    pub(crate) fn title(&self) -> String {
+        capitalized(self.name())
+    }
+
+    /// The capitalized plural, as in `listPolicies`.
+    pub(crate) fn plural_title(&self) -> String {
+        capitalized(self.plural)
+    }
+
+    /// The name with its indefinite article: `a flag`, `an environment`.
+    pub(crate) fn with_article(&self) -> String {
+        let vowel = self.name().starts_with(['a', 'e', 'i', 'o']);
+        format!("{} {}", if vowel { "an" } else { "a" }, self.name())
+    }
+
+    /// The path template of the collection: `/v1/environments/{environment}/policies`.
+    pub(crate) fn collection_path(&self) -> String {
+        match self.kind.is_scoped() {
+            true => format!("/v1/environments/{{environment}}/{}", self.plural),
+            false => format!("/v1/{}", self.plural),
+        }
+    }
+
+    /// The path template of one object: `/v1/environments/{environment}/policies/{flag}`.
+    pub(crate) fn object_path(&self) -> String {
+        format!("{}/{{{}}}", self.collection_path(), self.key_parameter)
+    }
+
+    /// Whether both reading and writing require an admin token.
+    pub(crate) fn is_admin_only(&self) -> bool {
+        self.access == Access::Admin
+    }
+
+    /// Whether writing the object with this key requires an admin token.
+    pub(crate) fn write_requires_admin(&self, key: &str) -> bool {
+        match self.access {
+            Access::Writer => false,
+            Access::AdminWrites(keys) => keys.contains(&key),
+            Access::Admin => true,
+        }
+    }
+}
+
+fn capitalized(word: &str) -> String {
+    let (first, rest) = word.split_at(1);
+    first.to_ascii_uppercase() + rest
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn every_kind_has_its_own_row_path_and_command() {
+        let rows = ObjectKind::ALL.map(KindSpec::of);
+        assert_eq!(BTreeSet::from(rows.map(|row| row.plural)).len(), rows.len());
+        assert_eq!(
+            BTreeSet::from(rows.map(|row| row.command)).len(),
+            rows.len()
+        );
+    }
+
+    #[test]
+    fn writer_tokens_can_read_every_exported_kind() {
+        assert!(!KINDS.iter().any(|row| row.exported && row.is_admin_only()));
+    }
+
+    #[test]
+    fn only_the_retention_setting_requires_an_admin() {
+        use pennon_evaluator::Setting;
+        let settings = KindSpec::of(ObjectKind::Setting);
+        assert!(settings.write_requires_admin(Setting::History.as_str()));
+        assert!(!settings.write_requires_admin(Setting::Limits.as_str()));
+    }
+}
