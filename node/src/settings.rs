@@ -14,7 +14,7 @@ use clap::Args;
 use serde::Deserialize;
 
 use crate::exposures::{HELD_DEFAULT, RATE_DEFAULT};
-use crate::tls::Files;
+use crate::net::tls::Files;
 
 /// Where a node listens for clients unless told otherwise.
 pub const LISTEN_DEFAULT: &str = "127.0.0.1:7400";

@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{PeerClient, PeerError, left_ms};
-use crate::space::Shortage;
-use crate::writer::{Writer, Written};
+use crate::store::space::Shortage;
+use crate::store::writer::{Writer, Written};
 
 /// Most writes in one message. They wait for each other's answers.
 const LEN_MAX: usize = 128;

@@ -153,8 +153,8 @@ mod tests {
     use super::super::{Answering, Greeter};
     use super::*;
     use crate::auth::AdminTokens;
+    use crate::cluster::bootstrap::{Hello, Invitation};
     use crate::core::Core;
-    use crate::formation::{Hello, Invitation};
     use crate::http::serve::serve_peers;
     use crate::net::{self, BoxedIo, Connect, Listen, MemoryListener, MemoryNetwork};
 

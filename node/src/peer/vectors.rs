@@ -16,8 +16,8 @@ use pennon_raft_store::plan::{Ask, AskedWrite};
 use super::exposures::{Held, Missed, OldCounts};
 use super::forward::WriteReply;
 use super::*;
-use crate::hub::receipts::{Count, Known, Present};
-use crate::space::Shortage;
+use crate::store::space::Shortage;
+use crate::streams::hub::receipts::{Count, Known, Present};
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()

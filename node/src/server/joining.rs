@@ -4,7 +4,7 @@
 //! node says anything in its name. Whatever may mend itself is waited for, and said; what only a person
 //! can mend ends the node.
 //!
-//! Left out: who forms which cluster (`formation.rs`).
+//! Left out: who forms which cluster (`cluster/bootstrap.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -18,8 +18,8 @@ use rand::rngs::StdRng;
 
 use super::{FORMATION_MAX, Shared};
 use crate::auth::AdminTokens;
+use crate::cluster::bootstrap::{Decision, Hello, Invitation, decide};
 use crate::core::Core;
-use crate::formation::{Decision, Hello, Invitation, decide};
 use crate::net::BoxFuture;
 use crate::peer::{Answering, PeerError};
 

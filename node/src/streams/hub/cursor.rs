@@ -138,7 +138,7 @@ impl Cursor {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::hub::shown::Scope;
+    use crate::streams::hub::shown::Scope;
     use pennon_evaluator::EnvironmentKey;
     use pennon_raft_store::command::{ClusterId, Expected, ObjectId, Origin};
     use pennon_raft_store::log::LogId;
@@ -150,11 +150,11 @@ pub(super) mod tests {
     /// The interval for the bound that the environment has here.
     const BEAT: Duration = Duration::from_secs(1);
 
-    pub(in crate::hub) fn e() -> EnvironmentKey {
+    pub(in crate::streams::hub) fn e() -> EnvironmentKey {
         "e".parse().unwrap()
     }
 
-    pub(in crate::hub) fn write(machine: &mut Machine, object: ObjectId, json: &str) {
+    pub(in crate::streams::hub) fn write(machine: &mut Machine, object: ObjectId, json: &str) {
         let writes = vec![AskedWrite {
             object,
             ask: Ask::Put(json.into()),
@@ -184,7 +184,7 @@ pub(super) mod tests {
     }
 
     /// A machine with two environments and one segment in `e`, at version 3.
-    pub(in crate::hub) fn machine() -> Machine {
+    pub(in crate::streams::hub) fn machine() -> Machine {
         let mut machine = Machine::new(ClusterId::new(1));
         let environment = ObjectId::environment_object("e");
         write(&mut machine, environment, r#"{"staleness_bound_ms":4000}"#);
@@ -193,14 +193,14 @@ pub(super) mod tests {
         machine
     }
 
-    pub(in crate::hub) fn whole() -> Scope {
+    pub(in crate::streams::hub) fn whole() -> Scope {
         Scope {
             environment: e(),
             application: None,
         }
     }
 
-    pub(in crate::hub) fn shown(machine: &Machine) -> Shown {
+    pub(in crate::streams::hub) fn shown(machine: &Machine) -> Shown {
         Shown::new(whole(), Arc::new(machine.clone()), None)
     }
 

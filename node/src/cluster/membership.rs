@@ -4,7 +4,7 @@
 //! would be left could not decide anything; who gets a vote has caught up; a name stands for one member. What
 //! was begun is ended, whoever gives up waiting for it, and by the next leader if the one that began it is gone.
 //!
-//! Left out: forming a cluster (`formation.rs`).
+//! Left out: forming a cluster (`cluster/bootstrap.rs`).
 
 use std::sync::Weak;
 use std::time::Duration;

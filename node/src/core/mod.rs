@@ -17,13 +17,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::broken::Broken;
 use crate::clock::Clock;
-use crate::confirm::Confirm;
+use crate::cluster::status::ClusterView;
 use crate::exposures::Collector;
-use crate::hub::Hub;
-use crate::overview::ClusterView;
 use crate::peer::PeerClient;
-use crate::space::{Shortage, SpaceWatch};
-use crate::writer::{WriteError, Writer};
+use crate::store::read_index::Confirm;
+use crate::store::space::{Shortage, SpaceWatch};
+use crate::store::writer::{WriteError, Writer};
+use crate::streams::hub::Hub;
 
 /// Why a read at the asked freshness cannot be answered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,9 +58,9 @@ pub struct Core {
     /// Who saw which variant.
     pub(crate) exposures: Collector,
     /// Who is connected to the other members.
-    pub(crate) rolls: crate::delivery::Rolls,
+    pub(crate) rolls: crate::streams::delivery::Rolls,
     /// How this node finds out that the leader is gone.
-    pub(crate) succession: crate::succession::Succession,
+    pub(crate) succession: crate::cluster::failover::Succession,
     /// Cancelled when the node drains: open streams say goodbye, readiness goes red.
     pub(crate) draining: CancellationToken,
     /// The first thing that this node found wrong with itself (I4).
@@ -189,7 +189,7 @@ impl Core {
                 return Ok(Outcome::Refused { version, refusal });
             }
         }
-        crate::writer::submit(&self.writer, &self.raft, &self.peers, request, deadline).await
+        crate::store::writer::submit(&self.writer, &self.raft, &self.peers, request, deadline).await
     }
 
     /// The environment's settings in a view; `None` when it does not exist.
@@ -203,7 +203,7 @@ impl Core {
     pub fn snapshot(&self, view: &View, environment: &EnvironmentKey) -> Option<Arc<Snapshot>> {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let have = loaded.get(environment).cloned();
-        let snapshot = crate::hub::load(view, environment, have.as_ref())?;
+        let snapshot = crate::streams::hub::load(view, environment, have.as_ref())?;
         // A request that waited with an older view must not take the cache back.
         if have.is_none_or(|have| have.version() <= snapshot.version()) {
             loaded.insert(environment.clone(), snapshot.clone());
@@ -317,6 +317,6 @@ impl Core {
 
     /// Asks every member how it is, at most for `within`.
     pub async fn cluster_view(&self, within: Duration) -> ClusterView {
-        crate::overview::cluster_view(self, within).await
+        crate::cluster::status::cluster_view(self, within).await
     }
 }

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use self::evaluators::{Known, evaluators};
 use crate::core::Core;
-use crate::hub::receipts::{Count, Present, Roll, client_id};
+use crate::streams::hub::receipts::{Count, Present, Roll, client_id};
 
 mod evaluators;
 
@@ -586,7 +586,7 @@ pub(crate) async fn call_rolls(core: std::sync::Weak<Core>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hub::receipts::Known;
+    use crate::streams::hub::receipts::Known;
 
     fn e() -> EnvironmentKey {
         "e".parse().unwrap()

@@ -4,6 +4,8 @@
 //! [`Stalling`] cuts a connection whose other side stops reading for too long: hyper has no limit
 //! of its own there, and a reader that stalls for ever must not keep a stream for ever.
 
+pub mod tls;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;

@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
 use crate::peer::{PeerClient, PeerError};
-use crate::space::{Shortage, SpaceWatch};
+use crate::store::space::{Shortage, SpaceWatch};
 
 /// Change sets waiting for the Writer at most; more are refused with `Busy`.
 pub const QUEUE_LEN_MAX: usize = 4096;

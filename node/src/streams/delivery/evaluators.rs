@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pennon_evaluator::Version;
 
 use super::Heard;
-use crate::hub::receipts::{OF_ENDED_STREAM, client_id, has_instance};
+use crate::streams::hub::receipts::{OF_ENDED_STREAM, client_id, has_instance};
 
 /// What the members together say of one evaluator.
 pub(super) struct Known {

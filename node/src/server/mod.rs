@@ -23,17 +23,17 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
-use crate::confirm::Confirm;
+use crate::cluster::failover::Succession;
 use crate::core::Core;
-use crate::delivery::{Rolls, call_rolls};
 use crate::exposures::Collector;
 use crate::http::{AllowedHosts, App};
-use crate::hub::Hub;
 use crate::net::Connect;
 use crate::peer::{Greeter, PeerClient};
-use crate::space::SpaceWatch;
-use crate::succession::Succession;
-use crate::writer::Writer;
+use crate::store::read_index::Confirm;
+use crate::store::space::SpaceWatch;
+use crate::store::writer::Writer;
+use crate::streams::delivery::{Rolls, call_rolls};
+use crate::streams::hub::Hub;
 
 mod joining;
 mod options;
@@ -403,7 +403,7 @@ impl Shared {
             exposures,
             rolls: Rolls::default(),
             succession: Succession::new(self.connect.clone(), self.options.raft.heartbeat),
-            complaint: crate::verify::start(
+            complaint: crate::store::verify::start(
                 raft.clone(),
                 confirm.clone(),
                 self.store.blocking,
@@ -428,10 +428,10 @@ impl Shared {
             .map_err(|_| "consensus was started twice".to_owned())?;
         let core = Arc::new(core);
         let rolls = call_rolls(Arc::downgrade(&core));
-        let succession = crate::succession::watch(Arc::downgrade(&core));
+        let succession = crate::cluster::failover::watch(Arc::downgrade(&core));
         let exposures = crate::exposures::sharing::copy(Arc::downgrade(&core));
-        let upgrade = crate::upgrade::watch(Arc::downgrade(&core));
-        let membership = crate::membership::watch(Arc::downgrade(&core));
+        let upgrade = crate::cluster::upgrade::watch(Arc::downgrade(&core));
+        let membership = crate::cluster::membership::watch(Arc::downgrade(&core));
         let stop = self.stop.clone();
         tokio::spawn(async move {
             tokio::select! {

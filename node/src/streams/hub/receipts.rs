@@ -13,7 +13,7 @@
 //! is not taken for one that has; whoever is given less than was said of is counted or leaves a doubt
 //! (I5); who waits is woken by the last receipt that it waits for, not by each of them.
 //!
-//! Left out: asking the other nodes and putting the answers together (`delivery.rs`).
+//! Left out: asking the other nodes and putting the answers together (`streams/delivery.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};

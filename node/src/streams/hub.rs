@@ -39,8 +39,8 @@ use self::shown::heartbeat_of;
 pub use self::shown::{Scope, Shown};
 use crate::auth::Caller;
 use crate::clock::Clock;
-use crate::confirm::Confirm;
 use crate::core::Core;
+use crate::store::read_index::Confirm;
 
 /// What a draining node asks of its clients: within how long to connect again, each at a moment of
 /// its own. A millisecond for each stream, so that no other node gets more than it can take.

@@ -17,7 +17,7 @@ use pennon_raft_store::raft::{Blocking, Raft};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::confirm::Confirm;
+use crate::store::read_index::Confirm;
 
 /// Pause between two checks, so that a burst of writes is checked once.
 const PAUSE: Duration = Duration::from_secs(1);

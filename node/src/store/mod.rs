@@ -1,0 +1,6 @@
+//! Reads and writes of the replicated state, and the checks on disk space and compiled state.
+
+pub mod read_index;
+pub mod space;
+pub(crate) mod verify;
+pub mod writer;
