@@ -1,9 +1,16 @@
 //! One node of a Pennon cluster: consensus, the Writer, streams, the HTTP surface.
 //!
+//! Each layer imports only from the layers below it:
+//!
 //! ```text
-//!  http/ ──► Core ──► Writer (leader) ──► Raft ──► View ──► Hub ──► streams
-//!    │         └────► Confirm (ReadIndex) ──────────┘
-//!  peer  ◄──────────── other nodes: Raft messages, forwarded writes, read-index, formation
+//!  cli                            the `pennon` command
+//!  server                         starts, connects and stops the services
+//!  http                           the API and the console
+//!  core                           a facade over the services
+//!  cluster  streams  exposures    membership and failover; client streams; exposure events
+//!  store                          linearizable reads and group-committed writes
+//!  peer                           messages between nodes, their client and their server
+//!  net  clock  auth  kinds        connections and TLS, time, tokens, the object kinds
 //! ```
 //!
 //! Every source of IO, time and randomness is handed in (`net`, `clock`, `Surroundings`), so that

@@ -21,9 +21,8 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
-use crate::core::Core;
-use crate::http::App;
-use crate::http::health::{self, PURPOSES};
+use crate::peer::messages::SpaceReport;
+use crate::store::replica::Replica;
 
 /// What [`Metrics::text`] gives, without its parameters.
 pub(crate) const MEDIA_TYPE: &str = "application/openmetrics-text";
@@ -44,6 +43,28 @@ const LATEST: f64 = 1_000.0;
 
 /// Names with their values.
 type Labels<const N: usize> = [(&'static str, String); N];
+
+/// Provides the values that are read at each scrape.
+pub(crate) trait Source {
+    fn sample(&self) -> Sample;
+}
+
+/// The state of a node at one scrape.
+pub(crate) struct Sample {
+    pub(crate) name: String,
+    /// Readiness by purpose.
+    pub(crate) ready: Vec<(&'static str, bool)>,
+    /// `None` until the node belongs to a cluster.
+    pub(crate) member: Option<MemberSample>,
+}
+
+/// The part of a [`Sample`] that only a cluster member has.
+pub(crate) struct MemberSample {
+    pub(crate) replica: Replica,
+    pub(crate) space: SpaceReport,
+    pub(crate) streams: u64,
+    pub(crate) has_health_error: bool,
+}
 
 /// What a node counts.
 #[derive(Clone, Debug)]
@@ -103,7 +124,8 @@ impl Metrics {
     }
 
     /// All numbers as text.
-    pub(crate) fn text(&self, app: &App) -> Result<String, fmt::Error> {
+    pub(crate) fn text(&self, source: &impl Source) -> Result<String, fmt::Error> {
+        let sample = source.sample();
         let mut page = Page(Registry::default());
         page.0.register(
             "pennon_http_requests",
@@ -131,24 +153,21 @@ impl Metrics {
             self.certificates.clone(),
         );
         let release = env!("CARGO_PKG_VERSION").to_owned();
-        let mut about = vec![("node", app.name().to_owned()), ("release", release)];
-        let core = app.core();
-        if let Some(core) = &core {
-            about.push(("cluster", core.cluster().to_string()));
+        let mut about = vec![("node", sample.name), ("release", release)];
+        if let Some(member) = &sample.member {
+            about.push(("cluster", member.replica.raft.cluster().to_string()));
         }
         page.0
             .register("pennon_node", "What this node is", Info::new(about));
-        let ready = PURPOSES.map(|purpose| {
-            let is_ready = health::look(app, purpose).reasons.is_empty();
-            ("for", purpose, truth(is_ready))
-        });
+        let ready = sample.ready.into_iter();
+        let ready = ready.map(|(purpose, is_ready)| ("for", purpose, truth(is_ready)));
         page.several(
             "pennon_ready",
             "Whether the node should get traffic, as /readyz says",
             ready,
         );
-        if let Some(core) = &core {
-            page.core(core);
+        if let Some(member) = &sample.member {
+            page.member(member);
         }
         page.process();
         let mut text = String::new();
@@ -193,22 +212,22 @@ impl Page {
     }
 
     /// How the cluster is, as far as this node knows.
-    fn core(&mut self, core: &Core) {
+    fn member(&mut self, member: &MemberSample) {
+        let MemberSample { replica, space, .. } = member;
         // The proof before the view, as for every answer. (I5)
-        if let Some(staleness) = core.staleness() {
+        if let Some(staleness) = replica.staleness() {
             self.one(
                 "pennon_staleness_seconds",
                 "How far this node may lag behind the cluster, at most",
                 staleness.as_secs_f64(),
             );
         }
-        let (view, status) = (core.view(), core.status());
+        let (view, status) = (replica.raft.view(), replica.raft.status());
         let role = match status.role {
             Role::Leader => 1.0,
             _ => 0.0,
         };
         let index = |index: Option<u64>| whole(index.unwrap_or(0));
-        let space = core.space.report();
         for (name, help, value) in [
             ("pennon_is_leader", "Whether this node leads", role),
             (
@@ -242,11 +261,7 @@ impl Page {
                 "The last entry in a snapshot",
                 index(status.snapshot),
             ),
-            (
-                "pennon_streams",
-                "Open streams",
-                whole(core.hub().streams()),
-            ),
+            ("pennon_streams", "Open streams", whole(member.streams)),
             (
                 "pennon_disk_free_bytes",
                 "Free space on the disk of the log",
@@ -260,7 +275,7 @@ impl Page {
             (
                 "pennon_complains",
                 "Whether the node found something wrong with itself; its log says what",
-                truth(core.complaint().is_some()),
+                truth(member.has_health_error),
             ),
         ] {
             self.one(name, help, value);

@@ -13,37 +13,8 @@ use std::collections::BTreeMap;
 
 use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::raft::Member;
-use serde::{Deserialize, Serialize};
 
-/// What a node says of itself before there is a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hello {
-    /// Its node id.
-    pub node: u64,
-    /// Name and addresses.
-    pub member: Member,
-    /// The cluster id stored in its directory.
-    pub cluster: Option<ClusterId>,
-    /// Whether its Raft holds a membership.
-    pub formed: bool,
-    /// How many nodes it waits for.
-    pub expect: u32,
-    /// Whether it wants no vote: it forms no cluster and joins one that is there.
-    pub learner: bool,
-    /// The highest feature level that its release knows.
-    pub feature_level: u32,
-    /// The feature level of its cluster, as far as it has applied it.
-    pub cluster_level: Option<u32>,
-}
-
-/// Asks a node to belong to a cluster that is being formed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Invitation {
-    /// The cluster.
-    pub cluster: ClusterId,
-    /// Who will be in it.
-    pub members: BTreeMap<u64, Member>,
-}
+pub use crate::peer::messages::{Hello, Invitation};
 
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -19,13 +19,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pennon_raft_store::log::LogId;
-use pennon_raft_store::raft::{MemberStatus, Status};
-use serde::{Deserialize, Serialize};
+use pennon_raft_store::raft::{MemberStatus, Raft, Status};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
 
-use crate::core::Core;
 use crate::net::{BoxedIo, Connect};
+use crate::peer::PeerClient;
+use crate::peer::messages::{Judgement, Reign};
 
 /// Longest wait for a connection.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -35,31 +35,27 @@ const CONNECT_MAX: Duration = Duration::from_secs(1);
 const REOPEN_PAUSE: Duration = Duration::from_millis(10);
 
 /// How voters find out that their leader is gone.
-pub(crate) struct Succession {
+pub(crate) struct Failover {
+    node: u64,
+    raft: Raft,
+    peers: PeerClient,
     connect: Arc<dyn Connect>,
     /// Longer than the interval of heartbeats.
     quiet: Duration,
 }
 
-/// The leadership that is to end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Reign {
-    pub(crate) leader: u64,
-    pub(crate) term: u64,
-}
-
-/// What another voter says when it is asked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Judgement {
-    /// Whether it finds the leader gone, too.
-    pub(crate) gone: bool,
-    /// The last entry in its log: term and index.
-    pub(crate) last: Option<(u64, u64)>,
-}
-
-impl Succession {
-    pub(crate) fn new(connect: Arc<dyn Connect>, heartbeat: Duration) -> Self {
+impl Failover {
+    pub(crate) fn new(
+        node: u64,
+        raft: Raft,
+        peers: PeerClient,
+        connect: Arc<dyn Connect>,
+        heartbeat: Duration,
+    ) -> Self {
         Self {
+            node,
+            raft,
+            peers,
             connect,
             // One may be late, and openraft sends them up to a fifth further apart than it is told.
             quiet: heartbeat * 3 / 2,
@@ -88,6 +84,38 @@ impl Succession {
             .await
             .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     }
+
+    /// Says whether the leader's process is gone, after it has been quiet for long enough.
+    pub(crate) async fn judge(&self, reign: Reign) -> Judgement {
+        let quiet = self.quiet;
+        let status = self.raft.status();
+        let leader = followed(&status).filter(|(now, _)| *now == reign);
+        let gone = match leader {
+            None => false,
+            Some((_, leader)) => {
+                let address = self.peers.address(&leader.member);
+                let reached = self.reach(&address).await;
+                reached.is_err_and(|why| is_refusal(&why)) && self.is_quiet(quiet).await
+            }
+        };
+        let still = followed(&self.raft.status()).is_some_and(|(now, _)| now == reign);
+        Judgement {
+            gone: gone && still,
+            last: self
+                .raft
+                .last_log()
+                .map(|LogId { term, index }| (term, index)),
+        }
+    }
+
+    /// Waits until nothing was heard for so long; false when something is heard meanwhile.
+    async fn is_quiet(&self, quiet: Duration) -> bool {
+        let heard = self.raft.heard();
+        if let Some(heard) = heard {
+            tokio::time::sleep_until(heard + quiet).await;
+        }
+        self.raft.heard() == heard
+    }
 }
 
 fn is_refusal(why: &io::Error) -> bool {
@@ -106,10 +134,12 @@ fn followed(status: &Status) -> Option<(Reign, MemberStatus)> {
 }
 
 /// Watches whoever leads, until the node stops.
-pub(crate) async fn watch(core: Weak<Core>) {
+pub(crate) async fn watch(failover: Weak<Failover>) {
     loop {
-        let Some(here) = core.upgrade() else { return };
-        let mut statuses = here.statuses();
+        let Some(here) = failover.upgrade() else {
+            return;
+        };
+        let mut statuses = here.raft.statuses();
         let following = statuses.wait_for(|status| followed(status).is_some()).await;
         let Ok(status) = following.map(|status| status.clone()) else {
             return;
@@ -120,7 +150,7 @@ pub(crate) async fn watch(core: Weak<Core>) {
         let over = |status: &Status| followed(status).is_none_or(|(now, _)| now != reign);
         let address = here.peers.address(&leader.member);
         let lost = tokio::select! {
-            lost = here.succession.lost(&address) => lost,
+            lost = here.lost(&address) => lost,
             over = statuses.wait_for(over) => match over {
                 Ok(_) => continue,
                 // Consensus has ended, and with it whatever it last said.
@@ -130,7 +160,7 @@ pub(crate) async fn watch(core: Weak<Core>) {
         if lost {
             succeed(&here, &status, reign).await;
         }
-        let quiet = here.succession.quiet;
+        let quiet = here.quiet;
         drop(here);
         // Whatever comes of it comes soon; or the timeout decides.
         let _ = timeout(quiet, statuses.wait_for(over)).await;
@@ -139,18 +169,21 @@ pub(crate) async fn watch(core: Weak<Core>) {
 
 /// Finds out whether the others find the leader gone, too, and who follows it; stands for election if
 /// that is this node.
-async fn succeed(core: &Core, status: &Status, reign: Reign) {
+async fn succeed(failover: &Failover, status: &Status, reign: Reign) {
     let voters = || status.members.iter().filter(|member| member.vote.counts());
-    let others = voters().filter(|member| member.id != core.node() && member.id != reign.leader);
-    let deadline = Instant::now() + core.succession.quiet * 4;
+    let others = voters().filter(|member| member.id != failover.node && member.id != reign.leader);
+    let deadline = Instant::now() + failover.quiet * 4;
     let asked = others.map(|member| async move {
-        let said = core.peers.judgement(&member.member, reign, deadline).await;
+        let said = failover
+            .peers
+            .judgement(&member.member, reign, deadline)
+            .await;
         (member.id, said)
     });
-    let (mine, said) = tokio::join!(core.judge(reign), join_all(asked));
+    let (mine, said) = tokio::join!(failover.judge(reign), join_all(asked));
     let agreeing = said.into_iter().filter_map(|(id, said)| Some((id, said?)));
     let agreeing: Vec<(u64, Judgement)> = agreeing
-        .chain([(core.node(), mine)])
+        .chain([(failover.node, mine)])
         .filter(|(_, said)| said.gone)
         .collect();
     // The longest log; of equals, the smallest id.
@@ -158,47 +191,13 @@ async fn succeed(core: &Core, status: &Status, reign: Reign) {
         .iter()
         .max_by_key(|(id, said)| (said.last, std::cmp::Reverse(*id)));
     let majority = voters().count() / 2 + 1;
-    if mine.gone && agreeing.len() >= majority && next.is_some_and(|(id, _)| *id == core.node()) {
+    if mine.gone && agreeing.len() >= majority && next.is_some_and(|(id, _)| *id == failover.node) {
         tracing::info!(
             leader = reign.leader,
             "the leader's process is gone: standing for election"
         );
-        if let Err(why) = core.raft.succeed(reign.leader, reign.term).await {
+        if let Err(why) = failover.raft.succeed(reign.leader, reign.term).await {
             tracing::info!(%why, "not now: the election timeout decides");
         }
-    }
-}
-
-impl Core {
-    /// Says whether the leader's process is gone, after it has been quiet for long enough.
-    pub(crate) async fn judge(&self, reign: Reign) -> Judgement {
-        let quiet = self.succession.quiet;
-        let status = self.status();
-        let leader = followed(&status).filter(|(now, _)| *now == reign);
-        let gone = match leader {
-            None => false,
-            Some((_, leader)) => {
-                let address = self.peers.address(&leader.member);
-                let reached = self.succession.reach(&address).await;
-                reached.is_err_and(|why| is_refusal(&why)) && self.is_quiet(quiet).await
-            }
-        };
-        let still = followed(&self.status()).is_some_and(|(now, _)| now == reign);
-        Judgement {
-            gone: gone && still,
-            last: self
-                .raft
-                .last_log()
-                .map(|LogId { term, index }| (term, index)),
-        }
-    }
-
-    /// Waits until nothing was heard for so long; false when something is heard meanwhile.
-    async fn is_quiet(&self, quiet: Duration) -> bool {
-        let heard = self.raft.heard();
-        if let Some(heard) = heard {
-            tokio::time::sleep_until(heard + quiet).await;
-        }
-        self.raft.heard() == heard
     }
 }

@@ -6,19 +6,20 @@
 //!
 //! Left out: forming a cluster (`cluster/bootstrap.rs`).
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use pennon_raft_store::raft::{
-    Change, Member, MemberChange, MemberStatus, ProposeError, Role, Status, Turn, Vote,
+    Change, Member, MemberChange, MemberStatus, ProposeError, Raft, Role, Status, Turn, Vote,
 };
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
-use crate::core::Core;
-use crate::peer::PeerError;
+use crate::clock::Clock;
+pub use crate::peer::messages::MembershipError;
+use crate::peer::{PeerClient, PeerError};
 use crate::settings::is_everywhere;
+use crate::store::read_index::Confirm;
 
 /// Entries that a learner may lack when it gets a vote: it has them before the next heartbeat.
 const LAG_MAX: u64 = 1_000;
@@ -35,34 +36,26 @@ const UNPROVED_MIN: Duration = Duration::from_secs(2);
 /// The longest wait for a member that is asked whether it lives.
 const ALIVE_MAX: Duration = Duration::from_secs(1);
 
-/// Why a membership was not changed, or may not have been.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-pub enum MembershipError {
-    /// It cannot be done; nothing was changed.
-    #[error("{0}")]
-    Refused(String),
-    /// There is no leader that can be reached; nothing was changed.
-    #[error("no leader could be reached")]
-    NoLeader,
-    /// It may have been changed.
-    #[error("the outcome is not known: {0}")]
-    Unknown(String),
+/// Changes the members and the leader of the cluster.
+pub(crate) struct Membership {
+    pub(crate) node: u64,
+    pub(crate) raft: Raft,
+    pub(crate) peers: PeerClient,
+    pub(crate) confirm: Confirm,
+    pub(crate) clock: Arc<dyn Clock>,
 }
 
-impl Core {
+impl Membership {
     /// Changes what a member is, through the leader, wherever it is.
-    ///
-    /// # Errors
-    /// See [`MembershipError`]; only `Unknown` leaves open whether it happened.
-    pub async fn change_member(
+    pub(crate) async fn change_member(
         &self,
         node: u64,
         change: MemberChange,
         within: Duration,
     ) -> Result<(), MembershipError> {
-        let status = self.status();
+        let status = self.raft.status();
         match status.leader_member() {
-            Some(leader) if leader.id != self.node() => {
+            Some(leader) if leader.id != self.node => {
                 let deadline = Instant::now() + within;
                 let asked = change.clone();
                 let changed = self.peers.change_member(leader, node, asked, deadline);
@@ -91,8 +84,8 @@ impl Core {
             MemberChange::AddLearner(_) | MemberChange::Lead => false,
         };
         // Who leaves may never hear of it.
-        if shows && node != self.node() {
-            let mut statuses = self.statuses();
+        if shows && node != self.node {
+            let mut statuses = self.raft.statuses();
             let done = |now: &Status| now.change == Change::Settled && is_done(now, node, change);
             // It fails when this node stops.
             let _ = statuses.wait_for(done).await;
@@ -107,14 +100,14 @@ impl Core {
         within: Duration,
     ) -> Result<(), MembershipError> {
         let deadline = Instant::now() + within;
-        let asked = self.status();
+        let asked = self.raft.status();
         if asked.role != Role::Leader {
             return Err(MembershipError::NoLeader);
         }
         if change == MemberChange::Lead {
             return match refusal(&asked, node, &change) {
                 Some(refused) => Err(MembershipError::Refused(refused)),
-                None if node == self.node() => Ok(()),
+                None if node == self.node => Ok(()),
                 None => {
                     self.check_answers(&asked, node).await?;
                     self.raft
@@ -145,7 +138,7 @@ impl Core {
     async fn settled(&self) -> Result<(Turn, Status), MembershipError> {
         let turn = self.raft.turn().await;
         self.raft.finish_change(&turn).await.map_err(outcome)?;
-        let mut statuses = self.statuses();
+        let mut statuses = self.raft.statuses();
         let settled =
             |status: &Status| status.change == Change::Settled || status.role != Role::Leader;
         match statuses.wait_for(settled).await.map(|now| now.clone()) {
@@ -194,7 +187,7 @@ impl Core {
             self.check_answers(status, node).await?;
         } else if takes_vote(status, node, &change) {
             self.check_quorum_without(status, node).await?;
-            if node == self.node() {
+            if node == self.node {
                 return self.hand_over(status, &change, deadline).await;
             }
         }
@@ -205,18 +198,18 @@ impl Core {
     /// Whether this node was removed. Nobody sends that to a node that is no member any more, so it asks the others once
     /// nothing proves that it is fresh.
     pub(crate) async fn is_removed(&self) -> bool {
-        let proved = |at: Duration| self.now().saturating_sub(at) < UNPROVED_MIN;
+        let proved = |at: Duration| self.clock.monotonic().saturating_sub(at) < UNPROVED_MIN;
         let Some(newest) = self.raft.membership_at() else {
             return false;
         };
-        if self.fresh_at().is_some_and(proved) {
+        if self.confirm.fresh_at().is_some_and(proved) {
             return false;
         }
         let deadline = Instant::now() + ALIVE_MAX;
-        let others = self.status().members.into_iter();
-        let others = others.filter(|member| member.id != self.node());
+        let others = self.raft.status().members.into_iter();
+        let others = others.filter(|member| member.id != self.node);
         let asked = others.map(|other| async move {
-            let said = self.peers.standing(&other.member, self.node(), deadline);
+            let said = self.peers.standing(&other.member, self.node, deadline);
             said.await
         });
         // Memberships are committed in one order: the last of them says what this node is.
@@ -225,11 +218,30 @@ impl Core {
         last.is_some_and(|last| last.at >= newest && !last.is_member)
     }
 
+    /// Has the leader store where this node is; false when that did not work, for now.
+    pub(crate) async fn store_member(&self, member: Member, within: Duration) -> bool {
+        let status = self.raft.status();
+        let done = async {
+            match status.leader_member() {
+                Some(leader) if leader.id == self.node => {
+                    self.move_member(self.node, member.clone()).await
+                }
+                Some(leader) => {
+                    self.peers
+                        .announce(leader, self.node, &member, within)
+                        .await
+                }
+                None => false,
+            }
+        };
+        tokio::time::timeout(within, done).await.unwrap_or(false)
+    }
+
     /// Stores where a member is. Leader only; false when it was not stored, for now, or is no member.
     pub(crate) async fn move_member(&self, node: u64, member: Member) -> bool {
         let turn = self.raft.turn().await;
         // Who was removed and does not know it would be taken in again.
-        if !self.status().members.iter().any(|one| one.id == node) {
+        if !self.raft.status().members.iter().any(|one| one.id == node) {
             return false;
         }
         self.raft.set_member(&turn, node, member).await.is_ok()
@@ -248,7 +260,7 @@ impl Core {
             let leader = self.give_way(&next).await?;
             let call = self
                 .peers
-                .change_member(&leader, self.node(), change.clone(), deadline);
+                .change_member(&leader, self.node, change.clone(), deadline);
             match call.await {
                 // It has the votes, and does not know it yet.
                 Ok(Err(MembershipError::NoLeader)) => tokio::time::sleep(RETRY_PAUSE).await,
@@ -263,7 +275,7 @@ impl Core {
         let deadline = Instant::now() + ALIVE_MAX;
         let others = status.members.iter();
         let others = others.filter(|member| {
-            member.vote.stays() && member.id != self.node() && Some(member.id) != status.leader
+            member.vote.stays() && member.id != self.node && Some(member.id) != status.leader
         });
         let asked = others.map(|member| async move {
             let alive = self.peers.is_alive(&member.member, deadline).await;
@@ -278,8 +290,8 @@ impl Core {
 
     /// Has another voter lead, and waits until one does. Cancelling is how to give up.
     async fn give_way(&self, next: &MemberStatus) -> Result<MemberStatus, MembershipError> {
-        let mut statuses = self.statuses();
-        let other_leads = |status: &Status| status.leader.is_some_and(|id| id != self.node());
+        let mut statuses = self.raft.statuses();
+        let other_leads = |status: &Status| status.leader.is_some_and(|id| id != self.node);
         let asked = self.raft.transfer_leader(next.id).await;
         asked.map_err(MembershipError::Refused)?;
         let handed = statuses.wait_for(other_leads).await;
@@ -291,7 +303,7 @@ impl Core {
 
     /// Has another voter lead if this node does, so that nobody waits for an election when it stops.
     pub(crate) async fn step_down(&self, within: Duration) {
-        let status = self.status();
+        let status = self.raft.status();
         if status.role != Role::Leader
             || status.members.iter().filter(|one| one.vote.stays()).count() < 2
         {
@@ -309,21 +321,18 @@ impl Core {
     }
 
     /// Has a voter lead, this node's choice if none is named; returns who that is.
-    ///
-    /// # Errors
-    /// As [`Core::change_member`].
-    pub async fn transfer_leader(
+    pub(crate) async fn transfer_leader(
         &self,
         to: Option<MemberStatus>,
         within: Duration,
     ) -> Result<MemberStatus, MembershipError> {
         let deadline = Instant::now() + within;
-        let status = self.status();
+        let status = self.raft.status();
         let next = match to {
             Some(to) => to,
             None => {
                 let here = |one: &&MemberStatus| {
-                    one.vote.stays() && one.id == self.node() && status.leader != Some(one.id)
+                    one.vote.stays() && one.id == self.node && status.leader != Some(one.id)
                 };
                 match status.members.iter().find(here) {
                     Some(here) => here.clone(),
@@ -334,7 +343,7 @@ impl Core {
         let left = deadline.saturating_duration_since(Instant::now());
         self.change_member(next.id, MemberChange::Lead, left)
             .await?;
-        let mut statuses = self.statuses();
+        let mut statuses = self.raft.statuses();
         let leads = statuses.wait_for(|status| status.leader == Some(next.id));
         match tokio::time::timeout_at(deadline, leads).await {
             Ok(Ok(_)) => Ok(next.clone()),
@@ -369,7 +378,7 @@ impl Core {
                 member.name, member.peer
             )));
         };
-        let level = self.view().level();
+        let level = self.raft.view().level();
         match hello.feature_level >= level {
             true => Ok(()),
             false => Err(MembershipError::Refused(format!(
@@ -392,7 +401,7 @@ impl Core {
             .filter(|member| member.vote.counts() && member.id != node);
         let deadline = Instant::now() + ALIVE_MAX;
         let alive = left.map(|member| async move {
-            member.id == self.node() || self.peers.is_alive(&member.member, deadline).await
+            member.id == self.node || self.peers.is_alive(&member.member, deadline).await
         });
         let alive = join_all(alive).await;
         let (answer, quorum) = (
@@ -418,8 +427,8 @@ fn outcome(why: ProposeError) -> MembershipError {
 }
 
 /// Has a change of members that a leader left half-way end, whenever this node leads.
-pub(crate) async fn watch(core: Weak<Core>) {
-    let Some(mut statuses) = core.upgrade().map(|core| core.statuses()) else {
+pub(crate) async fn watch(membership: Weak<Membership>) {
+    let Some(mut statuses) = membership.upgrade().map(|here| here.raft.statuses()) else {
         return;
     };
     let is_left = |status: &Status| status.role == Role::Leader && status.change == Change::Halfway;
@@ -427,7 +436,9 @@ pub(crate) async fn watch(core: Weak<Core>) {
         if statuses.wait_for(is_left).await.is_err() {
             return;
         }
-        let Some(here) = core.upgrade() else { return };
+        let Some(here) = membership.upgrade() else {
+            return;
+        };
         // One that is under way here has the turn, and is over before this looks.
         let turn = here.raft.turn().await;
         match here.raft.finish_change(&turn).await {

@@ -12,8 +12,8 @@ use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::raft::{Change, Role, Vote};
 use tokio::time::Instant;
 
-use crate::core::Core;
-use crate::peer::{PeerStatus, own_status};
+use crate::peer::{PeerClient, PeerStatus};
+use crate::store::replica::Replica;
 
 /// One member as `/v1/cluster` shows it.
 #[derive(Clone, Debug)]
@@ -58,13 +58,18 @@ pub struct ClusterView {
 }
 
 /// Asks every member how it is.
-pub(crate) async fn cluster_view(core: &Core, within: Duration) -> ClusterView {
-    let status = core.status();
+pub(crate) async fn cluster_view(
+    replica: &Replica,
+    peers: &PeerClient,
+    own_status: impl Fn() -> PeerStatus,
+    within: Duration,
+) -> ClusterView {
+    let status = replica.raft.status();
     let deadline = Instant::now() + within;
     let members = join_all(status.members.iter().map(|member| async {
-        let said = match member.id == core.node {
-            true => Some(own_status(core)),
-            false => core.peers.status(&member.member, deadline).await,
+        let said = match member.id == replica.node {
+            true => Some(own_status()),
+            false => peers.status(&member.member, deadline).await,
         };
         let role = match (
             said.as_ref().map(|said| said.role.as_str()),
@@ -87,9 +92,9 @@ pub(crate) async fn cluster_view(core: &Core, within: Duration) -> ClusterView {
     }))
     .await;
     let (failure_tolerance, verdict) = verdict(status.leader, &members);
-    let view = core.view();
+    let view = replica.raft.view();
     ClusterView {
-        cluster: core.cluster(),
+        cluster: replica.raft.cluster(),
         leader: status.leader,
         term: status.term,
         version: view.version(),

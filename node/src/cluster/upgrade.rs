@@ -17,7 +17,7 @@ use pennon_raft_store::machine::COMMAND_FORMAT;
 use pennon_raft_store::raft::Role;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::core::Core;
+use super::membership::Membership;
 
 /// Between two looks at the releases of the members, while one of them is behind: a cluster that was just formed
 /// is at the newest level as soon as all are there.
@@ -29,16 +29,18 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// Raises the level whenever this node leads and every member knows a higher one. Ends when the
 /// cluster is at the highest level that this release knows.
-pub(crate) async fn watch(core: Weak<Core>) {
+pub(crate) async fn watch(membership: Weak<Membership>) {
     let mut pause = PAUSE_FIRST;
     loop {
-        let Some(here) = core.upgrade() else { return };
-        let view = here.view();
+        let Some(here) = membership.upgrade() else {
+            return;
+        };
+        let view = here.raft.view();
         if view.level() >= view.features().level() {
             return;
         }
         drop(view);
-        let mut statuses = here.statuses();
+        let mut statuses = here.raft.statuses();
         let leads = statuses.wait_for(|status| status.role == Role::Leader);
         if leads.await.is_err() {
             return;
@@ -50,18 +52,23 @@ pub(crate) async fn watch(core: Weak<Core>) {
     }
 }
 
-async fn raise(core: &Core) {
-    let Some(level) = known_to_all(core, Instant::now() + ANSWER_MAX).await else {
+async fn raise(membership: &Membership) {
+    let Some(level) = known_to_all(membership, Instant::now() + ANSWER_MAX).await else {
         return;
     };
-    let before = core.view().level();
+    let before = membership.raft.view().level();
     if level <= before {
         return;
     }
     let Ok(command) = codec::encode(COMMAND_FORMAT, &Command::Raise(level)) else {
         return; // A number always fits.
     };
-    match timeout_at(Instant::now() + ANSWER_MAX, core.raft.propose(command)).await {
+    match timeout_at(
+        Instant::now() + ANSWER_MAX,
+        membership.raft.propose(command),
+    )
+    .await
+    {
         Ok(Ok(_)) => tracing::info!(before, level, "every member knows this feature level now"),
         Ok(Err(why)) => tracing::info!(%why, level, "the feature level was not raised yet"),
         Err(_) => tracing::info!(level, "the feature level may have been raised"),
@@ -69,13 +76,13 @@ async fn raise(core: &Core) {
 }
 
 /// The highest level that every member knows; `None` when one of them does not answer.
-async fn known_to_all(core: &Core, deadline: Instant) -> Option<u32> {
-    let status = core.status();
+async fn known_to_all(membership: &Membership, deadline: Instant) -> Option<u32> {
+    let status = membership.raft.status();
     let asked = status.members.iter().map(|member| async move {
-        match member.id == core.node() {
-            true => Some(core.view().features().level()),
+        match member.id == membership.node {
+            true => Some(membership.raft.view().features().level()),
             false => {
-                let said = core.peers.status(&member.member, deadline).await;
+                let said = membership.peers.status(&member.member, deadline).await;
                 // Another node may be at its address by now.
                 let said = said.filter(|said| said.node == member.id);
                 said.map(|said| said.feature_level)

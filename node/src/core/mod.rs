@@ -8,59 +8,43 @@ use std::time::Duration;
 use pennon_evaluator::{Environment, EnvironmentKey, Snapshot, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome, Refusal};
+use pennon_raft_store::exposures::{Exposure, Stored};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::ChangeRequest;
-use pennon_raft_store::raft::{Blocking, Member, Raft, Status};
+use pennon_raft_store::raft::{Blocking, Member, MemberChange, MemberStatus, Raft, Status};
 use pennon_raft_store::snapshot_file::SnapshotInfo;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::broken::Broken;
-use crate::clock::Clock;
-use crate::cluster::status::ClusterView;
-use crate::exposures::Collector;
+use crate::cluster::failover::Failover;
+use crate::cluster::membership::{Membership, MembershipError};
+use crate::cluster::status::{ClusterView, cluster_view};
+use crate::exposures::sharing::Sharing;
+use crate::exposures::{Collector, ExposureError};
 use crate::peer::PeerClient;
-use crate::store::read_index::Confirm;
+pub use crate::store::read_index::ReadError;
+use crate::store::replica::{self, Replica};
 use crate::store::space::{Shortage, SpaceWatch};
 use crate::store::writer::{WriteError, Writer};
-use crate::streams::hub::Hub;
+use crate::streams::delivery::{Delivery, NodePart, Tracker};
+use crate::streams::hub::{Hub, Streaming, Subscription};
 
-/// Why a read at the asked freshness cannot be answered.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReadError {
-    /// There is no leader that this node can reach, or it has no quorum.
-    #[error("no leader with a quorum could be reached in time")]
-    NoQuorum,
-    /// This node has not reached the asked version in time.
-    #[error("this node is at version {have}, {wanted} was asked for")]
-    NotFreshEnough {
-        /// The version asked for.
-        wanted: Version,
-        /// The version this node has.
-        have: Version,
-    },
-    /// The node is not part of a cluster yet.
-    #[error("this node does not belong to a cluster yet")]
-    NotFormed,
-}
+mod peer_handler;
 
-/// A node's services.
+/// A facade over a node's services, none of which depends on it.
 pub struct Core {
     pub(crate) name: String,
-    pub(crate) node: u64,
     pub(crate) raft: Raft,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) confirm: Confirm,
+    pub(crate) replica: Replica,
     pub(crate) writer: Writer,
     pub(crate) space: Arc<SpaceWatch>,
     pub(crate) peers: PeerClient,
     pub(crate) hub: Arc<Hub>,
-    /// Who saw which variant.
-    pub(crate) exposures: Collector,
-    /// Who is connected to the other members.
-    pub(crate) rolls: crate::streams::delivery::Rolls,
-    /// How this node finds out that the leader is gone.
-    pub(crate) succession: crate::cluster::failover::Succession,
+    pub(crate) tracker: Arc<Tracker>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) failover: Arc<Failover>,
+    pub(crate) sharing: Arc<Sharing>,
     /// Cancelled when the node drains: open streams say goodbye, readiness goes red.
     pub(crate) draining: CancellationToken,
     /// The first thing that this node found wrong with itself (I4).
@@ -80,7 +64,7 @@ impl Core {
 
     /// This node's id.
     pub fn node(&self) -> u64 {
-        self.node
+        self.replica.node
     }
 
     /// The cluster.
@@ -110,20 +94,18 @@ impl Core {
 
     /// How far this node may lag behind the cluster at most: `None` before the first proof (I5).
     pub fn staleness(&self) -> Option<Duration> {
-        self.confirm
-            .fresh_at()
-            .map(|at| self.clock.monotonic().saturating_sub(at))
+        self.replica.staleness()
     }
 
     /// The node's monotonic clock.
     pub fn now(&self) -> Duration {
-        self.clock.monotonic()
+        self.replica.now()
     }
 
     /// The moment, on the node's monotonic clock, before which everything committed is in the
     /// view: `None` before the first proof (I5). Read it before the view it is to cover.
     pub fn fresh_at(&self) -> Option<Duration> {
-        self.confirm.fresh_at()
+        self.replica.confirm.fresh_at()
     }
 
     /// What this node has applied and how far that may lag behind at most. The proof is read
@@ -139,7 +121,7 @@ impl Core {
     /// # Errors
     /// `NoQuorum` when that takes longer than `within`.
     pub async fn proved(&self, within: Duration) -> Result<(), ReadError> {
-        tokio::time::timeout(within, self.confirm.first_proof())
+        tokio::time::timeout(within, self.replica.confirm.first_proof())
             .await
             .map_err(|_| ReadError::NoQuorum)
     }
@@ -149,7 +131,7 @@ impl Core {
     /// # Errors
     /// `NoQuorum` when that cannot be proved in time.
     pub async fn confirmed(&self, within: Duration) -> Result<View, ReadError> {
-        self.confirm.confirmed(within).await
+        self.replica.confirm.confirmed(within).await
     }
 
     /// A view at this version or a later one, at most after `within`.
@@ -157,15 +139,7 @@ impl Core {
     /// # Errors
     /// `NotFreshEnough` when this node does not get there in time.
     pub async fn at_least(&self, version: Version, within: Duration) -> Result<View, ReadError> {
-        let mut views = self.raft.views();
-        let reached = views.wait_for(|view| view.version() >= version);
-        match tokio::time::timeout(within, reached).await {
-            Ok(Ok(view)) => Ok(view.clone()),
-            _ => Err(ReadError::NotFreshEnough {
-                wanted: version,
-                have: self.view().version(),
-            }),
-        }
+        self.replica.at_least(version, within).await
     }
 
     /// Writes through the leader, wherever it is.
@@ -194,8 +168,7 @@ impl Core {
 
     /// The environment's settings in a view; `None` when it does not exist.
     pub fn environment(view: &View, key: &EnvironmentKey) -> Option<Environment> {
-        let object = view.object(&ObjectId::environment_object(key.shared()))?;
-        Some(Environment::parse(key, &object.value).unwrap_or_default())
+        replica::environment(view, key)
     }
 
     /// The environment ready for evaluation, at the version of this view. Loaded once a version
@@ -272,7 +245,7 @@ impl Core {
 
     /// The exposures.
     pub fn exposures(&self) -> &Collector {
-        &self.exposures
+        &self.sharing.exposures
     }
 
     /// What this node found wrong with itself: compiled state that its ground state does not
@@ -282,7 +255,7 @@ impl Core {
             .borrow()
             .clone()
             .or_else(|| self.raft.history_failed())
-            .or_else(|| self.exposures.complaint())
+            .or_else(|| self.sharing.exposures.complaint())
             .or_else(|| self.space.complaint())
     }
 
@@ -298,25 +271,88 @@ impl Core {
 
     /// Has the leader store where this node is; false when that did not work, for now.
     pub async fn store_member(&self, member: Member, within: Duration) -> bool {
-        let status = self.status();
-        let done = async {
-            match status.leader_member() {
-                Some(leader) if leader.id == self.node => {
-                    self.move_member(self.node, member.clone()).await
-                }
-                Some(leader) => {
-                    self.peers
-                        .announce(leader, self.node, &member, within)
-                        .await
-                }
-                None => false,
-            }
-        };
-        tokio::time::timeout(within, done).await.unwrap_or(false)
+        self.membership.store_member(member, within).await
     }
 
     /// Asks every member how it is, at most for `within`.
     pub async fn cluster_view(&self, within: Duration) -> ClusterView {
-        crate::cluster::status::cluster_view(self, within).await
+        let own_status = || peer_handler::own_status(self);
+        cluster_view(&self.replica, &self.peers, own_status, within).await
+    }
+
+    /// Changes what a member is, through the leader, wherever it is.
+    ///
+    /// # Errors
+    /// See [`MembershipError`]; only `Unknown` leaves open whether it happened.
+    pub async fn change_member(
+        &self,
+        node: u64,
+        change: MemberChange,
+        within: Duration,
+    ) -> Result<(), MembershipError> {
+        self.membership.change_member(node, change, within).await
+    }
+
+    /// Has a voter lead, this node's choice if none is named; returns who that is.
+    ///
+    /// # Errors
+    /// As [`Core::change_member`].
+    pub async fn transfer_leader(
+        &self,
+        to: Option<MemberStatus>,
+        within: Duration,
+    ) -> Result<MemberStatus, MembershipError> {
+        self.membership.transfer_leader(to, within).await
+    }
+
+    /// Waits until every member that answers has applied a version, at most for `within`; says
+    /// which have.
+    pub async fn applied_everywhere(&self, version: Version, within: Duration) -> Vec<NodePart> {
+        self.tracker.applied_everywhere(version, within).await
+    }
+
+    /// Finds out how far what was written at a version has come, as [`Core::delivery`].
+    pub async fn delivery_of(
+        &self,
+        written: &[ObjectId],
+        version: Version,
+        within: Duration,
+    ) -> Delivery {
+        self.tracker.delivery_of(written, version, within).await
+    }
+
+    /// Finds out how far a version has come in some environments. Waits at most for `within` until
+    /// everybody who is connected has it; receipts are asked for if there is something to wait for.
+    pub async fn delivery(
+        &self,
+        environments: &[EnvironmentKey],
+        version: Version,
+        within: Duration,
+    ) -> Delivery {
+        self.tracker.delivery(environments, version, within).await
+    }
+
+    /// Takes exposures of a client: stores them here, then at the other voters, and returns when a majority holds
+    /// them. What it says of each is in their order. `tried`: for how long the client has been sending them, if this is
+    /// not the first time.
+    ///
+    /// # Errors
+    /// See [`ExposureError`]. Some nodes may hold them all the same; sent again, they count once.
+    pub async fn take_exposures(
+        &self,
+        events: Vec<Exposure>,
+        tried: Option<Duration>,
+        within: Duration,
+    ) -> Result<Vec<Stored>, ExposureError> {
+        self.sharing.take_exposures(events, tried, within).await
+    }
+}
+
+impl Hub {
+    /// Opens a stream; the request began at `started` of the node's monotonic clock. The caller
+    /// has made sure that this node is proved fresh and has reached `since`.
+    pub fn open(core: &Arc<Core>, subscription: Subscription, started: Duration) -> Streaming {
+        let (hub, draining) = (core.hub.clone(), core.draining.clone());
+        Self::subscribe(hub, subscription, started, draining, core.blocking)
     }
 }

@@ -14,16 +14,18 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use pennon_raft_store::codec;
 use pennon_raft_store::exposures::{Batch, Dated, Exposure, Exposures, Place, Stored};
-use pennon_raft_store::raft::{Member, MemberStatus};
+use pennon_raft_store::raft::{Blocking, Member, MemberStatus, Raft};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::ExposureError;
 use super::quorum::is_majority;
-use crate::core::Core;
-use crate::peer::FORMAT;
-use crate::peer::exposures::{Held, HoldCall, Missed, MissedCall, OldCounts, decoded, encoded};
+use super::{Collector, ExposureError};
+use crate::clock::Clock;
+use crate::peer::PeerClient;
+use crate::peer::messages::{
+    FORMAT, Held, HoldCall, Missed, MissedCall, OldCounts, decoded, encoded,
+};
 
 /// Between two looks at what others took.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -39,14 +41,21 @@ const PAGES_MAX: usize = 16;
 /// Events of one page.
 const PAGE_LEN: usize = 1_000;
 
-impl Core {
+/// Replicates exposures between nodes.
+pub(crate) struct Sharing {
+    pub(crate) node: u64,
+    pub(crate) raft: Raft,
+    pub(crate) peers: PeerClient,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) blocking: Blocking,
+    pub(crate) exposures: Collector,
+}
+
+impl Sharing {
     /// Takes exposures of a client: stores them here, then at the other voters, and returns when a majority holds
     /// them. What it says of each is in their order. `tried`: for how long the client has been sending them, if this is
     /// not the first time.
-    ///
-    /// # Errors
-    /// See [`ExposureError`]. Some nodes may hold them all the same; sent again, they count once.
-    pub async fn take_exposures(
+    pub(crate) async fn take_exposures(
         &self,
         events: Vec<Exposure>,
         tried: Option<Duration>,
@@ -56,7 +65,7 @@ impl Core {
         self.exposures.ready(deadline).await?;
         let is_too_young = |tried| {
             let store = self.exposures.store();
-            store.is_ok_and(|store| store.is_too_young(tried, self.now()))
+            store.is_ok_and(|store| store.is_too_young(tried, self.clock.monotonic()))
         };
         if tried.is_some_and(is_too_young) {
             return Err(ExposureError::NoMajority);
@@ -68,8 +77,8 @@ impl Core {
         };
         let taken = timeout_at(deadline, self.exposures.submit(batch)).await;
         let said = taken.unwrap_or(Err(ExposureError::NoMajority))?;
-        let (cluster, periods) = (self.cluster(), said.clone());
-        let call = self.compute(move || {
+        let (cluster, periods) = (self.raft.cluster(), said.clone());
+        let call = self.blocking.run(move || {
             let held = events.iter().zip(periods);
             let held = held.filter_map(|(event, said)| {
                 let (period, event) = (said.period()?, event.clone());
@@ -78,9 +87,11 @@ impl Core {
             let events = held.collect();
             HoldCall { cluster, events }
         });
-        let call = call.await.map_err(ExposureError::Unusable)?;
+        let call = call
+            .await
+            .map_err(|why| ExposureError::Unusable(why.to_string()))?;
         if !call.events.is_empty() {
-            let call = encoded(self, call).await;
+            let call = encoded(self.blocking, call).await;
             self.share(call.map_err(ExposureError::Unusable)?, deadline)
                 .await?;
         }
@@ -91,7 +102,7 @@ impl Core {
     async fn share(&self, call: Bytes, deadline: Instant) -> Result<(), ExposureError> {
         let mut holders = BTreeSet::from([self.node]);
         let mut asked = FuturesUnordered::new();
-        for voter in self.status().members {
+        for voter in self.raft.status().members {
             if voter.vote.counts() && voter.id != self.node {
                 let (peers, call) = (self.peers.clone(), call.clone());
                 // Goes on when enough others have answered: what it stores need not be copied later.
@@ -103,7 +114,7 @@ impl Core {
                 asked.push(async move { (voter.id, answer.await.ok().flatten()) });
             }
         }
-        while !is_majority(&self.status().members, &holders) {
+        while !is_majority(&self.raft.status().members, &holders) {
             match timeout_at(deadline, asked.next()).await {
                 Ok(Some((voter, Some(Held::All)))) => drop(holders.insert(voter)),
                 Ok(Some(_)) => {}
@@ -125,7 +136,7 @@ impl Core {
     /// What this node took after a place; none while it cannot tell.
     pub(crate) async fn exposures_after(&self, from: Place) -> Option<Missed> {
         let store = self.exposures.store().ok()?;
-        let read = self.compute(move || {
+        let read = self.blocking.run(move || {
             let page = store.page(from, None, PAGE_LEN).ok()?;
             let events = page.events.into_iter().map(|(_, dated)| dated);
             Some(Missed {
@@ -142,7 +153,7 @@ impl Core {
     /// The counts of what this node does not hold any more; none while it cannot tell.
     pub(crate) async fn old_exposures(&self) -> Option<OldCounts> {
         let store = self.exposures.store().ok()?;
-        self.compute(move || store.old_counts()).await.ok()
+        self.blocking.run(move || store.old_counts()).await.ok()
     }
 
     /// Asks a member about exposures; `None` without an answer, and when it cannot tell.
@@ -152,15 +163,17 @@ impl Core {
         A: DeserializeOwned + Send + 'static,
     {
         let deadline = Instant::now() + ANSWER_MAX;
-        let call = encoded(self, call).await.ok()?;
+        let call = encoded(self.blocking, call).await.ok()?;
         let answer = self.peers.about_exposures(to, path, call, deadline).await;
-        decoded::<Option<A>>(self, answer.ok()?).await.ok()?
+        decoded::<Option<A>>(self.blocking, answer.ok()?)
+            .await
+            .ok()?
     }
 
     /// Copies from a member what it took since this was done last; `None` when it did not answer or nothing can be
     /// stored here.
     async fn copy_from(&self, store: &Arc<Exposures>, member: &MemberStatus) -> Option<()> {
-        let (to, cluster) = (&member.member, self.cluster());
+        let (to, cluster) = (&member.member, self.raft.cluster());
         for _ in 0..PAGES_MAX {
             let from = store.reader(member.id);
             let call = MissedCall { cluster, from };
@@ -172,8 +185,8 @@ impl Core {
                     true => self.ask_exposures(to, "exposures-old", cluster).await?,
                     false => (missed.newest, Vec::new()),
                 };
-                let (store, now) = (store.clone(), self.now());
-                let merged = self.compute(move || store.merge(newest, counts, now));
+                let (store, now) = (store.clone(), self.clock.monotonic());
+                let merged = self.blocking.run(move || store.merge(newest, counts, now));
                 merged.await.ok()?.ok()?;
             }
             if missed.next != from {
@@ -191,11 +204,13 @@ impl Core {
 
 /// Copies what others took, for ever. Voters copy from every member; learners, of which there may be many, from
 /// voters.
-pub(crate) async fn copy(core: Weak<Core>) {
+pub(crate) async fn copy(sharing: Weak<Sharing>) {
     let (mut heard, mut pause) = (BTreeSet::new(), PAUSE_FIRST);
     loop {
-        let Some(here) = core.upgrade() else { return };
-        let members = here.status().members;
+        let Some(here) = sharing.upgrade() else {
+            return;
+        };
+        let members = here.raft.status().members;
         if let Ok(store) = here.exposures.store() {
             let votes = |id| {
                 let mut members = members.iter();

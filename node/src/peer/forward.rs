@@ -6,85 +6,18 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use pennon_raft_store::command::{ClusterId, Outcome};
 use pennon_raft_store::plan::ChangeRequest;
-use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{PeerClient, PeerError, left_ms};
-use crate::store::space::Shortage;
-use crate::store::writer::{Writer, Written};
+use super::client::left_ms;
+use super::messages::{WriteCall, WriteReply, WritesCall, Written};
+use super::{PeerClient, PeerError};
 
 /// Most writes in one message. They wait for each other's answers.
 const LEN_MAX: usize = 128;
-
-/// A forwarded write.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct WriteCall {
-    pub(super) cluster: ClusterId,
-    pub(super) within_ms: u64,
-    pub(super) request: Arc<ChangeRequest>,
-}
-
-/// Several of them: how long each may take, and what it asks.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct WritesCall {
-    pub(super) cluster: ClusterId,
-    pub(super) writes: Vec<(u64, Arc<ChangeRequest>)>,
-}
-
-/// A forwarded write's answer, as it travels.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum WriteReply {
-    Outcome(Outcome),
-    NotLeader,
-    Busy,
-    Unknown,
-    Full(Shortage),
-}
-
-impl From<WriteReply> for Written {
-    fn from(reply: WriteReply) -> Self {
-        match reply {
-            WriteReply::Outcome(outcome) => Self::Outcome(outcome),
-            WriteReply::NotLeader => Self::NotLeader,
-            WriteReply::Busy => Self::Busy,
-            WriteReply::Unknown => Self::Unknown,
-            WriteReply::Full(shortage) => Self::Full(shortage),
-        }
-    }
-}
-
-/// What a leader does with a forwarded write.
-pub(super) async fn write(
-    writer: &Writer,
-    within_ms: u64,
-    request: Arc<ChangeRequest>,
-) -> WriteReply {
-    let deadline = Instant::now() + Duration::from_millis(within_ms);
-    match writer.write(request, deadline).await {
-        Written::Outcome(outcome) => WriteReply::Outcome(outcome),
-        Written::NotLeader => WriteReply::NotLeader,
-        Written::Busy => WriteReply::Busy,
-        Written::Full(shortage) => WriteReply::Full(shortage),
-        Written::Unknown => WriteReply::Unknown,
-    }
-}
-
-/// And with several. The answers are in their order.
-pub(super) async fn write_all(
-    writer: &Writer,
-    writes: Vec<(u64, Arc<ChangeRequest>)>,
-) -> Vec<WriteReply> {
-    let replies = writes
-        .into_iter()
-        .map(|(within_ms, request)| write(writer, within_ms, request));
-    join_all(replies).await
-}
 
 /// A write that is about to be sent.
 struct Waiting {
@@ -229,15 +162,16 @@ impl PeerClient {
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::time::Duration;
 
     use futures_util::FutureExt;
     use pennon_evaluator::Version;
     use pennon_raft_store::codec;
-    use pennon_raft_store::command::{ObjectId, Origin, Refusal};
+    use pennon_raft_store::command::{ClusterId, ObjectId, Origin, Outcome, Refusal};
     use pennon_raft_store::plan::{Ask, AskedWrite};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    use super::super::FORMAT;
+    use super::super::messages::FORMAT;
     use super::*;
     use crate::auth::AdminTokens;
     use crate::net::{BoxedIo, Listen, MemoryNetwork};

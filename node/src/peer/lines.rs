@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, timeout};
 
 use super::line::{CALL_LEN_MAX, Called, Line, PROTOCOL};
-use super::{CONNECT_MAX, Http, PeerError, chain};
+use super::transport::{CONNECT_MAX, Http, PeerError, chain};
 
 /// How long a peer that knows no lines is called over HTTP before it is asked again.
 const HTTP_FOR: Duration = Duration::from_secs(10);
@@ -150,13 +150,12 @@ mod tests {
     use pennon_raft_store::raft::Member;
     use tokio_util::sync::CancellationToken;
 
-    use super::super::{Answering, Greeter};
+    use super::super::{Answering, Greeter, Handler};
     use super::*;
     use crate::auth::AdminTokens;
-    use crate::cluster::bootstrap::{Hello, Invitation};
-    use crate::core::Core;
     use crate::http::serve::serve_peers;
     use crate::net::{self, BoxedIo, Connect, Listen, MemoryListener, MemoryNetwork};
+    use crate::peer::messages::{Hello, Invitation};
 
     /// A node that says hello, to those who have the same tokens.
     struct Alone(AdminTokens);
@@ -166,7 +165,7 @@ mod tests {
             &self.0
         }
 
-        fn core(&self) -> Option<Arc<Core>> {
+        fn handler(&self) -> Option<Arc<dyn Handler>> {
             None
         }
 

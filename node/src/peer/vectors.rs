@@ -3,21 +3,23 @@
 //!
 //! `PENNON_FREEZE=1` writes vectors that are not there yet, for a new message.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::path::Path;
+use std::sync::Arc;
 
-use pennon_evaluator::Digest;
+use pennon_evaluator::{Digest, EnvironmentKey, Version};
+use pennon_raft_store::codec;
 use pennon_raft_store::command::{
-    Expected, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
+    ClusterId, Expected, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
 use pennon_raft_store::exposures::{Counted, Dated, Exposure, Place};
-use pennon_raft_store::plan::{Ask, AskedWrite};
+use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
+use pennon_raft_store::raft::{Member, MemberChange, Standing};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use super::exposures::{Held, Missed, OldCounts};
-use super::forward::WriteReply;
-use super::*;
-use crate::store::space::Shortage;
-use crate::streams::hub::receipts::{Count, Known, Present};
+use super::messages::*;
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()

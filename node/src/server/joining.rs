@@ -19,9 +19,8 @@ use rand::rngs::StdRng;
 use super::{FORMATION_MAX, Shared};
 use crate::auth::AdminTokens;
 use crate::cluster::bootstrap::{Decision, Hello, Invitation, decide};
-use crate::core::Core;
 use crate::net::BoxFuture;
-use crate::peer::{Answering, PeerError};
+use crate::peer::{Answering, Handler, PeerError};
 
 impl Shared {
     /// Says, once, that another node was given another admin token file: only a person can mend that.
@@ -262,8 +261,8 @@ impl Answering for Shared {
         &self.options.admin_tokens
     }
 
-    fn core(&self) -> Option<Arc<Core>> {
-        self.app.core()
+    fn handler(&self) -> Option<Arc<dyn Handler>> {
+        Some(self.app.core()?)
     }
 
     fn hello(&self) -> Hello {

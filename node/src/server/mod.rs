@@ -23,20 +23,26 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
-use crate::cluster::failover::Succession;
+use crate::cluster::failover::{self, Failover};
+use crate::cluster::membership::{self, Membership};
+use crate::cluster::upgrade;
 use crate::core::Core;
 use crate::exposures::Collector;
+use crate::exposures::sharing::{self, Sharing};
 use crate::http::{AllowedHosts, App};
 use crate::net::Connect;
 use crate::peer::{Greeter, PeerClient};
 use crate::store::read_index::Confirm;
+use crate::store::replica::Replica;
 use crate::store::space::SpaceWatch;
+use crate::store::verify;
 use crate::store::writer::Writer;
-use crate::streams::delivery::{Rolls, call_rolls};
+use crate::streams::delivery::{Rolls, Tracker, call_rolls};
 use crate::streams::hub::Hub;
 
 mod joining;
 mod options;
+mod scrape;
 mod store;
 
 pub use options::{NodeOptions, Storage, Surroundings};
@@ -201,7 +207,7 @@ impl Node {
             ..
         } = self;
         if let Some(core) = shared.app.core() {
-            core.step_down(HAND_OVER_MAX).await;
+            core.membership.step_down(HAND_OVER_MAX).await;
         }
         shared.app.drain();
         shared.stop_serving.cancel();
@@ -294,7 +300,7 @@ impl Shared {
             why = self.introduce(&core) => why,
             // They end by themselves only when they panic, and nothing would do their work.
             () = core.writer.ended() => "the Writer has ended".into(),
-            () = core.confirm.ended() => "nothing proves any more that this node is fresh".into(),
+            () = core.replica.confirm.ended() => "nothing proves any more that this node is fresh".into(),
         }
     }
 
@@ -318,7 +324,10 @@ impl Shared {
                 return why;
             }
             let status = core.raft.status();
-            let entry = status.members.iter().find(|member| member.id == core.node);
+            let entry = status
+                .members
+                .iter()
+                .find(|member| member.id == core.node());
             let known = entry.is_none_or(|entry| entry.member == self.member);
             if status.leader.is_none() {
                 for address in &self.options.join {
@@ -330,7 +339,7 @@ impl Shared {
             } else if !known && core.store_member(self.member.clone(), FORMATION_MAX).await {
                 tracing::info!(api = %self.member.api, peer = %self.member.peer, "told the cluster where this node is now");
             }
-            if core.is_removed().await {
+            if core.membership.is_removed().await {
                 return format!(
                     "{} was removed from the cluster; this node must rejoin as a new member, with an empty data directory",
                     self.options.name
@@ -378,70 +387,81 @@ impl Shared {
             features: self.options.features_of_raft(),
         };
         let raft = Raft::start(parts).await.map_err(|why| why.to_string())?;
-        let interval = self.options.confirm_interval;
-        let confirm = Confirm::start(
-            raft.clone(),
-            peers.clone(),
-            self.clock.clone(),
-            interval,
-            self.stop.clone(),
-        );
-        let exposures = self.collect_exposures();
-        let space = SpaceWatch::start(raft.clone(), peers.clone(), self.stop.clone());
-        let core = Core {
-            name: self.options.name.clone(),
-            node,
-            raft: raft.clone(),
-            hub: Hub::start(
-                raft.clone(),
-                confirm.clone(),
-                self.clock.clone(),
-                first,
-                self.stop.clone(),
-            ),
-            confirm: confirm.clone(),
-            exposures,
-            rolls: Rolls::default(),
-            succession: Succession::new(self.connect.clone(), self.options.raft.heartbeat),
-            complaint: crate::store::verify::start(
-                raft.clone(),
-                confirm.clone(),
-                self.store.blocking,
-                self.stop.clone(),
-            ),
-            writer: Writer::start(
-                raft.clone(),
-                self.clock.clone(),
-                space.clone(),
-                self.stop.clone(),
-            ),
-            space,
-            clock: self.clock.clone(),
-            peers,
-            draining: self.app.draining().clone(),
-            loaded: Mutex::default(),
-            blocking: self.store.blocking,
-            broken: self.options.broken,
-        };
+        let core = self.start_services(node, &raft, peers, first);
         self.raft
             .set(raft)
             .map_err(|_| "consensus was started twice".to_owned())?;
-        let core = Arc::new(core);
-        let rolls = call_rolls(Arc::downgrade(&core));
-        let succession = crate::cluster::failover::watch(Arc::downgrade(&core));
-        let exposures = crate::exposures::sharing::copy(Arc::downgrade(&core));
-        let upgrade = crate::cluster::upgrade::watch(Arc::downgrade(&core));
-        let membership = crate::cluster::membership::watch(Arc::downgrade(&core));
+        let rolls = call_rolls(Arc::downgrade(&core.tracker));
+        let failover = failover::watch(Arc::downgrade(&core.failover));
+        let exposures = sharing::copy(Arc::downgrade(&core.sharing));
+        let upgrade = upgrade::watch(Arc::downgrade(&core.membership));
+        let membership = membership::watch(Arc::downgrade(&core.membership));
         let stop = self.stop.clone();
         tokio::spawn(async move {
             tokio::select! {
-                _ = async { tokio::join!(rolls, succession, upgrade, membership, exposures) } => {}
+                _ = async { tokio::join!(rolls, failover, upgrade, membership, exposures) } => {}
                 () = stop.cancelled() => {}
             }
         });
-        self.app.set_core(core);
+        self.app.set_core(Arc::new(core));
         self.core_ready.send_replace(true);
         Ok(())
+    }
+
+    /// Builds the services on a running Raft. `first` says that this node has never served streams.
+    fn start_services(&self, node: u64, raft: &Raft, peers: PeerClient, first: bool) -> Core {
+        let (clock, stop) = (|| self.clock.clone(), || self.stop.clone());
+        let (blocking, interval) = (self.store.blocking, self.options.confirm_interval);
+        let confirm = Confirm::start(raft.clone(), peers.clone(), clock(), interval, stop());
+        let exposures = self.collect_exposures();
+        let space = SpaceWatch::start(raft.clone(), peers.clone(), stop());
+        let hub = Hub::start(raft.clone(), confirm.clone(), clock(), first, stop());
+        let complaint = verify::start(raft.clone(), confirm.clone(), blocking, stop());
+        let writer = Writer::start(raft.clone(), clock(), space.clone(), stop());
+        let (connect, heartbeat) = (self.connect.clone(), self.options.raft.heartbeat);
+        let failover = Failover::new(node, raft.clone(), peers.clone(), connect, heartbeat);
+        let replica = Replica {
+            node,
+            raft: raft.clone(),
+            confirm: confirm.clone(),
+            clock: clock(),
+        };
+        Core {
+            name: self.options.name.clone(),
+            tracker: Arc::new(Tracker {
+                replica: replica.clone(),
+                peers: peers.clone(),
+                hub: hub.clone(),
+                rolls: Rolls::default(),
+            }),
+            membership: Arc::new(Membership {
+                node,
+                raft: raft.clone(),
+                peers: peers.clone(),
+                confirm,
+                clock: clock(),
+            }),
+            sharing: Arc::new(Sharing {
+                node,
+                raft: raft.clone(),
+                peers: peers.clone(),
+                clock: clock(),
+                blocking,
+                exposures,
+            }),
+            failover: Arc::new(failover),
+            raft: raft.clone(),
+            replica,
+            hub,
+            complaint,
+            writer,
+            space,
+            peers,
+            draining: self.app.draining().clone(),
+            loaded: Mutex::default(),
+            blocking,
+            broken: self.options.broken,
+        }
     }
 
     fn collect_exposures(&self) -> Collector {

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_evaluator::Version;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::raft::{Leader, Raft};
 use tokio::sync::watch;
@@ -16,7 +17,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
-use crate::core::ReadError;
 use crate::peer::PeerClient;
 
 /// Longest a single round may take before it is given up and begun anew.
@@ -24,6 +24,25 @@ const ROUND_MAX: Duration = Duration::from_secs(2);
 
 /// Pause after a failed round while somebody waits, so that an unreachable leader is not hammered.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// Why a read at the asked freshness cannot be answered.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReadError {
+    /// There is no leader that this node can reach, or it has no quorum.
+    #[error("no leader with a quorum could be reached in time")]
+    NoQuorum,
+    /// This node has not reached the asked version in time.
+    #[error("this node is at version {have}, {wanted} was asked for")]
+    NotFreshEnough {
+        /// The version asked for.
+        wanted: Version,
+        /// The version this node has.
+        have: Version,
+    },
+    /// The node is not part of a cluster yet.
+    #[error("this node does not belong to a cluster yet")]
+    NotFormed,
+}
 
 /// The result of the newest successful round.
 #[derive(Clone, Copy, Debug, Default)]

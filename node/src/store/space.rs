@@ -19,12 +19,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pennon_raft_store::raft::{MemberStatus, Raft, Role, Status};
-use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::peer::PeerClient;
+pub use crate::peer::messages::Shortage;
+use crate::peer::messages::SpaceReport;
 
 /// Between two looks at who has space, when nobody waits for it.
 const LOOK: Duration = Duration::from_secs(1);
@@ -34,39 +35,6 @@ const LOOK_MIN: Duration = Duration::from_millis(100);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// What was heard longer ago counts for nothing.
 const HEARD_MAX: Duration = Duration::from_secs(5);
-
-/// Why no changes are taken.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shortage {
-    /// The names of the nodes without space.
-    pub nodes: Vec<String>,
-    /// The least that one of them has left, in bytes.
-    pub free_bytes: u64,
-    /// What that one keeps free, in bytes.
-    pub min_free_bytes: u64,
-    /// Whether it is over as soon as another node leads.
-    pub passes: bool,
-}
-
-impl fmt::Display for Shortage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "too little disk space on {}: {} MiB free, {} MiB are kept (--min-free), and changes are refused",
-            self.nodes.join(", "),
-            self.free_bytes >> 20,
-            self.min_free_bytes >> 20
-        )
-    }
-}
-
-/// What a node says of its disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SpaceReport {
-    pub(crate) low: bool,
-    pub(crate) free_bytes: u64,
-    pub(crate) min_free_bytes: u64,
-}
 
 /// Knows who has space. Its task ends with the node.
 pub struct SpaceWatch {

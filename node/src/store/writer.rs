@@ -26,6 +26,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
+pub use crate::peer::messages::Written;
 use crate::peer::{PeerClient, PeerError};
 use crate::store::space::{Shortage, SpaceWatch};
 
@@ -61,21 +62,6 @@ pub enum WriteError {
     Full(Shortage),
     /// It was handed over and no answer came: it may have happened.
     #[error("the write was handed over and its outcome is not known; it may have happened")]
-    Unknown,
-}
-
-/// What the local Writer answers.
-#[derive(Clone, Debug)]
-pub enum Written {
-    /// Decided.
-    Outcome(Outcome),
-    /// This node does not lead, or no longer; nothing happened.
-    NotLeader,
-    /// The queue is full; nothing happened.
-    Busy,
-    /// There is no disk space for it; nothing happened.
-    Full(Shortage),
-    /// It may have happened.
     Unknown,
 }
 

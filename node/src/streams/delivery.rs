@@ -10,7 +10,7 @@
 //! version is past the staleness bound by then (I5).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -18,12 +18,14 @@ use pennon_evaluator::{Environment, EnvironmentKey, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::raft::{Change, MemberStatus};
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use self::evaluators::{Known, evaluators};
-use crate::core::Core;
-use crate::streams::hub::receipts::{Count, Present, Roll, client_id};
+use crate::peer::PeerClient;
+use crate::peer::messages::Said;
+use crate::store::replica::{self, Replica};
+use crate::streams::hub::Hub;
+use crate::streams::hub::receipts::{Present, Roll, client_id};
 
 mod evaluators;
 
@@ -50,14 +52,6 @@ struct Kept {
     newest: Roll,
     /// The last one by an earlier start of the member, and when that was noticed.
     before: Option<(Roll, Duration)>,
-}
-
-/// What a member says of a version in an environment.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Said {
-    /// Whether it has applied the version.
-    pub(crate) applied: bool,
-    pub(crate) count: Count,
 }
 
 /// One member's part in a receipt.
@@ -318,15 +312,27 @@ fn environments_of(view: &View, written: &[ObjectId]) -> Vec<EnvironmentKey> {
     found.into_iter().collect()
 }
 
-impl Core {
+/// Collects receipts from all members.
+pub(crate) struct Tracker {
+    pub(crate) replica: Replica,
+    pub(crate) peers: PeerClient,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) rolls: Rolls,
+}
+
+impl Tracker {
     /// Waits until every member that answers has applied a version, at most for `within`; says
     /// which have.
-    pub async fn applied_everywhere(&self, version: Version, within: Duration) -> Vec<NodePart> {
+    pub(crate) async fn applied_everywhere(
+        &self,
+        version: Version,
+        within: Duration,
+    ) -> Vec<NodePart> {
         let deadline = Instant::now() + within;
-        let status = self.status();
+        let status = self.replica.raft.status();
         let parts = status.members.iter().map(|member| async {
-            let applied = match member.id == self.node() {
-                true => Some(self.at_least(version, within).await.is_ok()),
+            let applied = match member.id == self.replica.node {
+                true => Some(self.replica.at_least(version, within).await.is_ok()),
                 false => self.peers.applied(&member.member, version, deadline).await,
             };
             NodePart {
@@ -342,8 +348,8 @@ impl Core {
         parts
     }
 
-    /// Finds out how far what was written at a version has come, as [`Core::delivery`].
-    pub async fn delivery_of(
+    /// Finds out how far what was written at a version has come, as [`Self::delivery`].
+    pub(crate) async fn delivery_of(
         &self,
         written: &[ObjectId],
         version: Version,
@@ -351,9 +357,9 @@ impl Core {
     ) -> Delivery {
         let deadline = Instant::now() + within;
         // Who only passed the write on may know nothing yet, not even where it can be seen. (I5)
-        let there = self.at_least(version, within).await;
+        let there = self.replica.at_least(version, within).await;
         let knows = there.is_ok();
-        let view = there.unwrap_or_else(|_| self.view());
+        let view = there.unwrap_or_else(|_| self.replica.raft.view());
         let left = deadline.saturating_duration_since(Instant::now());
         let environments = environments_of(&view, written);
         let mut found = self.delivery(&environments, version, left).await;
@@ -366,7 +372,7 @@ impl Core {
 
     /// Finds out how far a version has come in some environments. Waits at most for `within` until
     /// everybody who is connected has it; receipts are asked for if there is something to wait for.
-    pub async fn delivery(
+    pub(crate) async fn delivery(
         &self,
         environments: &[EnvironmentKey],
         version: Version,
@@ -414,9 +420,9 @@ impl Core {
         version: Version,
         deadline: Instant,
     ) -> Delivery {
-        let status = self.status();
+        let status = self.replica.raft.status();
         let heard = status.members.iter().map(|member| async {
-            let said = match member.id == self.node() {
+            let said = match member.id == self.replica.node {
                 true => Some(self.say(environment, version, deadline).await),
                 false => {
                     let to = &member.member;
@@ -431,28 +437,30 @@ impl Core {
                     Some(_) => Present::default(),
                     None => self.rolls.of(member.id, environment),
                 },
-                lost: self.rolls.lost(member.id, environment, self.now()),
+                lost: self.rolls.lost(member.id, environment, self.replica.now()),
                 said,
-                at: self.now(),
+                at: self.replica.now(),
             }
         });
         let mut heard = join_all(heard).await;
         heard.sort_by(|a, b| a.name.cmp(&b.name));
-        let view = self.view();
-        let bound = Core::environment(&view, environment).unwrap_or_default();
+        let view = self.replica.raft.view();
+        let bound = replica::environment(&view, environment).unwrap_or_default();
         // Who was cut off before it was lowered does not know. (I5)
         let told = heard.iter().map(Heard::bound_ms).max().unwrap_or(0);
         let bound = bound.staleness_bound_ms.max(told);
-        let since = self.now().saturating_sub(self.hub.reached(version));
+        let since = self.replica.now().saturating_sub(self.hub.reached(version));
         let since = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
         merge(environment, version, heard, bound, left_of(bound, since))
     }
 
     fn note_members(&self) {
-        let status = self.status();
+        let status = self.replica.raft.status();
         let members = status.members.iter().map(|member| member.id).collect();
         let settled = status.change == Change::Settled;
-        self.hub.receipts().members(members, settled, self.now());
+        self.hub
+            .receipts()
+            .members(members, settled, self.replica.now());
     }
 
     /// What this node says of a version, after waiting for it and for its evaluators until the
@@ -464,7 +472,7 @@ impl Core {
         deadline: Instant,
     ) -> Said {
         let left = deadline.saturating_duration_since(Instant::now());
-        let applied = self.at_least(version, left).await.is_ok();
+        let applied = self.replica.at_least(version, left).await.is_ok();
         let receipts = self.hub.receipts();
         if applied {
             receipts.say(environment, version); // I5
@@ -476,9 +484,9 @@ impl Core {
             let _ = tokio::time::timeout_at(deadline, delivered).await;
         }
         self.note_members();
-        let mut count = receipts.report(environment, self.now());
+        let mut count = receipts.report(environment, self.replica.now());
         // Whoever asks may have been started after a member that told a greater one. (I5)
-        let elsewhere = self.rolls.bound_ms(environment, self.now());
+        let elsewhere = self.rolls.bound_ms(environment, self.replica.now());
         count.bound_ms = count.bound_ms.max(elsewhere);
         Said { applied, count }
     }
@@ -556,25 +564,28 @@ impl Rolls {
 }
 
 /// Asks the other members now and then who is connected to them, until the node stops.
-pub(crate) async fn call_rolls(core: std::sync::Weak<Core>) {
+pub(crate) async fn call_rolls(tracker: Weak<Tracker>) {
     for round in 0_u64.. {
         let due = Instant::now() + ROLL_CALL;
         {
-            let Some(core) = core.upgrade() else { return };
-            core.note_members();
-            let status = core.status();
-            core.rolls.retain(&status.members);
+            let Some(tracker) = tracker.upgrade() else {
+                return;
+            };
+            tracker.note_members();
+            let status = tracker.replica.raft.status();
+            tracker.rolls.retain(&status.members);
             let others = status
                 .members
                 .iter()
-                .filter(|member| member.id != core.node());
+                .filter(|member| member.id != tracker.replica.node);
             let calls = others.map(|member| async {
                 // Also what only ends with time is heard of: by which bound somebody may go.
-                let known = core.rolls.generation(member.id);
+                let known = tracker.rolls.generation(member.id);
                 let known = known.filter(|_| !round.is_multiple_of(ROLL_CALLS_WHOLE));
                 let deadline = Instant::now() + ROLL_CALL_MAX;
-                if let Some(Some(roll)) = core.peers.roll(&member.member, known, deadline).await {
-                    core.rolls.keep(member.id, roll, core.now());
+                if let Some(Some(roll)) = tracker.peers.roll(&member.member, known, deadline).await
+                {
+                    tracker.rolls.keep(member.id, roll, tracker.replica.now());
                 }
             });
             join_all(calls).await;
@@ -586,7 +597,7 @@ pub(crate) async fn call_rolls(core: std::sync::Weak<Core>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::streams::hub::receipts::Known;
+    use crate::streams::hub::receipts::{Count, Known};
 
     fn e() -> EnvironmentKey {
         "e".parse().unwrap()

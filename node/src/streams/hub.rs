@@ -39,7 +39,6 @@ use self::shown::heartbeat_of;
 pub use self::shown::{Scope, Shown};
 use crate::auth::Caller;
 use crate::clock::Clock;
-use crate::core::Core;
 use crate::store::read_index::Confirm;
 
 /// What a draining node asks of its clients: within how long to connect again, each at a moment of
@@ -166,8 +165,13 @@ impl Hub {
 
     /// Opens a stream; the request began at `started` of the node's monotonic clock. The caller
     /// has made sure that this node is proved fresh and has reached `since`.
-    pub fn open(core: &Arc<Core>, subscription: Subscription, started: Duration) -> Streaming {
-        let hub = core.hub.clone();
+    pub(crate) fn subscribe(
+        hub: Arc<Self>,
+        subscription: Subscription,
+        started: Duration,
+        draining: CancellationToken,
+        blocking: Blocking,
+    ) -> Streaming {
         let number = hub.open.fetch_add(1, Ordering::Relaxed);
         let channel = hub.channel(&subscription.scope);
         channel.streams().fetch_add(1, Ordering::Relaxed);
@@ -184,10 +188,10 @@ impl Hub {
         }
         Streaming {
             shown: channel.follow(),
+            cluster: hub.source.raft.cluster().to_string(),
             open: Open { hub, channel, seat },
-            draining: core.draining.clone(),
-            cluster: core.cluster().to_string(),
-            blocking: core.blocking,
+            draining,
+            blocking,
             cursor: Cursor::new(subscription.since, (number % 16) as f64 / 64.0),
             subscription,
             started,

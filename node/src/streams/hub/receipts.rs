@@ -20,8 +20,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use pennon_evaluator::{EnvironmentKey, Version};
-use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
+
+pub use crate::peer::messages::{Count, Known, Present, Roll};
 
 /// How long an evaluator is remembered after it left, at least as long as it could act on what it
 /// had as if that were fresh.
@@ -110,52 +111,6 @@ struct Waiting {
     version: Version,
     missing: Mutex<BTreeSet<Arc<str>>>,
     done: Notify,
-}
-
-/// What a node knows of an evaluator.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Known {
-    /// What it calls itself.
-    pub id: String,
-    /// The version that it acknowledged last; 0 when it never did.
-    pub version: Version,
-    /// Whether it has a stream from this node.
-    pub connected: bool,
-    /// How long ago it was last heard of, in milliseconds.
-    pub seen_ms: u64,
-}
-
-/// Who has a version, as far as one node knows.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Count {
-    /// Every evaluator by name, by its name.
-    pub evaluators: Vec<Known>,
-    /// Streams without a name.
-    pub unnamed: u64,
-    /// How long ago somebody was given something last who is neither of these, in milliseconds;
-    /// `None` when nobody ever was.
-    pub doubt_ms: Option<u64>,
-    /// The greatest staleness bound that anybody may still go by who has or had a stream from this
-    /// node, in milliseconds.
-    pub bound_ms: u64,
-}
-
-/// Who is connected to a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Roll {
-    /// Rises when somebody comes or goes.
-    pub generation: u64,
-    /// Who is there, by environment.
-    pub environments: Vec<(EnvironmentKey, Present)>,
-}
-
-/// Who is connected to a node in an environment.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Present {
-    /// The evaluators, by name.
-    pub evaluators: Vec<String>,
-    /// As in [`Count`].
-    pub bound_ms: u64,
 }
 
 /// Which start of a node it is.

@@ -15,7 +15,7 @@ use pennon_evaluator::{ConfigSnapshot, Delta, Digest, EnvironmentKey, StateKey, 
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::{Since, View};
 
-use crate::core::Core;
+use crate::store::replica;
 
 /// Earlier contents of an application that are remembered, as many as the changes that a view knows: streams are not
 /// woken for what they do not need, and hear of it with the next heartbeat.
@@ -248,7 +248,7 @@ fn settings_version(scope: &Scope, view: &View) -> Version {
 
 impl Settings {
     fn of(scope: &Scope, view: &View) -> Self {
-        let environment = Core::environment(view, &scope.environment).unwrap_or_default();
+        let environment = replica::environment(view, &scope.environment).unwrap_or_default();
         Self {
             version: settings_version(scope, view),
             bound: environment.staleness_bound(),

@@ -1,0 +1,429 @@
+//! Typed requests to other nodes, and Raft's transport.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::codec;
+use pennon_raft_store::command::ClusterId;
+use pennon_raft_store::plan::ChangeRequest;
+use pennon_raft_store::raft::{
+    self, CallError, Member, MemberChange, MemberStatus, PeerTransport, Rpc, Standing,
+};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, timeout_at};
+
+use super::forward::Outbox;
+use super::line::Called;
+use super::lines::Lines;
+use super::messages::{
+    Announcement, AppliedCall, FORMAT, Hello, Invitation, Judgement, MemberCall, MembershipError,
+    PeerStatus, ReceiptsCall, Reign, Roll, RollCall, Said, SpaceReport, Written,
+};
+use super::transport::{Http, PeerError, post, read_answer};
+use crate::auth::AdminTokens;
+use crate::net::Connect;
+
+/// What a member gets on top of what it was asked to wait, to answer.
+const ANSWER_MAX: Duration = Duration::from_millis(500);
+
+/// Calls other nodes. Cheap to clone.
+#[derive(Clone)]
+pub struct PeerClient {
+    http: Http,
+    pub(super) cluster: ClusterId,
+    /// Where members were found (value) who are not where the membership says (key).
+    found: Arc<RwLock<BTreeMap<Member, String>>>,
+    pub(super) outbox: Arc<Outbox>,
+    lines: Lines,
+}
+
+impl PeerClient {
+    /// Makes a client that connects by `connect` and shows that it has these tokens.
+    pub fn new(connect: Arc<dyn Connect>, cluster: ClusterId, tokens: AdminTokens) -> Self {
+        Self {
+            http: Http::new(connect, tokens),
+            cluster,
+            found: Arc::default(),
+            outbox: Arc::default(),
+            lines: Lines::default(),
+        }
+    }
+
+    /// Notes where a member of this name was found, if that is not where the membership says, or said: what a leader
+    /// sends goes by what it was when that began to lead.
+    pub(crate) fn learn(&self, members: &[MemberStatus], seen: &Member) {
+        let mut found = self.found.write().unwrap_or_else(PoisonError::into_inner);
+        let of_before = found
+            .iter_mut()
+            .filter(|(known, _)| known.name == seen.name);
+        of_before.for_each(|(_, address)| address.clone_from(&seen.peer));
+        let stored = members
+            .iter()
+            .map(|member| &member.member)
+            .find(|member| member.name == seen.name);
+        if let Some(stored) = stored.filter(|stored| stored.peer != seen.peer) {
+            found.insert(stored.clone(), seen.peer.clone());
+        }
+    }
+
+    /// Where to reach a member.
+    pub(crate) fn address(&self, member: &Member) -> String {
+        let found = self.found.read().unwrap_or_else(PoisonError::into_inner);
+        found.get(member).unwrap_or(&member.peer).clone()
+    }
+
+    /// Tells the leader where this node is; true when the membership says so now.
+    pub(crate) async fn announce(
+        &self,
+        leader: &MemberStatus,
+        node: u64,
+        member: &Member,
+        within: Duration,
+    ) -> bool {
+        let body = Announcement {
+            cluster: self.cluster,
+            node,
+            member: member.clone(),
+        };
+        let deadline = Instant::now() + within;
+        call(
+            &self.http,
+            &self.address(&leader.member),
+            "announce",
+            &body,
+            deadline,
+        )
+        .await
+        .unwrap_or(false)
+    }
+
+    /// Asks the leader for the index that everything committed so far is at or below.
+    ///
+    /// # Errors
+    /// When it does not answer, does not lead, or has no quorum.
+    pub async fn read_index(
+        &self,
+        leader: &MemberStatus,
+        within: Duration,
+    ) -> Result<u64, PeerError> {
+        let deadline = Instant::now() + within;
+        let to = self.address(&leader.member);
+        let index: Option<u64> = self.ask(&to, "read-index", &self.cluster, deadline).await?;
+        index.ok_or_else(|| PeerError::Unanswered("it has no quorum or does not lead".into()))
+    }
+
+    /// Forwards a write to the leader, once.
+    pub(crate) async fn write(
+        &self,
+        leader: &MemberStatus,
+        request: Arc<ChangeRequest>,
+        deadline: Instant,
+    ) -> Result<Written, PeerError> {
+        self.forward(self.address(&leader.member), request, deadline)
+            .await
+    }
+
+    /// Has the leader change what a member is.
+    pub(crate) async fn change_member(
+        &self,
+        leader: &MemberStatus,
+        node: u64,
+        change: MemberChange,
+        deadline: Instant,
+    ) -> Result<Result<(), MembershipError>, PeerError> {
+        let body = MemberCall {
+            cluster: self.cluster,
+            node,
+            change,
+            within_ms: left_ms(deadline),
+            forwarded: true,
+        };
+        let to = self.address(&leader.member);
+        call(&self.http, &to, "member", &body, deadline + ANSWER_MAX).await
+    }
+
+    /// Asks a member whether it applies a version before the deadline; `None` without an answer.
+    pub(crate) async fn applied(
+        &self,
+        to: &Member,
+        version: Version,
+        deadline: Instant,
+    ) -> Option<bool> {
+        let body = AppliedCall {
+            cluster: self.cluster,
+            version,
+            within_ms: left_ms(deadline),
+        };
+        let deadline = deadline + ANSWER_MAX;
+        let to = self.address(to);
+        call(&self.http, &to, "applied", &body, deadline).await.ok()
+    }
+
+    /// Asks a member who has a version in an environment, after it has waited until `waits_until`.
+    pub(crate) async fn receipts(
+        &self,
+        to: &Member,
+        environment: &EnvironmentKey,
+        version: Version,
+        waits_until: Instant,
+    ) -> Option<Said> {
+        let body = ReceiptsCall {
+            cluster: self.cluster,
+            environment: environment.clone(),
+            version,
+            within_ms: left_ms(waits_until),
+        };
+        let deadline = waits_until + ANSWER_MAX;
+        let to = self.address(to);
+        call(&self.http, &to, "receipts", &body, deadline)
+            .await
+            .ok()
+    }
+
+    /// Asks a voter whether it finds the leader gone; `None` without an answer.
+    pub(crate) async fn judgement(
+        &self,
+        to: &Member,
+        reign: Reign,
+        deadline: Instant,
+    ) -> Option<Judgement> {
+        let body = (self.cluster, reign);
+        let to = self.address(to);
+        call(&self.http, &to, "judgement", &body, deadline)
+            .await
+            .ok()
+    }
+
+    /// Asks a member who is connected to it, if that changed; `None` without an answer.
+    pub(crate) async fn roll(
+        &self,
+        to: &Member,
+        known: Option<u64>,
+        deadline: Instant,
+    ) -> Option<Option<Roll>> {
+        let body = RollCall {
+            cluster: self.cluster,
+            known,
+        };
+        let to = self.address(to);
+        call(&self.http, &to, "roll", &body, deadline).await.ok()
+    }
+
+    /// Asks a member how much disk space it has; `None` without an answer.
+    pub(crate) async fn space(&self, to: &Member, deadline: Instant) -> Option<SpaceReport> {
+        let to = self.address(to);
+        call(&self.http, &to, "space", &self.cluster, deadline)
+            .await
+            .ok()
+    }
+
+    /// Asks a member whether a node is one; `None` without an answer.
+    pub(crate) async fn standing(
+        &self,
+        to: &Member,
+        node: u64,
+        deadline: Instant,
+    ) -> Option<Standing> {
+        let body = (self.cluster, node);
+        let to = self.address(to);
+        let said = call(&self.http, &to, "standing", &body, deadline).await;
+        said.ok()?
+    }
+
+    /// Asks who listens at a member's address; `None` without an answer.
+    pub(crate) async fn hello(&self, member: &Member, deadline: Instant) -> Option<Hello> {
+        let to = self.address(member);
+        call(&self.http, &to, "hello", &(), deadline).await.ok()
+    }
+
+    /// Sends a call about exposures, encoded, and returns the answer as it came. Uses HTTP, so that
+    /// heartbeats on the multiplexed connection are not delayed (I10).
+    ///
+    /// # Errors
+    /// When there is none, or its release knows no exposures.
+    pub(crate) async fn about_exposures(
+        &self,
+        to: &Member,
+        path: &str,
+        body: Bytes,
+        deadline: Instant,
+    ) -> Result<Bytes, PeerError> {
+        let address = self.address(to);
+        let answer = timeout_at(deadline, post(&self.http, &address, path, body));
+        let late = |_| PeerError::Unanswered("the deadline passed".into());
+        answer.await.map_err(late)?
+    }
+
+    /// Whether a member answers.
+    pub(crate) async fn is_alive(&self, member: &Member, deadline: Instant) -> bool {
+        self.status(member, deadline).await.is_some()
+    }
+
+    /// Asks a member how it is; `None` without an answer.
+    pub(crate) async fn status(&self, member: &Member, deadline: Instant) -> Option<PeerStatus> {
+        call(
+            &self.http,
+            &self.address(member),
+            "status",
+            &self.cluster,
+            deadline,
+        )
+        .await
+        .ok()
+    }
+}
+
+pub(super) fn left_ms(deadline: Instant) -> u64 {
+    let left = deadline.saturating_duration_since(Instant::now());
+    u64::try_from(left.as_millis()).unwrap_or(u64::MAX)
+}
+
+impl PeerClient {
+    /// Calls a peer over its line, if it has one and the call is not too long for it.
+    pub(super) async fn ask<Q: Serialize, A: DeserializeOwned>(
+        &self,
+        address: &str,
+        path: &str,
+        body: &Q,
+        deadline: Instant,
+    ) -> Result<A, PeerError> {
+        let body =
+            codec::encode(FORMAT, body).map_err(|why| PeerError::NotSent(why.to_string()))?;
+        let answer = match self.carry(address, path, body, deadline).await {
+            Ok(answer) => answer?,
+            Err(Elapsed) => return Err(PeerError::Unanswered("the deadline passed".into())),
+        };
+        codec::decode(FORMAT, &answer).map_err(|why| PeerError::Unanswered(why.to_string()))
+    }
+
+    async fn carry(
+        &self,
+        address: &str,
+        path: &str,
+        body: Bytes,
+        deadline: Instant,
+    ) -> Result<Result<Bytes, PeerError>, Elapsed> {
+        let lines = self.lines.call(&self.http, address, path, &body, deadline);
+        match lines.await {
+            Some(Called::Answered(status, body)) => Ok(read_answer(status, body)),
+            Some(Called::Failed(why)) => Ok(Err(why)),
+            Some(Called::Late) => Err(Elapsed),
+            None => {
+                let post = post(&self.http, address, path, body);
+                let answer = timeout_at(deadline, post).await;
+                answer.map_err(|_| Elapsed)
+            }
+        }
+    }
+}
+
+/// The deadline passed; the message may have arrived.
+struct Elapsed;
+
+impl PeerTransport for PeerClient {
+    fn call(
+        &self,
+        to: &Member,
+        rpc: Rpc,
+        body: Bytes,
+        within: Duration,
+    ) -> raft::BoxFuture<Result<Bytes, CallError>> {
+        let (client, address) = (self.clone(), self.address(to));
+        Box::pin(async move {
+            let path = format!("raft/{}", rpc.as_str());
+            let deadline = Instant::now() + within;
+            let answer = match rpc {
+                Rpc::Append => client.carry(&address, &path, body, deadline).await,
+                // Seldom, and not to wait behind anything.
+                Rpc::PreVote | Rpc::Vote | Rpc::TransferLeader | Rpc::Snapshot => {
+                    let post = post(&client.http, &address, &path, body);
+                    let answer = timeout_at(deadline, post).await;
+                    answer.map_err(|_| Elapsed)
+                }
+            };
+            match answer {
+                Ok(Ok(answer)) => Ok(answer),
+                Ok(Err(PeerError::NotSent(why))) => Err(CallError::Unreachable(why)),
+                Ok(Err(why @ (PeerError::NoSuchCall | PeerError::Stranger(_)))) => {
+                    Err(CallError::Refused(why.to_string()))
+                }
+                Ok(Err(PeerError::Unanswered(why))) => Err(CallError::Refused(why)),
+                Err(Elapsed) => Err(CallError::Timeout(within)),
+            }
+        })
+    }
+}
+
+/// Asks whoever listens at an address who it is, before there is a cluster.
+pub(crate) struct Greeter {
+    http: Http,
+}
+
+impl Greeter {
+    pub(crate) fn new(connect: Arc<dyn Connect>, tokens: AdminTokens) -> Self {
+        Self {
+            http: Http::new(connect, tokens),
+        }
+    }
+
+    pub(crate) async fn hello(&self, address: &str, within: Duration) -> Result<Hello, PeerError> {
+        call(&self.http, address, "hello", &(), Instant::now() + within).await
+    }
+
+    /// Asks a node of a cluster to have this node taken in as a learner.
+    pub(crate) async fn ask_in(
+        &self,
+        address: &str,
+        cluster: ClusterId,
+        (node, member): (u64, &Member),
+        within: Duration,
+    ) -> Result<(), String> {
+        let deadline = Instant::now() + within;
+        let body = MemberCall {
+            cluster,
+            node,
+            change: MemberChange::AddLearner(member.clone()),
+            within_ms: left_ms(deadline),
+            forwarded: false,
+        };
+        let reply: Result<Result<(), MembershipError>, PeerError> =
+            call(&self.http, address, "member", &body, deadline + ANSWER_MAX).await;
+        let reply = reply.map_err(|why| why.to_string())?;
+        reply.map_err(|why| why.to_string())
+    }
+
+    /// Invites a node; Ok means that it stored the cluster id and runs its Raft.
+    pub(crate) async fn invite(
+        &self,
+        address: &str,
+        invitation: &Invitation,
+        within: Duration,
+    ) -> Result<(), String> {
+        let reply: Result<Result<(), String>, PeerError> = call(
+            &self.http,
+            address,
+            "join",
+            invitation,
+            Instant::now() + within,
+        )
+        .await;
+        reply.map_err(|why| why.to_string())?
+    }
+}
+
+async fn call<Q: Serialize, A: DeserializeOwned>(
+    http: &Http,
+    address: &str,
+    path: &str,
+    body: &Q,
+    deadline: Instant,
+) -> Result<A, PeerError> {
+    let body = codec::encode(FORMAT, body).map_err(|why| PeerError::NotSent(why.to_string()))?;
+    let answer = timeout_at(deadline, post(http, address, path, body)).await;
+    let answer = answer.map_err(|_| PeerError::Unanswered("the deadline passed".into()))??;
+    codec::decode(FORMAT, &answer).map_err(|why| PeerError::Unanswered(why.to_string()))
+}

@@ -1,0 +1,341 @@
+//! Requests and responses between nodes.
+//!
+//! They are encoded with bincode, so the order of fields and variants is part of the wire format.
+//! `vectors.rs` freezes it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::codec;
+use pennon_raft_store::command::{ClusterId, Outcome};
+use pennon_raft_store::exposures::{Counted, Dated, Place};
+use pennon_raft_store::plan::ChangeRequest;
+use pennon_raft_store::raft::{Blocking, Member, MemberChange};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The format tag in front of every message.
+pub(crate) const FORMAT: u8 = 1;
+
+/// What a node says of itself before there is a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hello {
+    /// Its node id.
+    pub node: u64,
+    /// Name and addresses.
+    pub member: Member,
+    /// The cluster id stored in its directory.
+    pub cluster: Option<ClusterId>,
+    /// Whether its Raft holds a membership.
+    pub formed: bool,
+    /// How many nodes it waits for.
+    pub expect: u32,
+    /// Whether it wants no vote: it forms no cluster and joins one that is there.
+    pub learner: bool,
+    /// The highest feature level that its release knows.
+    pub feature_level: u32,
+    /// The feature level of its cluster, as far as it has applied it.
+    pub cluster_level: Option<u32>,
+}
+
+/// Asks a node to belong to a cluster that is being formed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Invitation {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// Who will be in it.
+    pub members: BTreeMap<u64, Member>,
+}
+
+/// What a node says of itself to the others, many times a second if need be.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerStatus {
+    /// Its node id.
+    pub node: u64,
+    /// The version it has applied.
+    pub version: Version,
+    /// The digest over everything at that version (I4).
+    pub digest: u128,
+    /// How far it may lag behind at most, in milliseconds; `None` before the first proof.
+    pub staleness_ms: Option<u64>,
+    /// Open streams.
+    pub streams: u64,
+    /// Its release.
+    pub release: String,
+    /// Its part, as a word.
+    pub role: String,
+    /// What it found wrong with itself.
+    pub complaint: Option<String>,
+    /// The highest feature level that its release knows.
+    pub feature_level: u32,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Announcement {
+    pub(crate) cluster: ClusterId,
+    pub(crate) node: u64,
+    pub(crate) member: Member,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct AppliedCall {
+    pub(crate) cluster: ClusterId,
+    pub(crate) version: Version,
+    pub(crate) within_ms: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ReceiptsCall {
+    pub(crate) cluster: ClusterId,
+    pub(crate) environment: EnvironmentKey,
+    pub(crate) version: Version,
+    pub(crate) within_ms: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RollCall {
+    pub(crate) cluster: ClusterId,
+    pub(crate) known: Option<u64>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct MemberCall {
+    pub(crate) cluster: ClusterId,
+    pub(crate) node: u64,
+    pub(crate) change: MemberChange,
+    pub(crate) within_ms: u64,
+    /// It was forwarded before: only the leader may answer.
+    pub(crate) forwarded: bool,
+}
+
+/// Why a membership was not changed, or may not have been.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+pub enum MembershipError {
+    /// It cannot be done; nothing was changed.
+    #[error("{0}")]
+    Refused(String),
+    /// There is no leader that can be reached; nothing was changed.
+    #[error("no leader could be reached")]
+    NoLeader,
+    /// It may have been changed.
+    #[error("the outcome is not known: {0}")]
+    Unknown(String),
+}
+
+/// The leadership that is to end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reign {
+    pub(crate) leader: u64,
+    pub(crate) term: u64,
+}
+
+/// What another voter says when it is asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Judgement {
+    /// Whether it finds the leader gone, too.
+    pub(crate) gone: bool,
+    /// The last entry in its log: term and index.
+    pub(crate) last: Option<(u64, u64)>,
+}
+
+/// A forwarded write.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct WriteCall {
+    pub(crate) cluster: ClusterId,
+    pub(crate) within_ms: u64,
+    pub(crate) request: Arc<ChangeRequest>,
+}
+
+/// Several of them: how long each may take, and what it asks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct WritesCall {
+    pub(crate) cluster: ClusterId,
+    pub(crate) writes: Vec<(u64, Arc<ChangeRequest>)>,
+}
+
+/// A forwarded write's answer, as it travels.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum WriteReply {
+    Outcome(Outcome),
+    NotLeader,
+    Busy,
+    Unknown,
+    Full(Shortage),
+}
+
+/// What the local Writer answers.
+#[derive(Clone, Debug)]
+pub enum Written {
+    /// Decided.
+    Outcome(Outcome),
+    /// This node does not lead, or no longer; nothing happened.
+    NotLeader,
+    /// The queue is full; nothing happened.
+    Busy,
+    /// There is no disk space for it; nothing happened.
+    Full(Shortage),
+    /// It may have happened.
+    Unknown,
+}
+
+impl From<WriteReply> for Written {
+    fn from(reply: WriteReply) -> Self {
+        match reply {
+            WriteReply::Outcome(outcome) => Self::Outcome(outcome),
+            WriteReply::NotLeader => Self::NotLeader,
+            WriteReply::Busy => Self::Busy,
+            WriteReply::Unknown => Self::Unknown,
+            WriteReply::Full(shortage) => Self::Full(shortage),
+        }
+    }
+}
+
+/// Why no changes are taken.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortage {
+    /// The names of the nodes without space.
+    pub nodes: Vec<String>,
+    /// The least that one of them has left, in bytes.
+    pub free_bytes: u64,
+    /// What that one keeps free, in bytes.
+    pub min_free_bytes: u64,
+    /// Whether it is over as soon as another node leads.
+    pub passes: bool,
+}
+
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "too little disk space on {}: {} MiB free, {} MiB are kept (--min-free), and changes are refused",
+            self.nodes.join(", "),
+            self.free_bytes >> 20,
+            self.min_free_bytes >> 20
+        )
+    }
+}
+
+/// What a node says of its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SpaceReport {
+    pub(crate) low: bool,
+    pub(crate) free_bytes: u64,
+    pub(crate) min_free_bytes: u64,
+}
+
+/// What a member says of a version in an environment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Said {
+    /// Whether it has applied the version.
+    pub(crate) applied: bool,
+    pub(crate) count: Count,
+}
+
+/// What a node knows of an evaluator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Known {
+    /// What it calls itself.
+    pub id: String,
+    /// The version that it acknowledged last; 0 when it never did.
+    pub version: Version,
+    /// Whether it has a stream from this node.
+    pub connected: bool,
+    /// How long ago it was last heard of, in milliseconds.
+    pub seen_ms: u64,
+}
+
+/// Who has a version, as far as one node knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Count {
+    /// Every evaluator by name, by its name.
+    pub evaluators: Vec<Known>,
+    /// Streams without a name.
+    pub unnamed: u64,
+    /// How long ago somebody was given something last who is neither of these, in milliseconds;
+    /// `None` when nobody ever was.
+    pub doubt_ms: Option<u64>,
+    /// The greatest staleness bound that anybody may still go by who has or had a stream from this
+    /// node, in milliseconds.
+    pub bound_ms: u64,
+}
+
+/// Who is connected to a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Roll {
+    /// Rises when somebody comes or goes.
+    pub generation: u64,
+    /// Who is there, by environment.
+    pub environments: Vec<(EnvironmentKey, Present)>,
+}
+
+/// Who is connected to a node in an environment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Present {
+    /// The evaluators, by name.
+    pub evaluators: Vec<String>,
+    /// As in [`Count`].
+    pub bound_ms: u64,
+}
+
+/// Events that the caller took and that are to be held here too.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HoldCall {
+    pub(crate) cluster: ClusterId,
+    pub(crate) events: Vec<Dated>,
+}
+
+/// What a node says to that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Held {
+    /// It holds all of them, durably.
+    All,
+    /// It does not hold all of them, and cannot.
+    Not,
+    /// It has too much to do.
+    Busy,
+}
+
+/// Asks for what a node took after a place.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MissedCall {
+    pub(crate) cluster: ClusterId,
+    pub(crate) from: Place,
+}
+
+/// Some of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Missed {
+    /// The newest period.
+    pub(crate) newest: u64,
+    /// Whether it has forgotten some of it but for the counts.
+    pub(crate) has_forgotten: bool,
+    pub(crate) events: Vec<Dated>,
+    pub(crate) next: Place,
+    pub(crate) more: bool,
+}
+
+/// The newest period and the counts of those that are not held any more.
+pub(crate) type OldCounts = (u64, Vec<(Counted, u64)>);
+
+/// Encodes a large message off the async threads, so that it does not delay other requests.
+pub(crate) async fn encoded<T: Serialize + Send + 'static>(
+    blocking: Blocking,
+    message: T,
+) -> Result<Bytes, String> {
+    let encoded = blocking.run(move || codec::encode(FORMAT, &message)).await;
+    let encoded = encoded.map_err(|why| why.to_string())?;
+    encoded.map_err(|why| why.to_string())
+}
+
+/// Decodes a large message off the async threads.
+pub(crate) async fn decoded<T: DeserializeOwned + Send + 'static>(
+    blocking: Blocking,
+    message: Bytes,
+) -> Result<T, String> {
+    let decoded = blocking.run(move || codec::decode(FORMAT, &message)).await;
+    let decoded = decoded.map_err(|why| why.to_string())?;
+    decoded.map_err(|why| why.to_string())
+}

@@ -1,0 +1,23 @@
+//! Supplies a metrics scrape with the node's current state.
+
+use std::sync::Arc;
+
+use crate::http::App;
+use crate::http::health::{self, PURPOSES};
+use crate::metrics::{MemberSample, Sample, Source};
+
+impl Source for Arc<App> {
+    fn sample(&self) -> Sample {
+        let ready = |purpose| (purpose, health::look(self, purpose).reasons.is_empty());
+        Sample {
+            name: self.name().to_owned(),
+            ready: PURPOSES.map(ready).into(),
+            member: self.core().map(|core| MemberSample {
+                replica: core.replica.clone(),
+                space: core.space.report(),
+                streams: core.hub().streams(),
+                has_health_error: core.complaint().is_some(),
+            }),
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Read access to this node's copy of the replicated state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pennon_evaluator::{Environment, EnvironmentKey, Version};
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::machine::View;
+use pennon_raft_store::raft::Raft;
+
+use super::read_index::{Confirm, ReadError};
+use crate::clock::Clock;
+
+/// This node's Raft handle, with what is needed to tell how fresh its state is. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Replica {
+    pub(crate) node: u64,
+    pub(crate) raft: Raft,
+    pub(crate) confirm: Confirm,
+    pub(crate) clock: Arc<dyn Clock>,
+}
+
+impl Replica {
+    /// The node's monotonic clock.
+    pub(crate) fn now(&self) -> Duration {
+        self.clock.monotonic()
+    }
+
+    /// How far this node may lag behind the cluster at most: `None` before the first proof (I5).
+    pub(crate) fn staleness(&self) -> Option<Duration> {
+        self.confirm
+            .fresh_at()
+            .map(|at| self.clock.monotonic().saturating_sub(at))
+    }
+
+    /// A view at this version or a later one, at most after `within`.
+    pub(crate) async fn at_least(
+        &self,
+        version: Version,
+        within: Duration,
+    ) -> Result<View, ReadError> {
+        let mut views = self.raft.views();
+        let reached = views.wait_for(|view| view.version() >= version);
+        match tokio::time::timeout(within, reached).await {
+            Ok(Ok(view)) => Ok(view.clone()),
+            _ => Err(ReadError::NotFreshEnough {
+                wanted: version,
+                have: self.raft.view().version(),
+            }),
+        }
+    }
+}
+
+/// The environment's settings in a view; `None` when it does not exist.
+pub(crate) fn environment(view: &View, key: &EnvironmentKey) -> Option<Environment> {
+    let object = view.object(&ObjectId::environment_object(key.shared()))?;
+    Some(Environment::parse(key, &object.value).unwrap_or_default())
+}
