@@ -15,11 +15,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use pennon_evaluator::{SecretHash, Setting, Token, TokenId, TokenKind};
+use pennon_evaluator::{SecretHash, Token, TokenId, TokenKind};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Ask, AskedWrite};
 use tokio::time::Instant;
+
+use crate::kinds::KindSpec;
 
 /// The fewest characters of a text in the file: as many as 128 random bits take as hex digits.
 pub const ADMIN_TOKEN_LEN_MIN: usize = 32;
@@ -200,7 +202,8 @@ impl Caller {
         };
         match (token.kind, object.kind()) {
             (TokenKind::Admin, _) => true,
-            (TokenKind::Server | TokenKind::Browser, _) | (_, ObjectKind::Token) => false,
+            (TokenKind::Server | TokenKind::Browser, _) => false,
+            (TokenKind::Writer, kind) if KindSpec::of(kind).is_admin_only() => false,
             (TokenKind::Writer, ObjectKind::Environment) => token.covers(object.key()),
             (TokenKind::Writer, _) => {
                 let environment = object.environment();
@@ -216,9 +219,10 @@ impl Caller {
         };
         match (token.kind, object.kind()) {
             (TokenKind::Admin, _) => true,
-            (TokenKind::Server | TokenKind::Browser, _) | (_, ObjectKind::Token) => false,
-            // Retention can erase the audit log.
-            (_, ObjectKind::Setting) if object.key() == Setting::History.as_str() => false,
+            (TokenKind::Server | TokenKind::Browser, _) => false,
+            (TokenKind::Writer, kind) if KindSpec::of(kind).write_requires_admin(object.key()) => {
+                false
+            }
             (TokenKind::Writer, _) => match object.environment() {
                 Some(environment) => token.covers(environment.as_str()),
                 None => token.covers_all(),
