@@ -7,6 +7,15 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
+use rustix::time::{ClockId, clock_gettime};
+
+/// A monotonic clock that keeps counting during suspend (I5).
+#[cfg(not(target_vendor = "apple"))]
+const SUSPEND_AWARE: ClockId = ClockId::Boottime;
+/// On Apple systems `CLOCK_MONOTONIC` includes sleep, unlike on Linux.
+#[cfg(target_vendor = "apple")]
+const SUSPEND_AWARE: ClockId = ClockId::Monotonic;
+
 /// The clocks of one node.
 pub trait Clock: fmt::Debug + Send + Sync + 'static {
     /// Time since some fixed moment; never runs backwards, runs during suspend.
@@ -22,7 +31,7 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn monotonic(&self) -> Duration {
-        let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+        let now = clock_gettime(SUSPEND_AWARE);
         Duration::new(now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs() as u32)
     }
 

@@ -75,6 +75,7 @@ impl Connect for TcpConnect {
 
 /// The longest time that what was sent may go unacknowledged. The system's own is a quarter of an hour, and for so long
 /// an application whose host vanished would count as connected, and a kill switch wait for it.
+#[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(30);
 
 fn tune(stream: &TcpStream) -> io::Result<()> {
@@ -523,6 +524,7 @@ mod tests {
         assert_eq!(longest, 30_000);
     }
 
+    #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn thousands_may_come_at_once() {
         let bound = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
