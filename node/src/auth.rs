@@ -64,7 +64,7 @@ impl AdminTokens {
         if !(1..=2).contains(&lines.len()) {
             let found = lines.len();
             return Err(format!(
-                "it has one token, or two on a line each, not {found}"
+                "expected one or two tokens, one per line, found {found}"
             ));
         }
         let good = |line: &&str| {
@@ -72,8 +72,8 @@ impl AdminTokens {
         };
         if !lines.iter().all(good) {
             return Err(format!(
-                "a token in it has at least {ADMIN_TOKEN_LEN_MIN} visible ASCII characters without spaces; make one with: \
-                 openssl rand -hex 32"
+                "each token must have at least {ADMIN_TOKEN_LEN_MIN} visible ASCII characters \
+                 without spaces; generate one with: openssl rand -hex 32"
             ));
         }
         let peer_keys = lines.iter().map(|line| {
@@ -128,7 +128,7 @@ impl AdminTokens {
         if last.is_none_or(|last| last.elapsed() >= COMPLAINT_PAUSE) {
             *last = Some(Instant::now());
             tracing::warn!(
-                "the peer port was asked by somebody without this node's --admin-token-file; if that is a node, give it the same"
+                "rejected an unauthenticated request on the peer port; all nodes must use the same --admin-token-file"
             );
         }
     }

@@ -44,14 +44,14 @@ impl Broken {
         };
         if !debug {
             return Err(format!(
-                "{VARIABLE} is set to {asked:?}, which asks for a node that breaks a promise on purpose; only debug builds do that"
+                "{VARIABLE} is set to {asked:?}, but only debug builds support bug injection"
             ));
         }
         let named = Broken::ALL.into_iter().find(|one| one.as_str() == asked);
         let known = Broken::ALL.map(Broken::as_str).join(", ");
         named
             .map(Some)
-            .ok_or_else(|| format!("{VARIABLE} is set to {asked:?}; a node can break {known}"))
+            .ok_or_else(|| format!("{VARIABLE} is set to {asked:?}; expected one of: {known}"))
     }
 }
 

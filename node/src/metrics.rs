@@ -129,27 +129,27 @@ impl Metrics {
         let mut page = Page(Registry::default());
         page.0.register(
             "pennon_http_requests",
-            "Requests answered",
+            "HTTP requests handled",
             self.requests.clone(),
         );
         page.0.register(
             "pennon_http_request_duration_seconds",
-            "Time until a request was answered; of a stream until it began",
+            "HTTP request latency; for streams, the time until the stream starts",
             self.request_times.clone(),
         );
         page.0.register(
             "pennon_log_write_duration_seconds",
-            "Time of a write to the log, with its sync to the disk",
+            "Raft log write latency, including fsync",
             self.log_writes.clone(),
         );
         page.0.register(
             "pennon_log_slow_writes_ratio",
-            "Part of the latest thousand or so writes to the log that took more than 0.1 s",
+            "Fraction of roughly the last 1,000 log writes that took more than 0.1 s",
             self.slow_writes.clone(),
         );
         page.0.register(
             "pennon_certificate_expiry_timestamp_seconds",
-            "When the certificate of this node ends, in seconds since 1970",
+            "Expiry time of this node's certificate, in Unix seconds",
             self.certificates.clone(),
         );
         let release = env!("CARGO_PKG_VERSION").to_owned();
@@ -157,13 +157,16 @@ impl Metrics {
         if let Some(member) = &sample.member {
             about.push(("cluster", member.replica.raft.cluster().to_string()));
         }
-        page.0
-            .register("pennon_node", "What this node is", Info::new(about));
+        page.0.register(
+            "pennon_node",
+            "Node name, release and cluster ID",
+            Info::new(about),
+        );
         let ready = sample.ready.into_iter();
         let ready = ready.map(|(purpose, is_ready)| ("for", purpose, truth(is_ready)));
         page.several(
             "pennon_ready",
-            "Whether the node should get traffic, as /readyz says",
+            "Whether the node is ready for traffic, as reported by /readyz",
             ready,
         );
         if let Some(member) = &sample.member {
@@ -218,7 +221,7 @@ impl Page {
         if let Some(staleness) = replica.staleness() {
             self.one(
                 "pennon_staleness_seconds",
-                "How far this node may lag behind the cluster, at most",
+                "Upper bound on this node's lag behind the cluster",
                 staleness.as_secs_f64(),
             );
         }
@@ -229,52 +232,52 @@ impl Page {
         };
         let index = |index: Option<u64>| whole(index.unwrap_or(0));
         for (name, help, value) in [
-            ("pennon_is_leader", "Whether this node leads", role),
+            ("pennon_is_leader", "Whether this node is the leader", role),
             (
                 "pennon_has_leader",
-                "Whether this node knows a leader",
+                "Whether this node has a known leader",
                 truth(status.leader.is_some()),
             ),
-            ("pennon_term", "The term of the log", whole(status.term)),
+            ("pennon_term", "Current Raft term", whole(status.term)),
             (
                 "pennon_members",
-                "Members of the cluster",
+                "Number of cluster members",
                 whole(status.members.len() as u64),
             ),
             (
                 "pennon_version",
-                "The version this node has",
+                "Latest version applied on this node",
                 whole(view.version().get()),
             ),
             (
                 "pennon_log_last_index",
-                "The last entry in the log",
+                "Index of the last log entry",
                 index(status.last_log),
             ),
             (
                 "pennon_log_applied_index",
-                "The last entry applied",
+                "Index of the last applied log entry",
                 index(status.applied),
             ),
             (
                 "pennon_log_snapshot_index",
-                "The last entry in a snapshot",
+                "Index of the last log entry included in a snapshot",
                 index(status.snapshot),
             ),
             ("pennon_streams", "Open streams", whole(member.streams)),
             (
                 "pennon_disk_free_bytes",
-                "Free space on the disk of the log",
+                "Free space on the disk that holds the log",
                 whole(space.free_bytes),
             ),
             (
                 "pennon_disk_kept_bytes",
-                "Free space below which changes are refused",
+                "Free space below which writes are rejected",
                 whole(space.min_free_bytes),
             ),
             (
                 "pennon_complains",
-                "Whether the node found something wrong with itself; its log says what",
+                "Whether the node has a health error; see its log for details",
                 truth(member.has_health_error),
             ),
         ] {
@@ -295,18 +298,22 @@ impl Page {
         let Some(found) = Process::look() else { return };
         let cpu = Counter::<f64, AtomicU64>::default();
         cpu.inc_by(found.cpu_seconds);
-        let help = "Time that all processors spent on the process";
+        let help = "Total user and system CPU time";
         self.0.register("process_cpu_seconds", help, cpu);
         for (name, help, value) in [
             (
                 "process_resident_memory_bytes",
-                "Memory in use",
+                "Resident memory size",
                 found.resident_bytes,
             ),
-            ("process_open_fds", "Open files", found.open_files),
+            (
+                "process_open_fds",
+                "Number of open file descriptors",
+                found.open_files,
+            ),
             (
                 "process_max_fds",
-                "Open files at most",
+                "Maximum number of open file descriptors",
                 rustix::process::getrlimit(rustix::process::Resource::Nofile)
                     .current
                     .map_or(f64::INFINITY, whole),

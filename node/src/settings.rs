@@ -47,31 +47,31 @@ pub const EXPOSURES_HELD_MAX: u64 = 1_000_000_000;
 #[derive(Args, Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Given {
-    /// Name of this node, its own in the cluster [default: n1 without --join]
+    /// Node name, unique in the cluster [default: n1 without --join]
     #[arg(long, env = "PENNON_NAME", value_name = "NAME")]
     pub name: Option<String>,
 
-    /// Directory for everything this node keeps [default: ./pennon-data]
+    /// Data directory [default: ./pennon-data]
     #[arg(long, env = "PENNON_DATA", value_name = "DIR")]
     pub data: Option<PathBuf>,
 
-    /// Where to listen for clients [default: 127.0.0.1:7400]
+    /// Address to listen on for clients [default: 127.0.0.1:7400]
     #[arg(long, env = "PENNON_LISTEN", value_name = "HOST:PORT")]
     pub listen: Option<String>,
 
-    /// Where to listen for the other nodes [default: 127.0.0.1:7500]
+    /// Address to listen on for other nodes [default: 127.0.0.1:7500]
     #[arg(long, env = "PENNON_PEER_LISTEN", value_name = "HOST:PORT")]
     pub peer_listen: Option<String>,
 
-    /// Where clients reach this node, if not where it listens
+    /// Address to advertise to clients, if different from --listen
     #[arg(long, env = "PENNON_ADVERTISE", value_name = "HOST:PORT")]
     pub advertise: Option<String>,
 
-    /// Where the other nodes reach this one, if not where it listens for them
+    /// Address to advertise to other nodes, if different from --peer-listen
     #[arg(long, env = "PENNON_PEER_ADVERTISE", value_name = "HOST:PORT")]
     pub peer_advertise: Option<String>,
 
-    /// Peer addresses of all nodes that form the cluster, the same list on every node
+    /// Peer addresses of all initial members; use the same list on every node
     #[arg(
         long,
         env = "PENNON_JOIN",
@@ -80,8 +80,8 @@ pub struct Given {
     )]
     pub join: Option<Vec<String>>,
 
-    /// Reach the peer address of another node by way of another address, such as the near end of a
-    /// tunnel, wherever that peer address is met: in --join or later
+    /// Connect to a peer through another address, such as a local tunnel endpoint. Applies to --join
+    /// and to peers discovered later
     #[arg(
         long,
         env = "PENNON_PEER_VIA",
@@ -90,71 +90,69 @@ pub struct Given {
     )]
     pub peer_via: Option<Vec<String>>,
 
-    /// How many nodes form the cluster [default: as many as --join names]
+    /// Number of initial members [default: the number of --join addresses]
     #[arg(long, env = "PENNON_EXPECT", value_name = "N")]
     pub expect: Option<u32>,
 
-    /// Join the cluster of --join without a vote: serve streams and evaluations, never count for a
-    /// quorum
+    /// Join an existing cluster as a non-voting member, which serves streams and evaluations but does
+    /// not count toward quorum
     #[arg(long, env = "PENNON_LEARNER", num_args = 0..=1, default_missing_value = "true", require_equals = true,
         value_name = "BOOL", hide_possible_values = true)]
     pub learner: Option<bool>,
 
-    /// File with an admin token for this node, at least 32 characters; the same file on every node.
-    /// Requests then need a token, and so do the other nodes. A second line is accepted as well,
-    /// while one takes the place of the other
+    /// File containing an admin token of at least 32 characters; use the same file on every node. Turns
+    /// on authentication for clients and peers. To rotate the token, add a second line
     #[arg(long, env = "PENNON_ADMIN_TOKEN_FILE", value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
 
-    /// Listen beyond this machine without --admin-token-file: whoever reaches a port may do
-    /// everything, as long as the cluster has no tokens
+    /// Allow non-loopback addresses without --admin-token-file. Anyone who can reach a port has full
+    /// access while the cluster has no tokens
     #[arg(long, env = "PENNON_INSECURE", num_args = 0..=1, default_missing_value = "true", require_equals = true,
         value_name = "BOOL", hide_possible_values = true)]
     pub insecure: Option<bool>,
 
-    /// Certificate to speak https with, and behind it those that lead to its authority (PEM; see pennon
-    /// tls create). It is read again whenever it changes
+    /// Certificate chain for HTTPS (PEM; see pennon tls create). Reloaded when the file changes
     #[arg(long, env = "PENNON_TLS_CERT", value_name = "FILE")]
     pub tls_cert: Option<PathBuf>,
 
-    /// The private key of --tls-cert (PEM)
+    /// Private key for --tls-cert (PEM)
     #[arg(long, env = "PENNON_TLS_KEY", value_name = "FILE")]
     pub tls_key: Option<PathBuf>,
 
-    /// Encrypt between nodes: each shows a certificate signed by an authority in this file (PEM), valid
-    /// for the host of its peer address
+    /// CA certificates for mutual TLS between nodes (PEM). Each node must present a certificate signed
+    /// by one of them and valid for the host of its peer address
     #[arg(long, env = "PENNON_PEER_CA", value_name = "FILE")]
     pub peer_ca: Option<PathBuf>,
 
-    /// Certificate to show other nodes [default: --tls-cert]
+    /// Certificate to present to other nodes [default: --tls-cert]
     #[arg(long, env = "PENNON_PEER_CERT", value_name = "FILE")]
     pub peer_cert: Option<PathBuf>,
 
-    /// The private key of --peer-cert [default: --tls-key]
+    /// Private key for --peer-cert [default: --tls-key]
     #[arg(long, env = "PENNON_PEER_KEY", value_name = "FILE")]
     pub peer_key: Option<PathBuf>,
 
-    /// Disk space below which changes are refused (reads, evaluations and streams go on): bytes, or
-    /// a number with KiB, MiB or GiB; 0 for never [default: 128MiB]
+    /// Reject writes when free disk space is below this size; reads, evaluations and streams continue.
+    /// Bytes, or a number with KiB, MiB or GiB; 0 disables the check [default: 128MiB]
     #[arg(long, env = "PENNON_MIN_FREE", value_name = "SIZE")]
     pub min_free: Option<String>,
 
-    /// Log entries between two snapshots; as many are kept behind the newest one, so that a member
-    /// that was away for a moment needs no snapshot [default: 20000]
+    /// Log entries between snapshots. The same number is retained before the latest snapshot, so that a
+    /// briefly disconnected member can catch up from the log [default: 20000]
     #[arg(long, env = "PENNON_SNAPSHOT_EVERY", value_name = "N")]
     pub snapshot_every: Option<u64>,
 
-    /// Exposures that this node takes from clients a second; whoever sends more is told to come
-    /// later, so that they do not slow configuration [default: 3000]
+    /// Maximum exposures per second that this node accepts; above it, clients are asked to retry later
+    /// [default: 3000]
     #[arg(long, env = "PENNON_EXPOSURES_RATE", value_name = "N")]
     pub exposures_rate: Option<u32>,
 
-    /// Exposures that are held with their ids, about, the same on every node; of older ones the
-    /// counts stay [default: 5000000]
+    /// Approximate number of exposure events to retain; older events are kept only as counts. Use the
+    /// same value on every node [default: 5000000]
     #[arg(long, env = "PENNON_EXPOSURES_HELD", value_name = "N")]
     pub exposures_held: Option<u64>,
 
-    /// What to log: error, warn, info, debug, trace, or a tracing filter [default: info]
+    /// Log level: error, warn, info, debug, trace, or a tracing filter [default: info]
     #[arg(long, env = "PENNON_LOG", value_name = "LEVEL")]
     pub log: Option<String>,
 }
@@ -196,7 +194,7 @@ pub(crate) fn read_file(file: &Path) -> Result<(Given, Additional), SettingsErro
     let name = file.display();
     let text = pennon_client::read_text(file)
         .map_err(|why| SettingsError(format!("the settings file {name} cannot be read: {why}")))?;
-    parse_file(&text).map_err(|why| SettingsError(format!("the settings file {name}: {why}")))
+    parse_file(&text).map_err(|why| SettingsError(format!("invalid settings file {name}: {why}")))
 }
 
 fn parse_file(text: &str) -> Result<(Given, Additional), SettingsError> {
@@ -329,7 +327,7 @@ impl Given {
         let learner = self.learner.unwrap_or(false);
         if learner && self.expect.is_some() {
             return refused(
-                "--learner joins a cluster that is there: leave out --expect, which is for those that form one",
+                "--learner joins an existing cluster: remove --expect, which applies only to a new cluster",
             );
         }
         let expect = self
@@ -338,7 +336,7 @@ impl Given {
         let name = match self.name {
             Some(name) => name,
             None if join.is_empty() => NAME_DEFAULT.to_owned(),
-            None => return refused("give every node of a cluster a --name of its own"),
+            None => return refused("--join requires a unique --name for each node"),
         };
         let tls = pair("--tls-cert", self.tls_cert, "--tls-key", self.tls_key)?;
         let own = pair("--peer-cert", self.peer_cert, "--peer-key", self.peer_key)?;
@@ -351,13 +349,13 @@ impl Given {
             }),
             (Some(_), None) => {
                 return refused(
-                    "--peer-ca says whom to take; give the node a certificate of its own as well, with --tls-cert \
-                     and --tls-key or with --peer-cert and --peer-key",
+                    "--peer-ca requires a certificate for this node: set --tls-cert and --tls-key, \
+                     or --peer-cert and --peer-key",
                 );
             }
             (None, _) if has_own => {
                 return refused(
-                    "--peer-cert needs --peer-ca: the authority that signed those of the other nodes",
+                    "--peer-cert needs --peer-ca: the CA that signed the other nodes' certificates",
                 );
             }
             (None, _) => None,
@@ -401,34 +399,32 @@ impl Settings {
     fn check(&self) -> Result<(), SettingsError> {
         if self.name.is_empty() || self.name.len() > 255 || self.name.chars().any(char::is_control)
         {
-            return refused("--name has 1 to 255 bytes and no control characters");
+            return refused("--name must be 1 to 255 bytes long, without control characters");
         }
         if !(SNAPSHOT_EVERY_MIN..=SNAPSHOT_EVERY_MAX).contains(&self.snapshot_every) {
             return refused(format!(
-                "--snapshot-every is a number from {SNAPSHOT_EVERY_MIN} to {SNAPSHOT_EVERY_MAX}"
+                "--snapshot-every must be from {SNAPSHOT_EVERY_MIN} to {SNAPSHOT_EVERY_MAX}"
             ));
         }
         if !(1..=EXPOSURES_RATE_MAX).contains(&self.exposures_rate) {
             return refused(format!(
-                "--exposures-rate is a number from 1 to {EXPOSURES_RATE_MAX}"
+                "--exposures-rate must be from 1 to {EXPOSURES_RATE_MAX}"
             ));
         }
         if !(EXPOSURES_HELD_MIN..=EXPOSURES_HELD_MAX).contains(&self.exposures_held) {
             return refused(format!(
-                "--exposures-held is a number from {EXPOSURES_HELD_MIN} to {EXPOSURES_HELD_MAX}"
+                "--exposures-held must be from {EXPOSURES_HELD_MIN} to {EXPOSURES_HELD_MAX}"
             ));
         }
         if self.learner && self.join.is_empty() {
-            return refused(
-                "--learner needs --join with the peer addresses of nodes of the cluster",
-            );
+            return refused("--learner needs --join with the peer addresses of existing members");
         }
         if self.learner {
             return self.check_addresses();
         }
         if self.expect == 0 || self.expect > EXPECT_MAX {
             return refused(format!(
-                "--expect is a number from 1 to {EXPECT_MAX}; three or five are usual"
+                "--expect must be from 1 to {EXPECT_MAX}; 3 or 5 is typical"
             ));
         }
         if self.join.is_empty() && self.expect > 1 {
@@ -439,7 +435,7 @@ impl Settings {
         }
         if !self.join.is_empty() && self.join.len() < self.expect as usize {
             return refused(format!(
-                "--join names {} of the {} nodes that --expect asks for: name them all, this one as well",
+                "--join lists {} of the {} nodes that --expect requires: list all of them, including this node",
                 self.join.len(),
                 self.expect
             ));
@@ -450,7 +446,7 @@ impl Settings {
     fn check_addresses(&self) -> Result<(), SettingsError> {
         if self.listen == self.peer_listen && !self.listen.ends_with(":0") {
             return refused(format!(
-                "--listen and --peer-listen are both {}: clients and peers need an address each",
+                "--listen and --peer-listen are both {}: use different addresses",
                 self.listen
             ));
         }
@@ -477,13 +473,13 @@ impl Settings {
         let peer = self.peer_advertise.as_ref().unwrap_or(&self.peer_listen);
         if !self.join.is_empty() && is_everywhere(peer) {
             return refused(format!(
-                "the other nodes cannot connect to {peer}: name the address of this machine with --peer-advertise HOST:PORT"
+                "the other nodes cannot connect to {peer}: set this machine's address with --peer-advertise HOST:PORT"
             ));
         }
         let api = self.advertise.as_ref().unwrap_or(&self.listen);
         if !self.join.is_empty() && is_everywhere(api) {
             return refused(format!(
-                "clients cannot connect to {api}: name the address of this machine with --advertise HOST:PORT"
+                "clients cannot connect to {api}: set this machine's address with --advertise HOST:PORT"
             ));
         }
         Ok(())
@@ -506,7 +502,7 @@ fn check_address(name: &str, address: Option<&String>) -> Result<(), SettingsErr
     match good {
         true => Ok(()),
         false => refused(format!(
-            "{name} {address:?} is no address: write HOST:PORT, for example 127.0.0.1:7400"
+            "invalid {name} {address:?}: expected HOST:PORT, for example 127.0.0.1:7400"
         )),
     }
 }
@@ -521,8 +517,10 @@ fn pair(
     match (first, second) {
         (Some(first), Some(second)) => Ok(Some((first, second))),
         (None, None) => Ok(None),
-        (Some(_), None) => refused(format!("{one} needs {other}: the private key of it")),
-        (None, Some(_)) => refused(format!("{other} is the key of {one}: give both")),
+        (Some(_), None) => refused(format!(
+            "{one} needs {other}, the certificate's private key"
+        )),
+        (None, Some(_)) => refused(format!("{other} needs {one}, the matching certificate")),
     }
 }
 
@@ -536,7 +534,7 @@ fn parse_via(pairs: &[String]) -> Result<BTreeMap<String, String>, SettingsError
     {
         let Some((peer, address)) = pair.split_once('=') else {
             return refused(format!(
-                "--peer-via {pair:?} is no pair: write PEER=ADDRESS, for example 10.0.0.2:7500=127.0.0.1:9500"
+                "invalid --peer-via {pair:?}: expected PEER=ADDRESS, for example 10.0.0.2:7500=127.0.0.1:9500"
             ));
         };
         let (peer, address) = (peer.trim().to_owned(), address.trim().to_owned());
@@ -544,7 +542,7 @@ fn parse_via(pairs: &[String]) -> Result<BTreeMap<String, String>, SettingsError
         check_address("--peer-via", Some(&address))?;
         if let Some(other) = via.insert(peer.clone(), address) {
             return refused(format!(
-                "--peer-via names {peer} twice, once as {other}: leave one out"
+                "--peer-via lists {peer} twice, once as {other}: remove one"
             ));
         }
     }
@@ -566,7 +564,7 @@ fn parse_size(name: &str, text: &str) -> Result<u64, SettingsError> {
     match size.and_then(|(number, unit)| number.checked_mul(unit)) {
         Some(size) => Ok(size),
         None => refused(format!(
-            "{name} {text:?} is no size: write bytes, or a number with KiB, MiB or GiB, for example 128MiB"
+            "invalid {name} {text:?}: expected bytes, or a number with KiB, MiB or GiB, for example 128MiB"
         )),
     }
 }
@@ -678,7 +676,7 @@ mod tests {
             ("learner = true".to_owned(), "--join"),
             (
                 format!("{join}name = \"a\"\nlearner = true\nexpect = 3"),
-                "leave out --expect",
+                "remove --expect",
             ),
             ("expect = 0".to_owned(), "--expect"),
             ("snapshot-every = 9".to_owned(), "from 10"),
@@ -688,8 +686,8 @@ mod tests {
             ("listen = \"::1:7400\"".to_owned(), "HOST:PORT"),
             ("advertise = \"http://a:1\"".to_owned(), "--advertise"),
             ("tls-cert = \"a\"".to_owned(), "needs --tls-key"),
-            ("tls-key = \"a\"".to_owned(), "give both"),
-            ("peer-ca = \"a\"".to_owned(), "certificate of its own"),
+            ("tls-key = \"a\"".to_owned(), "needs --tls-cert"),
+            ("peer-ca = \"a\"".to_owned(), "requires a certificate"),
             (
                 "peer-cert = \"a\"\npeer-key = \"b\"".to_owned(),
                 "needs --peer-ca",

@@ -47,10 +47,10 @@ pub fn decide(me: &Hello, others: &[Hello], silent: &[String]) -> Decision {
         let silent = if silent.is_empty() {
             String::new()
         } else {
-            format!("; no answer from {}", silent.join(", "))
+            format!("; no response from {}", silent.join(", "))
         };
         return Decision::Wait(format!(
-            "{} of {expect} nodes are here{silent}",
+            "found {} of {expect} nodes{silent}",
             everybody.len()
         ));
     }
@@ -60,7 +60,7 @@ pub fn decide(me: &Hello, others: &[Hello], silent: &[String]) -> Decision {
             .map(|hello| hello.member.name.as_str())
             .collect();
         return Decision::Wait(format!(
-            "{} nodes answer ({}) but --expect is {expect}: start every node with the same --join and --expect",
+            "{} nodes responded ({}) but --expect is {expect}: start every node with the same --join and --expect",
             everybody.len(),
             names.join(", ")
         ));
@@ -76,8 +76,11 @@ pub fn decide(me: &Hello, others: &[Hello], silent: &[String]) -> Decision {
                 members,
             }
         }
-        Some((_, first)) => Decision::Wait(format!("{} forms the cluster", first.member.name)),
-        None => Decision::Wait("nobody is here".into()),
+        Some((_, first)) => Decision::Wait(format!(
+            "{} is bootstrapping the cluster",
+            first.member.name
+        )),
+        None => Decision::Wait("no nodes found".into()),
     }
 }
 
@@ -93,7 +96,7 @@ fn obstacle(me: &Hello, everybody: &BTreeMap<u64, &Hello>) -> Option<String> {
         }
         if hello.formed && id != me.node && hello.cluster == me.cluster {
             return Some(format!(
-                "{name} is in the cluster; waiting for its leader to take this node in"
+                "{name} is in the cluster; waiting for its leader to add this node"
             ));
         }
         if hello.formed && id != me.node {
@@ -101,14 +104,14 @@ fn obstacle(me: &Hello, everybody: &BTreeMap<u64, &Hello>) -> Option<String> {
                 .cluster
                 .map_or_else(String::new, |cluster| cluster.to_string());
             return Some(format!(
-                "{name} already belongs to cluster {cluster}. To join it, start this node with --learner and without \
-                 --expect, then: pennon cluster add NAME. In the place of a lost node of the same name, first: \
-                 pennon cluster remove NAME"
+                "{name} already belongs to cluster {cluster}. To join it, start this node with \
+                 --learner and without --expect, then run: pennon cluster add NAME. To replace a \
+                 lost node of the same name, first run: pennon cluster remove NAME"
             ));
         }
         if hello.expect != me.expect {
             return Some(format!(
-                "{name} was started with --expect {}, this node with --expect {}: use the same everywhere",
+                "{name} was started with --expect {}, this node with --expect {}: use the same value on every node",
                 hello.expect, me.expect
             ));
         }
@@ -123,8 +126,8 @@ fn obstacle(me: &Hello, everybody: &BTreeMap<u64, &Hello>) -> Option<String> {
     promised.filter(|(_, hello)| hello.cluster != first_cluster).map(|(_, hello)| {
         let cluster = hello.cluster.map_or_else(String::new, |cluster| cluster.to_string());
         format!(
-            "{} was promised to cluster {cluster}, which was never formed: stop it and remove its data directory \
-             (it holds nothing)",
+            "{} was assigned to cluster {cluster}, which was never formed: stop it and remove its \
+             data directory (it contains no data)",
             hello.member.name
         )
     })
@@ -183,10 +186,10 @@ mod tests {
             panic!()
         };
         assert_eq!(members.len(), 3);
-        waits(decide(&all[1], &all, &[]), "n1 forms");
+        waits(decide(&all[1], &all, &[]), "n1 is bootstrapping");
         waits(
             decide(&all[0], &all[..2], &["p3".into()]),
-            "2 of 3 nodes are here; no answer from p3",
+            "found 2 of 3 nodes; no response from p3",
         );
         waits(
             decide(&all[0], &[all[1].clone(), all[2].clone(), hello(4)], &[]),

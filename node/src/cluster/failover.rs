@@ -194,10 +194,10 @@ async fn succeed(failover: &Failover, status: &Status, reign: Reign) {
     if mine.gone && agreeing.len() >= majority && next.is_some_and(|(id, _)| *id == failover.node) {
         tracing::info!(
             leader = reign.leader,
-            "the leader's process is gone: standing for election"
+            "the leader's process has exited; starting an election"
         );
         if let Err(why) = failover.raft.succeed(reign.leader, reign.term).await {
-            tracing::info!(%why, "not now: the election timeout decides");
+            tracing::info!(%why, "fast failover failed; waiting for the election timeout");
         }
     }
 }

@@ -120,7 +120,7 @@ impl Membership {
         let turn = timeout_at(deadline, self.settled()).await;
         let (turn, status) = turn.unwrap_or_else(|_| {
             Err(MembershipError::Refused(
-                "another change of members is not over yet: it needs more voters that answer"
+                "another membership change is in progress and needs more reachable voters to finish"
                     .into(),
             ))
         })?;
@@ -131,7 +131,7 @@ impl Membership {
         let changing = self.change_in_turn(&turn, &status, node, change, deadline);
         timeout_at(deadline, changing)
             .await
-            .unwrap_or_else(|_| Err(MembershipError::Unknown("it took too long".into())))
+            .unwrap_or_else(|_| Err(MembershipError::Unknown("the request timed out".into())))
     }
 
     /// Waits for the turn to change members and until no earlier change is left.
@@ -167,7 +167,7 @@ impl Membership {
                 }
                 Some(have) if have.vote.counts() => {
                     return Err(MembershipError::Refused(format!(
-                        "a voter is named {}: give this node another name, or remove that one",
+                        "a voter named {} already exists: rename this node or remove that voter",
                         member.name
                     )));
                 }
@@ -284,7 +284,7 @@ impl Membership {
         let alive = join_all(asked).await.into_iter().flatten();
         let next = alive.max_by_key(|member| member.matched);
         next.ok_or_else(|| {
-            MembershipError::Refused("there is no other voter that answers and could lead".into())
+            MembershipError::Refused("no other voter is reachable to take over leadership".into())
         })
     }
 
@@ -314,9 +314,13 @@ impl Membership {
             self.give_way(&next).await
         };
         match tokio::time::timeout(within, handing_over).await {
-            Ok(Ok(leader)) => tracing::info!("{} leads now", leader.member.name),
-            Ok(Err(why)) => tracing::warn!(%why, "nobody takes over: the others elect somebody"),
-            Err(_) => tracing::warn!("nobody took over in time: the others elect somebody"),
+            Ok(Ok(leader)) => tracing::info!("transferred leadership to {}", leader.member.name),
+            Ok(Err(why)) => {
+                tracing::warn!(%why, "leadership transfer failed; the remaining voters will elect a leader")
+            }
+            Err(_) => tracing::warn!(
+                "leadership transfer timed out; the remaining voters will elect a leader"
+            ),
         }
     }
 
@@ -348,7 +352,7 @@ impl Membership {
         match tokio::time::timeout_at(deadline, leads).await {
             Ok(Ok(_)) => Ok(next.clone()),
             _ => Err(MembershipError::Unknown(format!(
-                "{} does not lead yet",
+                "{} has not become leader yet",
                 next.member.name
             ))),
         }
@@ -374,7 +378,7 @@ impl Membership {
         let deadline = Instant::now() + ALIVE_MAX;
         let Some(hello) = self.peers.hello(member, deadline).await else {
             return Err(MembershipError::Refused(format!(
-                "{} does not answer at its peer address {}",
+                "{} is unreachable at its peer address {}",
                 member.name, member.peer
             )));
         };
@@ -382,7 +386,7 @@ impl Membership {
         match hello.feature_level >= level {
             true => Ok(()),
             false => Err(MembershipError::Refused(format!(
-                "{} runs a release that knows feature level {}, and the cluster is at {level}: start it with the \
+                "{} supports feature level {}, but the cluster is at {level}: upgrade it to the \
                  release that the members run",
                 member.name, hello.feature_level
             ))),
@@ -411,8 +415,7 @@ impl Membership {
         match answer >= quorum {
             true => Ok(()),
             false => Err(MembershipError::Refused(format!(
-                "of the {} voters that would be left {answer} answer, and {quorum} are needed: nothing could be \
-                 written any more",
+                "the cluster would lose quorum: of the {} remaining voters, {answer} reachable and {quorum} required",
                 alive.len()
             ))),
         }
@@ -443,7 +446,7 @@ pub(crate) async fn watch(membership: Weak<Membership>) {
         let turn = here.raft.turn().await;
         match here.raft.finish_change(&turn).await {
             Ok(()) => {}
-            Err(why) => tracing::info!(%why, "a change of members is still half-way"),
+            Err(why) => tracing::info!(%why, "failed to complete a pending membership change"),
         }
         drop((turn, here));
         if statuses.changed().await.is_err() {
@@ -478,7 +481,7 @@ fn check_reachable(status: &Status) -> Result<(), MembershipError> {
     match members.find(|member| is_everywhere(&member.peer)) {
         None => Ok(()),
         Some(Member { name, peer, .. }) => Err(MembershipError::Refused(format!(
-            "nobody can connect to {name} at {peer}: start it again with --peer-advertise HOST:PORT"
+            "other nodes cannot connect to {name} at {peer}: restart it with --peer-advertise HOST:PORT"
         ))),
     }
 }
@@ -492,16 +495,16 @@ fn refusal(status: &Status, node: u64, change: &MemberChange) -> Option<String> 
     match change {
         MemberChange::AddLearner(_) => None,
         MemberChange::Lead if !member.vote.stays() => {
-            Some(format!("{name} has no vote: only a voter can lead"))
+            Some(format!("{name} is not a voter: only a voter can lead"))
         }
         MemberChange::Lead => None,
-        MemberChange::Promote if member.vote.counts() => Some(format!("{name} has a vote already")),
-        MemberChange::Demote if !member.vote.counts() => Some(format!("{name} has no vote")),
+        MemberChange::Promote if member.vote.counts() => Some(format!("{name} is already a voter")),
+        MemberChange::Demote if !member.vote.counts() => Some(format!("{name} is not a voter")),
         MemberChange::Promote => {
             let have = member.matched.unwrap_or(0);
             let lag = status.last_log.unwrap_or(0).saturating_sub(have);
             (lag > LAG_MAX).then(|| {
-                format!("{name} lacks {lag} entries: it gets a vote when it has caught up")
+                format!("{name} is {lag} entries behind: promote it after it has caught up")
             })
         }
         MemberChange::Demote | MemberChange::Remove => {
@@ -551,9 +554,9 @@ mod tests {
         ]);
         let why = |node, change| refusal(&all, node, &change).unwrap_or_default();
         assert_eq!(why(2, MemberChange::Promote), "");
-        assert!(why(3, MemberChange::Promote).contains("lacks 4990 entries"));
+        assert!(why(3, MemberChange::Promote).contains("4990 entries behind"));
         assert!(why(1, MemberChange::Promote).contains("already"));
-        assert!(why(2, MemberChange::Demote).contains("no vote"));
+        assert!(why(2, MemberChange::Demote).contains("not a voter"));
         assert!(why(1, MemberChange::Demote).contains("last voter"));
         assert!(why(1, MemberChange::Remove).contains("last voter"));
         assert_eq!(why(3, MemberChange::Remove), "");

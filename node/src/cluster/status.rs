@@ -140,21 +140,21 @@ fn verdict(leader: Option<u64>, members: &[MemberView]) -> (i64, String) {
         "DIVERGED: two nodes have different state at the same version; keep both data directories and report it".into()
     } else if tolerance < 0 {
         format!(
-            "no quorum: {alive} of {voters} voters answer, {quorum} are needed; writes are refused"
+            "no quorum: {alive} of {voters} voters reachable, {quorum} required; writes are rejected"
         )
     } else if members
         .iter()
         .any(|member| Some(member.id) == leader && member.said.is_none())
     {
         format!(
-            "no answer from the leader; the others elect another. {} of {voters} voters answer",
+            "the leader is unreachable; waiting for an election. {} of {voters} voters reachable",
             alive
         )
     } else if leader.is_none() {
-        "no leader at the moment; an election is under way".into()
+        "no leader; an election is in progress".into()
     } else if !silent.is_empty() {
         format!(
-            "degraded: no answer from {}; {tolerance} more may fail",
+            "degraded: no response from {}; {tolerance} more may fail",
             silent.join(", ")
         )
     } else {
@@ -215,7 +215,7 @@ mod tests {
         assert_eq!(tolerance(&four(Vote::None, false)), 0);
         let (_, said) = verdict(Some(1), &four(Vote::Gaining, false));
         assert!(
-            said.contains("2 of 4 voters answer, 3 are needed"),
+            said.contains("2 of 4 voters reachable, 3 required"),
             "{said}"
         );
     }

@@ -69,9 +69,14 @@ async fn raise(membership: &Membership) {
     )
     .await
     {
-        Ok(Ok(_)) => tracing::info!(before, level, "every member knows this feature level now"),
-        Ok(Err(why)) => tracing::info!(%why, level, "the feature level was not raised yet"),
-        Err(_) => tracing::info!(level, "the feature level may have been raised"),
+        Ok(Ok(_)) => tracing::info!(before, level, "raised the cluster's feature level"),
+        Ok(Err(why)) => {
+            tracing::info!(%why, level, "failed to raise the feature level; will retry")
+        }
+        Err(_) => tracing::info!(
+            level,
+            "timed out raising the feature level; the outcome is unknown"
+        ),
     }
 }
 

@@ -36,7 +36,7 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
     if let Some(rpc) = path.strip_prefix("raft/") {
         let rpc = Rpc::ALL.into_iter().find(|known| known.as_str() == rpc);
         let Some(rpc) = rpc else {
-            return Err((StatusCode::NOT_FOUND, "no such message".into()));
+            return Err((StatusCode::NOT_FOUND, "unknown Raft message".into()));
         };
         return core
             .raft
@@ -157,7 +157,7 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
             let replies = write_all(&core.writer, call.writes).await;
             codec::encode(FORMAT, &replies).map_err(bad)
         }
-        _ => Err((StatusCode::NOT_FOUND, "no such call".into())),
+        _ => Err((StatusCode::NOT_FOUND, "unknown peer request".into())),
     }
 }
 

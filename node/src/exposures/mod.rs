@@ -53,10 +53,10 @@ const FILES_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExposureError {
     /// Too many come, and nothing of it was stored; worth another try after so long.
-    #[error("more exposures come than this node takes")]
+    #[error("this node is receiving too many exposures")]
     Busy(Duration),
     /// Too few voters hold them; some may.
-    #[error("no majority of the voters holds them yet")]
+    #[error("the exposures are not yet stored on a majority of voters")]
     NoMajority,
     /// The store is not open yet, or cannot be used.
     #[error("{0}")]
@@ -96,7 +96,7 @@ impl Collector {
             let opened = loop {
                 match blocking.run(open.clone()).await.flatten() {
                     Err(why) if is_out_of_files(&why) && !stop.is_cancelled() => {
-                        tracing::warn!(%why, "exposures are taken as soon as files can be opened");
+                        tracing::warn!(%why, "cannot open the exposure store: too many open files; retrying");
                         tokio::select! {
                             () = sleep(FILES_PAUSE) => {}
                             () = stop.cancelled() => {}
@@ -138,7 +138,7 @@ impl Collector {
             Some(Ok(store)) => Ok(store.clone()),
             Some(Err(why)) => Err(ExposureError::Unusable(why.clone())),
             None => Err(ExposureError::Unusable(
-                "the exposures of this node are being opened".to_owned(),
+                "this node's exposure store is still opening".to_owned(),
             )),
         }
     }

@@ -95,7 +95,7 @@ const BACKLOG_LEN: u32 = 16_384;
 /// # Errors
 /// Why the last one cannot.
 pub fn listen(addresses: &[SocketAddr]) -> io::Result<TcpListener> {
-    let mut refused = io::Error::new(io::ErrorKind::InvalidInput, "there is no address");
+    let mut refused = io::Error::new(io::ErrorKind::InvalidInput, "no address to listen on");
     for address in addresses {
         match listen_at(*address) {
             Ok(listener) => return Ok(listener),
@@ -244,13 +244,13 @@ impl MemoryNetwork {
         let ends = self.origin.as_deref().into_iter().chain([target, address]);
         let cuts: Vec<_> = ends.map(|host| wires.cut(host).subscribe()).collect();
         if cuts.iter().any(|cut| *cut.borrow()) {
-            return Err(refused(format!("{address} is cut off")));
+            return Err(refused(format!("{address} is unreachable")));
         }
         let origin = self.origin.as_deref().unwrap_or_default();
         let there = wires.hole(origin, target).subscribe();
         let back = wires.hole(target, origin).subscribe();
         let accepting = wires.listeners.get(address).cloned();
-        let accepting = accepting.ok_or_else(|| refused(format!("nobody listens at {address}")))?;
+        let accepting = accepting.ok_or_else(|| refused(format!("no listener at {address}")))?;
         Ok(Way {
             accepting,
             cuts,
@@ -447,7 +447,7 @@ impl<T> Stalling<T> {
         ready!(waiting.as_mut().poll(context));
         Poll::Ready(Err(io::Error::new(
             io::ErrorKind::TimedOut,
-            "the other side stopped reading",
+            "the remote end stopped reading",
         )))
     }
 }

@@ -164,10 +164,12 @@ impl Identity {
             match &renewed {
                 Ok(true) => {
                     complained = None;
-                    tracing::info!("{file} has changed and is used from now on");
+                    tracing::info!("reloaded {file}");
                 }
                 Err(why) if failed.as_ref() != Some(why) => {
-                    tracing::error!("the certificate stays as it was: {why}");
+                    tracing::error!(
+                        "certificate reload failed; keeping the current certificate: {why}"
+                    );
                 }
                 _ => {}
             }
@@ -178,7 +180,7 @@ impl Identity {
                 && is_due
             {
                 complained = Some(now);
-                tracing::warn!("{file} {ends}: put a new one in its place, it needs no restart");
+                tracing::warn!("{file} {ends}: replace the file; no restart is needed");
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
@@ -193,7 +195,7 @@ impl Current {
         };
         let chain = certificates(&files.certificate, &texts.certificate)?;
         let key = PrivateKeyDer::from_pem_slice(&texts.key)
-            .map_err(|_| wrong(&files.key, &"it holds no private key in PEM"))?;
+            .map_err(|_| wrong(&files.key, &"no private key found in PEM format"))?;
         let provider = provider();
         let accept = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
@@ -215,14 +217,14 @@ impl Current {
             .map_err(|why| match why {
                 rustls::Error::InconsistentKeys(_) => {
                     let of = files.certificate.display();
-                    wrong(&files.key, &format!("it is not the key of {of}"))
+                    wrong(&files.key, &format!("the private key does not match {of}"))
                 }
                 why => wrong(&files.key, &why),
             })?;
         accept.alpn_protocols = vec![b"http/1.1".to_vec()];
         if let (Some(trusted), Some(own)) = (&trusted, own) {
             verify_both(&chain, trusted, own).map_err(|why| {
-                let why = format!("other nodes would not take it for {own}: {why}");
+                let why = format!("other nodes would reject this certificate for {own}: {why}");
                 wrong(&files.certificate, &why)
             })?;
         }
@@ -273,7 +275,7 @@ fn certificates(file: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>
         Ok(found) if !found.is_empty() => Ok(found),
         _ => Err(FileError {
             file: file.to_owned(),
-            why: "it holds no certificate in PEM".to_owned(),
+            why: "no certificate found in PEM format".to_owned(),
         }),
     }
 }
@@ -318,7 +320,7 @@ fn verify(
         return Err(rustls::Error::NoCertificatesPresented);
     };
     let host = ServerName::try_from(host)
-        .map_err(|_| rustls::Error::General("that is no name of a host".to_owned()))?;
+        .map_err(|_| rustls::Error::General("invalid host name".to_owned()))?;
     let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider());
     let verifier = verifier.build();
     let verifier = verifier.map_err(|why| rustls::Error::General(why.to_string()))?;
@@ -355,11 +357,11 @@ fn time_until(end: Duration) -> Duration {
 /// What to say of a certificate that is good for as long as this: that it ends, when that is near.
 fn complaint(left: Duration) -> Option<String> {
     match left {
-        Duration::ZERO => Some("has ended".to_owned()),
-        left if left < 2 * DAY => Some("ends within two days".to_owned()),
+        Duration::ZERO => Some("has expired".to_owned()),
+        left if left < 2 * DAY => Some("expires within two days".to_owned()),
         left if left < LEFT_MIN => {
             let days = left.as_secs() / DAY.as_secs();
-            Some(format!("ends in {days} days"))
+            Some(format!("expires in {days} days"))
         }
         _ => None,
     }
@@ -448,12 +450,15 @@ impl<C: Connect> Connect for TlsConnect<C> {
         let (identity, address) = (Arc::clone(&self.identity), address.to_owned());
         Box::pin(async move {
             let host = host.map_err(io::Error::other)?;
-            let config = config.ok_or_else(|| io::Error::other("no authority to trust"))?;
+            let config = config.ok_or_else(|| io::Error::other("no CA certificate configured"))?;
             let io = connecting.await?;
             match TlsConnector::from(config).connect(host, io).await {
                 Ok(io) => Ok(Box::new(io) as BoxedIo),
                 Err(why) => {
-                    identity.complain(format!("{address} is not taken for a node: {}", told(&why)));
+                    identity.complain(format!(
+                        "TLS handshake with peer {address} failed: {}",
+                        told(&why)
+                    ));
                     Err(why)
                 }
             }
@@ -468,7 +473,7 @@ pub fn host_of(address: &str) -> &str {
 }
 
 /// What is said of somebody who does not encrypt.
-const PLAIN: &str = "it does not encrypt";
+const PLAIN: &str = "the peer does not use TLS";
 
 /// What somebody hears who speaks HTTP to an encrypted port.
 const SPEAK_HTTPS: &str = r#"{"type":"/problems/validation","title":"the request is not valid","status":400,"detail":"this port speaks https: write https:// in the URL"}"#;
@@ -495,9 +500,7 @@ async fn greet(
     if let (Err(why), Some(_)) = (&greeted, &identity.files.authority) {
         let from = host_of(&from);
         let why = told(why);
-        identity.complain(format!(
-            "{from} did not get through to the peer port: {why}"
-        ));
+        identity.complain(format!("rejected a peer connection from {from}: {why}"));
     }
     greeted
 }
@@ -507,7 +510,7 @@ fn told(why: &io::Error) -> String {
     let known = why.get_ref().and_then(|why| why.downcast_ref());
     match known {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "its certificate was not signed by the authority of --peer-ca".to_owned()
+            "its certificate was not signed by a CA in --peer-ca".to_owned()
         }
         Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => PLAIN.to_owned(),
         _ => why.to_string(),
@@ -669,10 +672,10 @@ mod tests {
         let days = |days: u32| complaint(days * DAY);
         assert_eq!(days(30), None);
         let nearly = complaint(30 * DAY - Duration::from_secs(1));
-        assert_eq!(nearly.as_deref(), Some("ends in 29 days"));
-        assert_eq!(days(2).as_deref(), Some("ends in 2 days"));
-        assert_eq!(days(1).as_deref(), Some("ends within two days"));
-        assert_eq!(days(0).as_deref(), Some("has ended"));
+        assert_eq!(nearly.as_deref(), Some("expires in 29 days"));
+        assert_eq!(days(2).as_deref(), Some("expires in 2 days"));
+        assert_eq!(days(1).as_deref(), Some("expires within two days"));
+        assert_eq!(days(0).as_deref(), Some("has expired"));
     }
 
     /// A node that listens as `here` at host `a`, asked by one that is `there`: what each of them got.
@@ -714,7 +717,10 @@ mod tests {
 
         let wrong_host = Identity::read(us.files.clone(), Some("b")).err();
         let wrong_host = wrong_host.unwrap().to_string();
-        assert!(wrong_host.contains("not take it for b"), "{wrong_host}");
+        assert!(
+            wrong_host.contains("reject this certificate for b"),
+            "{wrong_host}"
+        );
         let elsewhere = identity(&ours, "b");
         let (heard, answered) = meet(&elsewhere, &us).await;
         assert!(heard.is_err(), "{heard:?}");
@@ -750,7 +756,7 @@ mod tests {
             io.flush().await.unwrap();
             let (mut accepted, _) = listener.accept().await.unwrap();
             let taken = accepted.read_u8().await.unwrap_err();
-            assert!(taken.to_string().contains("does not encrypt"), "{taken}");
+            assert!(taken.to_string().contains("does not use TLS"), "{taken}");
             assert!(accepted.read_u8().await.is_err(), "and it stays so");
             drop(accepted);
             let mut answer = String::new();
@@ -798,19 +804,25 @@ mod tests {
         std::fs::write(&files.certificate, "nothing").unwrap();
         let wrong = identity.renew().unwrap_err().to_string();
         assert!(
-            wrong.ends_with("node.pem: it holds no certificate in PEM"),
+            wrong.ends_with("node.pem: no certificate found in PEM format"),
             "{wrong}"
         );
         // The key of another certificate.
         made(&dir, "b", 100);
         std::fs::copy(made(&other, "b", 100).key, &files.key).unwrap();
         let wrong = identity.renew().unwrap_err().to_string();
-        assert!(wrong.contains("node.key: it is not the key of"), "{wrong}");
+        assert!(
+            wrong.contains("node.key: the private key does not match"),
+            "{wrong}"
+        );
         let before = identity.current().chain.clone();
         // One that works, for another node.
         made(&dir, "a", 100);
         let wrong = identity.renew().unwrap_err().to_string();
-        assert!(wrong.contains("would not take it for b"), "{wrong}");
+        assert!(
+            wrong.contains("would reject this certificate for b"),
+            "{wrong}"
+        );
         assert_eq!(identity.current().chain, before, "as before");
         made(&dir, "b", 100);
         assert_eq!(identity.renew(), Ok(true));

@@ -113,7 +113,9 @@ impl PeerClient {
         let deadline = Instant::now() + within;
         let to = self.address(&leader.member);
         let index: Option<u64> = self.ask(&to, "read-index", &self.cluster, deadline).await?;
-        index.ok_or_else(|| PeerError::Unanswered("it has no quorum or does not lead".into()))
+        index.ok_or_else(|| {
+            PeerError::Unanswered("the peer is not the leader or has no quorum".into())
+        })
     }
 
     /// Forwards a write to the leader, once.
@@ -254,7 +256,7 @@ impl PeerClient {
     ) -> Result<Bytes, PeerError> {
         let address = self.address(to);
         let answer = timeout_at(deadline, post(&self.http, &address, path, body));
-        let late = |_| PeerError::Unanswered("the deadline passed".into());
+        let late = |_| PeerError::Unanswered("deadline exceeded".into());
         answer.await.map_err(late)?
     }
 
@@ -295,7 +297,7 @@ impl PeerClient {
             codec::encode(FORMAT, body).map_err(|why| PeerError::NotSent(why.to_string()))?;
         let answer = match self.carry(address, path, body, deadline).await {
             Ok(answer) => answer?,
-            Err(Elapsed) => return Err(PeerError::Unanswered("the deadline passed".into())),
+            Err(Elapsed) => return Err(PeerError::Unanswered("deadline exceeded".into())),
         };
         codec::decode(FORMAT, &answer).map_err(|why| PeerError::Unanswered(why.to_string()))
     }
@@ -424,6 +426,6 @@ async fn call<Q: Serialize, A: DeserializeOwned>(
 ) -> Result<A, PeerError> {
     let body = codec::encode(FORMAT, body).map_err(|why| PeerError::NotSent(why.to_string()))?;
     let answer = timeout_at(deadline, post(http, address, path, body)).await;
-    let answer = answer.map_err(|_| PeerError::Unanswered("the deadline passed".into()))??;
+    let answer = answer.map_err(|_| PeerError::Unanswered("deadline exceeded".into()))??;
     codec::decode(FORMAT, &answer).map_err(|why| PeerError::Unanswered(why.to_string()))
 }

@@ -84,7 +84,7 @@ impl PeerClient {
         match tokio::time::timeout_at(deadline, answered).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(PeerError::Unanswered("the node is stopping".into())),
-            Err(_) => Err(PeerError::Unanswered("the deadline passed".into())),
+            Err(_) => Err(PeerError::Unanswered("deadline exceeded".into())),
         }
     }
 
@@ -143,7 +143,9 @@ impl PeerClient {
         let replies: Vec<WriteReply> = self.ask(address, "writes", &body, deadline).await?;
         match replies.len() == waiting.len() {
             true => Ok(replies),
-            false => Err(PeerError::Unanswered("some answers are missing".into())),
+            false => Err(PeerError::Unanswered(
+                "the batch response is incomplete".into(),
+            )),
         }
     }
 

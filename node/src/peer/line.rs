@@ -106,7 +106,7 @@ impl Line {
         let frame = call_frame(waiting.number, path, body);
         let called = timeout_at(deadline, async {
             self.send(frame).await?;
-            let gone = |_| PeerError::Unanswered("the connection ended".into());
+            let gone = |_| PeerError::Unanswered("connection closed".into());
             answered.await.map_err(gone)
         });
         match called.await {
@@ -137,7 +137,7 @@ impl Line {
                 return Ok(());
             }
             Some(Err(why)) => why.to_string(),
-            None => "the connection ended".to_owned(),
+            None => "connection closed".to_owned(),
         };
         match frame.len() == length {
             true => Err(PeerError::NotSent(why)), // I9
@@ -147,7 +147,7 @@ impl Line {
 }
 
 fn ended_before() -> PeerError {
-    PeerError::NotSent("the connection had ended".into())
+    PeerError::NotSent("connection already closed".into())
 }
 
 impl Drop for Line {
@@ -272,7 +272,7 @@ async fn listen<T: AsyncRead + Unpin>(read: T, waits: Arc<Waits>) {
     };
     let result = ended.run_until_cancelled(listening).await;
     if let Some(Err(why)) = result {
-        tracing::debug!(%why, "a line to a peer ended");
+        tracing::debug!(%why, "peer connection closed");
     }
     waits.close();
 }
@@ -340,7 +340,7 @@ impl<T: AsyncRead + Unpin> Frames<T> {
             if let Some(mut length) = self.buffer.get(..LENGTH_LEN) {
                 let length = length.get_u32_le() as usize;
                 if length > FRAME_LEN_MAX {
-                    return Err(unreadable("a frame is too long"));
+                    return Err(unreadable("frame too large"));
                 }
                 if self.buffer.len() >= LENGTH_LEN + length {
                     self.buffer.advance(LENGTH_LEN);
@@ -354,7 +354,7 @@ impl<T: AsyncRead + Unpin> Frames<T> {
             if self.read.read_buf(&mut self.buffer).await? == 0 {
                 return match self.buffer.is_empty() {
                     true => Ok(None),
-                    false => Err(unreadable("it ends within a frame")),
+                    false => Err(unreadable("connection closed in the middle of a frame")),
                 };
             }
         }
@@ -378,20 +378,21 @@ fn call_frame(number: u64, path: &str, body: &[u8]) -> Bytes {
 
 fn read_call(mut frame: Bytes) -> io::Result<(u64, String, Bytes)> {
     let number = frame.try_get_u64_le();
-    let number = number.map_err(|_| unreadable("a call without a number"))?;
+    let number = number.map_err(|_| unreadable("request frame has no ID"))?;
     let length = usize::from(frame.try_get_u8().unwrap_or_default());
     if frame.len() < length {
-        return Err(unreadable("a call without a path"));
+        return Err(unreadable("request frame has no path"));
     }
     let path = frame.split_to(length).to_vec();
-    let path = String::from_utf8(path).map_err(|_| unreadable("a path that is no text"))?;
+    let path =
+        String::from_utf8(path).map_err(|_| unreadable("request path is not valid UTF-8"))?;
     Ok((number, path, frame))
 }
 
 fn answer_frame(number: u64, answered: Result<Bytes, (StatusCode, String)>) -> Bytes {
     let (status, body) = match answered {
         Ok(body) if body.len() > ANSWER_LEN_MAX => {
-            let why = Bytes::from_static(b"the answer is too long");
+            let why = Bytes::from_static(b"response too large");
             (StatusCode::INTERNAL_SERVER_ERROR, why)
         }
         Ok(body) => (StatusCode::OK, body),
@@ -412,7 +413,7 @@ fn read_answer(mut frame: Bytes) -> io::Result<(u64, Answer)> {
     let status = status.ok().and_then(|code| StatusCode::from_u16(code).ok());
     match (number, status) {
         (Ok(number), Some(status)) => Ok((number, (status, frame))),
-        _ => Err(unreadable("an answer without a number or status")),
+        _ => Err(unreadable("response frame has no ID or status")),
     }
 }
 

@@ -100,7 +100,7 @@ impl Lines {
 }
 
 fn late() -> PeerError {
-    PeerError::NotSent("no connection in time".into())
+    PeerError::NotSent("connection timed out".into())
 }
 
 fn opening(http: Http, address: String, slot: Arc<Slot>) -> Shared<BoxFuture<'static, Opened>> {
@@ -298,7 +298,9 @@ mod tests {
                         assert!(stranger, "{n} asked by {m}");
                         let why = greeted.unwrap_err().to_string();
                         assert!(
-                            why.contains("peer:1 has another --admin-token-file"),
+                            why.contains(
+                                "peer:1 failed: all nodes must use the same --admin-token-file"
+                            ),
                             "{why}"
                         );
                     }

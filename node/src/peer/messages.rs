@@ -121,7 +121,7 @@ pub enum MembershipError {
     #[error("no leader could be reached")]
     NoLeader,
     /// It may have been changed.
-    #[error("the outcome is not known: {0}")]
+    #[error("the outcome is unknown: {0}")]
     Unknown(String),
 }
 
@@ -210,7 +210,7 @@ impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "too little disk space on {}: {} MiB free, {} MiB are kept (--min-free), and changes are refused",
+            "insufficient disk space on {}: {} MiB free, {} MiB required (--min-free); writes are rejected",
             self.nodes.join(", "),
             self.free_bytes >> 20,
             self.min_free_bytes >> 20

@@ -34,15 +34,13 @@ pub enum PeerError {
     #[error("not sent: {0}")]
     NotSent(String),
     /// It may have arrived.
-    #[error("no answer: {0}")]
+    #[error("no response: {0}")]
     Unanswered(String),
     /// One of the two nodes was given an admin token file that the other was not.
-    #[error(
-        "{0} has another --admin-token-file than this node, or only one of them has any: give every node the same"
-    )]
+    #[error("peer authentication with {0} failed: all nodes must use the same --admin-token-file")]
     Stranger(String),
     /// The peer's release does not know it; nothing was done.
-    #[error("the peer does not know this call")]
+    #[error("the peer does not support this request")]
     NoSuchCall,
 }
 
@@ -170,7 +168,7 @@ impl tower::Service<http::Uri> for Connector {
             let late = |_| {
                 std::io::Error::new(
                     std::io::ErrorKind::TimedOut,
-                    format!("no connection to {address}"),
+                    format!("connection to {address} timed out"),
                 )
             };
             let io = tokio::time::timeout(CONNECT_MAX, connecting)

@@ -52,8 +52,9 @@ impl Shared {
                 .filter(|theirs| *theirs != ours && hello.formed)
             {
                 return Err(format!(
-                    "this data directory belongs to cluster {ours}, but {} at {address} belongs to cluster {theirs}: \
-                     start this node with the directory it had there, or with an empty one and have it added",
+                    "this data directory belongs to cluster {ours}, but {} at {address} belongs to \
+                     cluster {theirs}: start this node with its data directory from that cluster, \
+                     or with an empty one and add it as a new member",
                     hello.member.name
                 ));
             }
@@ -67,7 +68,7 @@ impl Shared {
             return Ok(());
         };
         let known = self.options.features.check(level);
-        known.map_err(|why| format!("{why}; {} answered for the cluster", hello.member.name))
+        known.map_err(|why| format!("{why}; reported by {}", hello.member.name))
     }
 
     /// One step towards belonging to a cluster; true when this node does.
@@ -119,7 +120,7 @@ impl Shared {
         let taken = raft.status().is_member;
         if taken && !self.ask_no_more().await? {
             tracing::warn!(
-                "this node is a member, and its disk has no space to write that down: tried again until it has"
+                "cannot record this node's membership because the disk is full; retrying"
             );
         }
         Ok(taken)
@@ -142,7 +143,7 @@ impl Shared {
     /// Asks a member of the cluster to be taken in as a learner; never true: what the leader then
     /// sends makes this node a member.
     async fn ask_in(&self) -> Result<bool, String> {
-        let mut why = "no node of a cluster answers at any address of --join".to_owned();
+        let mut why = "no cluster member is reachable at any --join address".to_owned();
         for address in &self.options.join {
             let hello = match self.greeter.hello(address, FORMATION_MAX).await {
                 Ok(hello) => hello,
@@ -153,7 +154,7 @@ impl Shared {
                 Err(_) => continue,
             };
             let Some(cluster) = hello.cluster.filter(|_| hello.formed) else {
-                why = format!("{} belongs to no cluster yet", hello.member.name);
+                why = format!("{} does not belong to a cluster yet", hello.member.name);
                 continue;
             };
             self.check_level(&hello)?;
@@ -167,10 +168,10 @@ impl Shared {
                 .await
             {
                 Ok(()) => format!(
-                    "{} took this node in; waiting for the leader",
+                    "{} added this node; waiting for the leader",
                     hello.member.name
                 ),
-                Err(refused) => format!("not taken in yet: {refused}"),
+                Err(refused) => format!("not yet added to the cluster: {refused}"),
             };
             break;
         }
@@ -287,7 +288,7 @@ impl Answering for Shared {
             let node = self.identity().node;
             if invitation.members.get(&node) != Some(&self.member) {
                 return Err(format!(
-                    "{} is not among the invited as it is",
+                    "{} does not match any member in the bootstrap request",
                     self.member.name
                 ));
             }

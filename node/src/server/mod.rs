@@ -193,7 +193,7 @@ impl Node {
         let mut failed = self.failed.clone();
         match failed.wait_for(Option::is_some).await {
             Ok(why) => why.clone().unwrap_or_default(),
-            Err(_) => "the node is gone".into(),
+            Err(_) => "the node has stopped".into(),
         }
     }
 
@@ -217,7 +217,7 @@ impl Node {
         }
         let all = futures_util::future::join_all(serving);
         if tokio::time::timeout(shared.drain, all).await.is_err() {
-            tracing::warn!("some requests did not finish within the grace and were cut");
+            tracing::warn!("aborted requests that did not finish within the shutdown grace period");
         }
         shared.stop.cancel();
         if let Err(why) = forming.await
@@ -295,12 +295,12 @@ impl Shared {
             return "consensus was never started".into();
         };
         tokio::select! {
-            why = core.raft.stopped() => format!("consensus ended: {why}"),
+            why = core.raft.stopped() => format!("consensus stopped: {why}"),
             why = self.unusable() => why,
             why = self.introduce(&core) => why,
             // They end by themselves only when they panic, and nothing would do their work.
-            () = core.writer.ended() => "the Writer has ended".into(),
-            () = core.replica.confirm.ended() => "nothing proves any more that this node is fresh".into(),
+            () = core.writer.ended() => "the writer task exited unexpectedly".into(),
+            () = core.replica.confirm.ended() => "the ReadIndex task exited unexpectedly".into(),
         }
     }
 
@@ -337,7 +337,7 @@ impl Shared {
                     }
                 }
             } else if !known && core.store_member(self.member.clone(), FORMATION_MAX).await {
-                tracing::info!(api = %self.member.api, peer = %self.member.peer, "told the cluster where this node is now");
+                tracing::info!(api = %self.member.api, peer = %self.member.peer, "updated this node's addresses in the cluster");
             }
             if core.membership.is_removed().await {
                 return format!(

@@ -50,7 +50,7 @@ impl Store {
                 let opened = tokio::task::spawn_blocking(move || {
                     let unwritable = |why: std::io::Error| {
                         NodeError(format!(
-                            "cannot use the data directory {}: {why}; give --data a directory this user may write to",
+                            "cannot use the data directory {}: {why}; set --data to a writable directory",
                             directory.display()
                         ))
                     };
@@ -125,7 +125,7 @@ pub(super) fn open_exposures(
 ) -> std::io::Result<Exposures> {
     let (store, why) = Exposures::open(disk, options, now)?;
     if let Some(why) = why {
-        tracing::error!(%why, "the exposures of this node could not be used; what the other nodes hold is fetched from them");
+        tracing::error!(%why, "this node's exposure store is unusable; restoring it from the other nodes");
     }
     Ok(store)
 }

@@ -32,7 +32,7 @@ pub enum ReadError {
     #[error("no leader with a quorum could be reached in time")]
     NoQuorum,
     /// This node has not reached the asked version in time.
-    #[error("this node is at version {have}, {wanted} was asked for")]
+    #[error("this node is at version {have}, but version {wanted} was requested")]
     NotFreshEnough {
         /// The version asked for.
         wanted: Version,

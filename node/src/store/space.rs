@@ -89,7 +89,7 @@ impl SpaceWatch {
         let own = self.report();
         own.low.then(|| {
             format!(
-                "the disk is nearly full: {} MiB free, {} MiB are kept (--min-free)",
+                "the disk is nearly full: {} MiB free, {} MiB required (--min-free)",
                 own.free_bytes >> 20,
                 own.min_free_bytes >> 20
             )
@@ -160,9 +160,9 @@ impl SpaceWatch {
         let Some(next) = successor(&status, &reports) else {
             return;
         };
-        tracing::warn!(to = %next.member.name, "this node leads and its disk is nearly full: handing over");
+        tracing::warn!(to = %next.member.name, "the leader's disk is nearly full; transferring leadership");
         if let Err(why) = self.raft.transfer_leader(next.id).await {
-            tracing::warn!(%why, "handing over failed");
+            tracing::warn!(%why, "leadership transfer failed");
         }
     }
 }

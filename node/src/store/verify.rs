@@ -41,7 +41,7 @@ pub(crate) fn start(
                 match blocking.run(move || check(&view, checked)).await {
                     Ok((now, None)) => checked = now,
                     Ok((_, Some(difference))) => return difference,
-                    Err(why) => return format!("the self-check ended: {why}"),
+                    Err(why) => return format!("the self-check stopped: {why}"),
                 }
                 if views.changed().await.is_err() {
                     std::future::pending::<()>().await;
@@ -131,7 +131,7 @@ fn differs(
     };
     let here = match compile_one(machine, environment, key, changed_at) {
         Ok(here) => here,
-        Err(why) => return Some(format!("{name} does not compile here: {why}")),
+        Err(why) => return Some(format!("{name} does not compile on this node: {why}")),
     };
     // A state has explicit fallbacks only if it was written at feature level 3 or later.
     let is_served = |state: &EvaluationState, served: &CompiledState| {
@@ -140,15 +140,15 @@ fn differs(
     };
     match (here, served) {
         (Some(state), Some(served)) if !is_served(&state, served) => {
-            Some(format!("{name} compiles to other bytes here"))
+            Some(format!("{name} compiles to different bytes on this node"))
         }
         (Some(state), Some(served)) if *state.uses() != *served.uses => Some(format!(
-            "{name} is said to use {}, and uses {}",
+            "{name} has recorded dependencies {}, but uses {}",
             list(&served.uses),
             list(&state.uses())
         )),
         (Some(_), Some(_)) | (None, None) => None,
-        (None, Some(_)) => Some(format!("{name} has no ground state here")),
+        (None, Some(_)) => Some(format!("{name} has no source configuration on this node")),
         (Some(_), None) => Some(format!("{name} was never compiled")),
     }
 }
@@ -236,7 +236,7 @@ mod tests {
         assert!(
             difference
                 .unwrap()
-                .contains("segment/s in e compiles to other bytes")
+                .contains("segment/s in e compiles to different bytes")
         );
     }
 
@@ -256,7 +256,7 @@ mod tests {
         for checked in [BTreeMap::new(), since] {
             let (_, difference) = check(&other, checked);
             let difference = difference.unwrap();
-            let wanted = "segment/t in e is said to use layer/ghost, and uses nothing";
+            let wanted = "segment/t in e has recorded dependencies layer/ghost, but uses nothing";
             assert_eq!(difference, wanted);
         }
     }

@@ -52,16 +52,16 @@ const LEADER_PAUSE: Duration = Duration::from_millis(25);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     /// No leader with a quorum took it in time. Nothing happened.
-    #[error("no leader with a quorum took the write in time; nothing was changed")]
+    #[error("no leader with a quorum accepted the write in time; nothing was changed")]
     NoQuorum,
     /// Too many writes wait. Nothing happened.
-    #[error("the leader has too many writes waiting; nothing was changed")]
+    #[error("the leader's write queue is full; nothing was changed")]
     Busy,
     /// Too little disk space is left to take changes. Nothing happened.
     #[error("{0}; nothing was changed")]
     Full(Shortage),
     /// It was handed over and no answer came: it may have happened.
-    #[error("the write was handed over and its outcome is not known; it may have happened")]
+    #[error("the write was submitted but its outcome is unknown; it may have happened")]
     Unknown,
 }
 
@@ -165,7 +165,7 @@ pub async fn submit(
                 let answered = tokio::select! {
                     answered = peers.write(&leader, request.clone(), deadline) => answered,
                     // A leader that was replaced may never answer, and need not: the next one knows.
-                    () = replaced, if repeatable => Err(PeerError::Unanswered("it was replaced".into())),
+                    () = replaced, if repeatable => Err(PeerError::Unanswered("the log entry was replaced".into())),
                 };
                 match answered {
                     Ok(written) => written,
@@ -399,7 +399,7 @@ impl Task {
                 }
                 Answer::TryAgain => self.again(decided),
                 Answer::Unreadable(why) => {
-                    tracing::error!(%why, "our own batch could not be read back; it was refused by every node");
+                    tracing::error!(%why, "a proposed batch could not be decoded and was rejected by every node");
                     answer_all(decided, &Written::Busy);
                 }
                 Answer::Blank | Answer::Level(_) => answer_all(decided, &Written::Unknown),

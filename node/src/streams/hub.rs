@@ -367,7 +367,8 @@ impl Streaming {
             if !self.subscription.caller.stands(&shown.view) {
                 // Nothing newer than the end of its token is sent, whenever this node hears of it. (I12)
                 self.ended = true;
-                let reason = "the token was revoked, or the cluster asks for one now".into();
+                let reason =
+                    "the token was revoked, or the cluster now requires authentication".into();
                 self.say(&shown, &StreamMessage::Reset { reason });
                 continue;
             }

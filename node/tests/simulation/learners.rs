@@ -131,7 +131,7 @@ async fn a_learner_gets_a_vote_loses_it_and_leaves() {
     let Err(MembershipError::Refused(why)) = refused else {
         panic!("{refused:?}")
     };
-    assert!(why.contains("nothing could be written"), "{why}");
+    assert!(why.contains("would lose quorum"), "{why}");
     core.change_member(id, MemberChange::Remove, WITHIN)
         .await
         .unwrap();

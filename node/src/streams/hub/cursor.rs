@@ -86,7 +86,7 @@ impl Cursor {
             return Step::Reset("the environment or the application does not exist");
         }
         if standing == Standing::Ahead {
-            return Step::Reset("this node is behind the version you have"); // I6
+            return Step::Reset("this node is behind the client's version"); // I6
         }
         let heartbeat = heartbeat_of(shown.bound());
         if self.bound != Some(shown.bound()) {
