@@ -23,22 +23,22 @@ Examples:
   pennon audit --key checkout.new-ui --since 1200
   pennon audit --from 2026-11-22T10:00:00Z --to 2026-11-22T11:00:00Z -o json
 
-What a change did to one object:  pennon flag diff KEY --to VERSION")]
+To see one change in detail:  pennon flag diff KEY --to VERSION")]
 pub(crate) struct AuditCommand {
-    /// Only changes by exactly this one
+    /// Filter by actor
     #[arg(long, value_name = "WHO")]
     actor: Option<String>,
 
-    /// Only objects of this kind: flag, environment, policy, segment, setting, application or token
+    /// Filter by object kind
     #[arg(long, value_name = "KIND", hide_possible_values = true,
         value_parser = PossibleValuesParser::new(ObjectKind::ALL.map(ObjectKind::as_str)))]
     kind: Option<String>,
 
-    /// Only policies and segments of this environment, and the environment itself
+    /// Filter by environment, including changes to the environment itself
     #[arg(short, long, value_name = "ENV")]
     env: Option<String>,
 
-    /// Only objects of this key
+    /// Filter by object key
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
 
@@ -50,15 +50,15 @@ pub(crate) struct AuditCommand {
     #[arg(long, value_name = "VERSION")]
     before: Option<Version>,
 
-    /// Only changes from this moment on, as RFC 3339
+    /// Only changes at or after this time (RFC 3339)
     #[arg(long, value_name = "TIME")]
     from: Option<String>,
 
-    /// Only changes before this moment, as RFC 3339
+    /// Only changes before this time (RFC 3339)
     #[arg(long, value_name = "TIME")]
     to: Option<String>,
 
-    /// Show about so many changes; the last version is always whole
+    /// Approximate number of changes to show; a change set is never split
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
 }
@@ -94,9 +94,7 @@ impl AuditCommand {
         let header = ["VERSION", "WHEN", "WHO", "WHAT", "OBJECT", "WHY"];
         print_rows(&asking, &header, items.iter().map(row))?;
         if let Some(next) = before {
-            asking
-                .terminal
-                .note(format!("There is more: --before {next}"));
+            asking.terminal.note(format!("Next page: --before {next}"));
         }
         Ok(())
     }

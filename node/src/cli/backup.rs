@@ -40,29 +40,29 @@ const SHOWN_MAX: usize = 50;
     args_conflicts_with_subcommands = true,
     after_help = "\
 Examples:
-  pennon backup flags.backup            everything, at one version, from any node
-  pennon backup verify flags.backup     every byte, and that it compiles to what was served
+  pennon backup flags.backup            save a consistent backup from any node
+  pennon backup verify flags.backup     verify its checksums and recompile its flags
 
-Exposures and their counts are not in it."
+Backups do not include exposures or exposure counts."
 )]
 pub(crate) struct BackupCommand {
     #[command(subcommand)]
     command: Option<BackupSubcommand>,
 
-    /// File to make
+    /// Backup file to create
     #[arg(required = true)]
     file: Option<PathBuf>,
 
-    /// Replace the file if there is one
+    /// Overwrite the file if it exists
     #[arg(long)]
     force: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum BackupSubcommand {
-    /// Check a backup: it asks no node
+    /// Verify a backup file offline
     Verify {
-        /// The backup
+        /// Backup file
         file: PathBuf,
     },
 }
@@ -70,21 +70,20 @@ enum BackupSubcommand {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  pennon restore flags.backup --dry-run     what it would change
-  pennon restore flags.backup               shows that, asks, and restores exactly that
+  pennon restore flags.backup --dry-run     preview the changes
+  pennon restore flags.backup               preview, confirm and restore
 
-Afterwards the cluster has the flags, policies, segments, environments, applications and settings
-of the backup and no others; its tokens stay as they are. It is one change: everybody sees it at
-once, and the history keeps both.")]
+Replaces all configuration except tokens, and deletes objects that are not in the backup.
+The restore is one atomic change, and the previous values remain in the history.")]
 pub(crate) struct RestoreCommand {
-    /// The backup
+    /// Backup file
     file: PathBuf,
 
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
 
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(short, long, conflicts_with = "dry_run")]
     yes: bool,
 
@@ -98,20 +97,20 @@ Examples:
   pennon recover --backup flags.backup --data /var/lib/pennon-new
   pennon recover --survivor /var/lib/pennon --data /var/lib/pennon-new
 
-For when most voters are gone for good; a cluster that only lost a few is mended by replacing those.
-Take the node with the newest state: what it had not received is lost. The new cluster has an id of
-its own and versions beyond all of the old one, so that clients move on to it and never back.
-Nothing is changed but the new directory. Exposures and their counts begin anew.")]
+Use this only when quorum is permanently lost; otherwise use pennon cluster replace.
+Choose the most up-to-date node, because writes it did not receive are lost. The new cluster has a
+new ID and higher versions than the old one, so clients switch to it and never switch back.
+Only the new directory is written. Exposures and exposure counts are not recovered.")]
 pub(crate) struct RecoverCommand {
-    /// Directory of the new node; it must not exist, or be empty
+    /// Data directory of the new node; must be empty or not exist
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
 
-    /// Begin with this backup
+    /// Recover from this backup file
     #[arg(long, value_name = "FILE", required_unless_present = "survivor")]
     backup: Option<PathBuf>,
 
-    /// Begin with what the stopped node of this data directory has
+    /// Recover from the data directory of a stopped node
     #[arg(long, value_name = "DIR", conflicts_with = "backup")]
     survivor: Option<PathBuf>,
 
@@ -125,14 +124,14 @@ pub(crate) async fn backup(command: BackupCommand, asking: Asking) -> Result<(),
     match (command.command, command.file) {
         (Some(BackupSubcommand::Verify { file }), _) => check(&asking.terminal, &file),
         (None, Some(file)) => take(&asking, &file, command.force).await,
-        (None, None) => Err(Failure::usage("which file?")),
+        (None, None) => Err(Failure::usage("a backup file name is required")),
     }
 }
 
 async fn take(asking: &Asking, file: &Path, force: bool) -> Result<(), Failure> {
     if !force && file.exists() {
         let text = format!(
-            "{} exists; name another file, or give --force",
+            "{} exists; choose another file name or use --force",
             file.display()
         );
         return Err(Failure::usage(text));
@@ -173,7 +172,7 @@ fn check(terminal: &Terminal, file: &Path) -> Result<(), Failure> {
         let text = format!("{}: {difference}", file.display());
         return Err(Failure::new(Exit::CheckFailed, text));
     }
-    say(terminal, file, &backup, "is whole")
+    say(terminal, file, &backup, "is valid")
 }
 
 /// Opens a backup, every byte of it.
@@ -183,14 +182,14 @@ fn open(file: &Path) -> Result<Backup, Failure> {
     match begins {
         Ok(()) if magic == *MAGIC => {}
         Err(why) if why.kind() == io::ErrorKind::NotFound => {
-            let text = format!("there is no file {}", file.display());
+            let text = format!("file not found: {}", file.display());
             return Err(Failure::new(Exit::NotFound, text));
         }
         Err(why) if why.kind() != io::ErrorKind::UnexpectedEof => {
             return Err(unreadable(file, &why));
         }
         Ok(()) | Err(_) => {
-            let text = format!("{} is no backup of Pennon", file.display());
+            let text = format!("{} is not a Pennon backup", file.display());
             return Err(Failure::new(Exit::CheckFailed, text));
         }
     }
@@ -269,7 +268,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     }
     if !command.yes {
         report(&asking, &look, "would")?;
-        agree("Restore?", "give --yes to restore, or --dry-run")?;
+        agree("Restore?", "use --yes to restore or --dry-run to preview")?;
     }
     let onto = look["onto"].as_str().unwrap_or_default();
     let path = command.why.onto(&asking, format!("{path}?onto={onto}"));
@@ -287,11 +286,11 @@ fn report(asking: &Asking, body: &Value, word: &str) -> Result<(), Failure> {
     let all = body["objects"].as_array().map_or(&[][..], Vec::as_slice);
     let tokens = body["tokens_kept"].as_u64().unwrap_or_default();
     if tokens > 0 && word == "would" {
-        terminal.note("tokens are not restored: those of the cluster stay as they are");
+        terminal.note("tokens are not restored; the cluster keeps its current tokens");
     }
     if all.is_empty() {
         return terminal.line(format!(
-            "nothing differs: the cluster has exactly this at version {}",
+            "no differences: the cluster matches the backup at version {}",
             body["version"]
         ));
     }
@@ -315,7 +314,7 @@ fn report(asking: &Asking, body: &Value, word: &str) -> Result<(), Failure> {
                 version.into(),
             ]
         };
-        let head = ["", "KIND", "ENVIRONMENT", "KEY", "NOW AT VERSION"];
+        let head = ["", "KIND", "ENVIRONMENT", "KEY", "CURRENT VERSION"];
         print_rows(asking, &head, all.iter().take(SHOWN_MAX).map(row))?;
         if all.len() > SHOWN_MAX {
             terminal.line(format!("… and {} more", all.len() - SHOWN_MAX))?;
@@ -325,10 +324,10 @@ fn report(asking: &Asking, body: &Value, word: &str) -> Result<(), Failure> {
         ["created", "changed", "deleted", "unchanged"].map(number);
     terminal.line(match word {
         "would" => format!(
-            "this would create {created}, change {changed}, delete {deleted}; {unchanged} stay as they are"
+            "this would create {created}, change {changed}, delete {deleted}; {unchanged} unchanged"
         ),
         _ => format!(
-            "restored as version {}: {created} created, {changed} changed, {deleted} deleted; {unchanged} stayed as they were",
+            "restored as version {}: {created} created, {changed} changed, {deleted} deleted; {unchanged} unchanged",
             body["version"]
         ),
     })
@@ -354,7 +353,7 @@ pub(crate) fn recover(command: RecoverCommand, terminal: &Terminal) -> Result<()
     let source = match (&backup, &survivor) {
         (Some(backup), _) => Source::Backup(backup),
         (None, Some((_, disk))) => Source::Node(disk),
-        (None, None) => return Err(Failure::usage("from what? give --backup or --survivor")),
+        (None, None) => return Err(Failure::usage("either --backup or --survivor is required")),
     };
     std::fs::create_dir_all(&command.data).map_err(|why| unwritable(&command.data, &why))?;
     let _lock = DirectoryLock::acquire(&command.data).map_err(|why| failed(&why))?;
@@ -386,9 +385,9 @@ fn told(
     terminal.line(format!(
         "\
 Make sure that no node of the old cluster starts again. Then
-  pennon serve --name {} --data {data} …                   where the clients look for it
-  pennon serve --learner --join PEER --data NEW --name …   every further node, with an empty directory
-  pennon cluster add NAME                                  and give it a vote when it has caught up",
+  pennon serve --name {} --data {data} …                   at an address that clients use
+  pennon serve --learner --join PEER --data NEW --name …   each additional node, with an empty directory
+  pennon cluster add NAME                                  promote it once it has caught up",
         command.name
     ))
 }
@@ -396,7 +395,7 @@ Make sure that no node of the old cluster starts again. Then
 /// Locks the data directory of a node, which must not run.
 fn locked(directory: &Path) -> Result<(DirectoryLock, Arc<dyn Disk>), Failure> {
     if !directory.is_dir() {
-        let text = format!("there is no directory {}", directory.display());
+        let text = format!("directory not found: {}", directory.display());
         return Err(Failure::usage(text));
     }
     let lock = DirectoryLock::acquire(directory);
@@ -407,7 +406,7 @@ fn locked(directory: &Path) -> Result<(DirectoryLock, Arc<dyn Disk>), Failure> {
 
 fn parts(file: &Path) -> Result<(PathBuf, &str), Failure> {
     let name = file.file_name().and_then(|name| name.to_str());
-    let name = name.ok_or_else(|| Failure::usage(format!("{} is no file", file.display())))?;
+    let name = name.ok_or_else(|| Failure::usage(format!("{} is not a file", file.display())))?;
     let parent = file
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());

@@ -29,21 +29,21 @@ pub(super) const LAG_USUAL: u64 = 100;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Show the members and a verdict; exit code 7 when it is not healthy
+    /// Show members and cluster health; exits with 7 if unhealthy
     Status(StatusArgs),
-    /// Give a learner a vote, when it has caught up
+    /// Promote a learner that has caught up to voter
     Promote(MemberArgs),
-    /// Take the vote of a member; it goes on as a learner
+    /// Demote a voter to learner
     Demote(MemberArgs),
-    /// Take a member out of the cluster
+    /// Remove a member from the cluster
     Remove(MemberArgs),
-    /// Wait for a node that was started with --learner, show how it catches up, then give it a vote
+    /// Wait for a node started with --learner to catch up, then promote it
     Add(AddArgs),
-    /// The same, and then take another member out of the cluster
+    /// Add a new voter, then remove an existing member
     Replace(ReplaceArgs),
-    /// Have another voter lead
+    /// Transfer leadership to another voter
     TransferLeader {
-        /// Name or id of the voter; the cluster chooses unless given
+        /// Name or ID of the voter; chosen automatically if omitted
         member: Option<String>,
     },
 }
@@ -57,41 +57,41 @@ pub(crate) struct AddArgs {
     /// Name of the new node
     member: String,
 
-    /// Leave it a learner: it serves like any other, and has no vote
+    /// Keep the node as a learner, which serves clients but does not vote
     #[arg(long)]
     learner: bool,
 
-    /// Longest wait for it to come and to catch up
+    /// Maximum time to wait for the node to join and catch up
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
     within: Duration,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct ReplaceArgs {
-    /// Name or id of the member that goes; it need not answer
+    /// Name or ID of the member to remove; it may be offline
     old: String,
 
     /// Name of the new node, started with --learner and an empty directory
     new: String,
 
-    /// Longest wait for the new one to come and to catch up
+    /// Maximum time to wait for the new node to join and catch up
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
     within: Duration,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct MemberArgs {
-    /// Name or id of the member
+    /// Name or ID of the member
     member: String,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct StatusArgs {
-    /// Show it again and again, until Ctrl-C
+    /// Refresh continuously until interrupted
     #[arg(short, long)]
     watch: bool,
 
-    /// Time between two looks
+    /// Refresh interval
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_duration, requires = "watch")]
     interval: Duration,
 }
@@ -144,10 +144,10 @@ async fn show_change(asking: &Asking, method: Method, path: &str) -> Result<(), 
     }
     let text = |name: &str| shown(answer.body()[name].as_str().unwrap_or("?"));
     let became = match answer.body()["role"].as_str() {
-        Some("voter") => "has a vote",
-        Some("leader") => "leads",
-        Some("learner") => "has no vote; it goes on as a learner",
-        _ => "is no member any more, and ends; remove its data directory before it joins again",
+        Some("voter") => "is now a voter",
+        Some("leader") => "is now the leader",
+        Some("learner") => "is now a learner",
+        _ => "was removed and will shut down; delete its data directory before it rejoins",
     };
     asking.terminal.line(format!("{} {became}", text("name")))
 }
@@ -156,11 +156,11 @@ async fn show_change(asking: &Asking, method: Method, path: &str) -> Result<(), 
 async fn replace(asking: &Asking, args: &ReplaceArgs) -> Result<(), Failure> {
     let before = asking.admin.cluster().await?;
     let Some(old) = before.member(&args.old) else {
-        let text = format!("no member is called {}", args.old);
+        let text = format!("member not found: {}", args.old);
         return Err(Failure::new(Exit::NotFound, text));
     };
     if before.member(&args.new).is_some_and(|new| new.id == old.id) {
-        let text = format!("{} cannot take the place of itself", old.name);
+        let text = format!("{} cannot replace itself", old.name);
         return Err(
             Failure::usage(text).hint("Start the new node with --learner and another --name.")
         );
@@ -187,9 +187,9 @@ async fn caught_up(asking: &Asking, name: &str, within: Duration) -> Result<(), 
                 Some(lag) => {
                     let all = cluster.version.get().max(1);
                     let part = 100 - (lag.min(all) * 100).div_ceil(all);
-                    format!("{name} catches up: {part} %, {lag} versions behind")
+                    format!("{name} is catching up: {part}%, {lag} versions behind")
                 }
-                None => format!("{name} does not answer yet"),
+                None => format!("{name} is not responding yet"),
             },
         };
         if now != said {
@@ -197,7 +197,7 @@ async fn caught_up(asking: &Asking, name: &str, within: Duration) -> Result<(), 
             said = now;
         }
         if tokio::time::Instant::now() >= deadline {
-            return Err(Failure::new(Exit::Timeout, format!("not in time: {said}")));
+            return Err(Failure::new(Exit::Timeout, format!("timed out: {said}")));
         }
         tokio::select! {
             _ = signals.next() => return Err(Failure::silent(Exit::Failure)),
@@ -263,7 +263,7 @@ fn screen(asking: &Asking, cluster: &Value) -> String {
         "NAME", "ROLE", "VERSION", "LAG", "STALE", "DIGEST", "STREAMS", "API",
     ];
     let table = terminal.table(&header, members.into_iter().map(member));
-    let verdict = shown(cluster["verdict"].as_str().unwrap_or("no verdict"));
+    let verdict = shown(cluster["verdict"].as_str().unwrap_or("health unknown"));
     let paint = if is_healthy(cluster) {
         Paint::Good
     } else {
@@ -274,9 +274,9 @@ fn screen(asking: &Asking, cluster: &Value) -> String {
         .as_i64()
         .filter(|_| is_healthy(cluster))
     {
-        Some(1) => "  one node may fail".to_owned(),
-        Some(n) if n > 1 => format!("  {n} nodes may fail"),
-        Some(_) => "  no node may fail".to_owned(),
+        Some(1) => "  tolerates 1 node failure".to_owned(),
+        Some(n) if n > 1 => format!("  tolerates {n} node failures"),
+        Some(_) => "  tolerates no node failures".to_owned(),
         None => String::new(),
     };
     let id = shown(cluster["cluster_id"].as_str().unwrap_or("?"));
@@ -306,8 +306,9 @@ fn upgrade(cluster: &Value) -> Option<String> {
         .collect();
     let under_way = (1..members.len()).contains(&behind.len());
     let behind = behind.join(", ");
-    under_way
-        .then(|| format!("feature level {level}: what is new waits until {behind} is upgraded\n"))
+    under_way.then(|| {
+        format!("feature level {level}: new features are unavailable until {behind} is upgraded\n")
+    })
 }
 
 /// A line on a change of members that is not over.
@@ -318,8 +319,8 @@ fn changing(cluster: &Value) -> Option<String> {
         .filter_map(|member| {
             let name = shown(member["name"].as_str()?);
             Some(match member["voter"] == true {
-                true => format!("{name} loses its vote"),
-                false => format!("{name} gets a vote"),
+                true => format!("demoting {name}"),
+                false => format!("promoting {name}"),
             })
         })
         .collect();
@@ -327,7 +328,7 @@ fn changing(cluster: &Value) -> Option<String> {
         true => String::new(),
         false => format!(": {}", what.join(", ")),
     };
-    (cluster["changing"] == true).then(|| format!("a change of members is under way{what}\n"))
+    (cluster["changing"] == true).then(|| format!("membership change in progress{what}\n"))
 }
 
 fn member(member: &Value) -> Vec<Cell> {
@@ -414,11 +415,11 @@ mod tests {
         ];
         assert_eq!(
             changing(&json!({"changing": true, "members": members})).unwrap(),
-            "a change of members is under way: n1 loses its vote, n4 gets a vote\n"
+            "membership change in progress: demoting n1, promoting n4\n"
         );
         assert_eq!(
             changing(&json!({"changing": true, "members": []})).unwrap(),
-            "a change of members is under way\n"
+            "membership change in progress\n"
         );
         assert_eq!(changing(&json!({"changing": false, "members": []})), None);
     }

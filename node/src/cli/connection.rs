@@ -33,14 +33,14 @@ const TOKEN_FILE: &str = "PENNON_TOKEN_FILE";
 const CA_FILE: &str = "PENNON_CA_FILE";
 
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Options of all commands that talk to a cluster")]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct ConnectionArgs {
-    /// Nodes to talk to, separated by commas; the next is tried when one does not answer
+    /// Comma-separated node URLs, tried in order
     #[arg(long, global = true, env = "PENNON_URL", value_name = "URLS", value_delimiter = ',',
         default_value = URL_DEFAULT)]
     url: Vec<String>,
 
-    /// Token; others on this machine can see it in the process list [env: PENNON_TOKEN]
+    /// Access token; visible in the process list, so prefer --token-file [env: PENNON_TOKEN]
     #[arg(
         long,
         global = true,
@@ -49,25 +49,24 @@ pub(crate) struct ConnectionArgs {
     )]
     token: Option<String>,
 
-    /// File that holds the token [env: PENNON_TOKEN_FILE]
+    /// Read the access token from this file [env: PENNON_TOKEN_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
 
-    /// Trust nodes whose certificates are signed by an authority in this file (PEM), in the place of those
-    /// that the system trusts [env: PENNON_CA_FILE]
+    /// CA certificates (PEM) to trust instead of the system trust store [env: PENNON_CA_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     ca_file: Option<PathBuf>,
 
-    /// Read what a node has, however far it lags behind: for when too few nodes answer
+    /// Allow stale reads, which work without a quorum
     #[arg(long, global = true)]
     stale: bool,
 
-    /// Longest time for the whole request, for example 500ms, 10s or 2m
+    /// Request timeout including retries, for example 500ms, 10s or 2m
     #[arg(long, global = true, env = "PENNON_TIMEOUT", value_name = "TIME", default_value = "15s",
         value_parser = parse_duration)]
     timeout: Duration,
 
-    /// Format of what is printed: table for people, json or yaml for programs
+    /// Output format: table, json or yaml
     #[arg(
         short,
         long,
@@ -141,9 +140,12 @@ impl ConnectionArgs {
         };
         let said = match u64::try_from(staleness.as_millis()) {
             Ok(ms) if staleness < AGE_MAX => {
-                format!("this may lag behind the cluster by {}", cluster::age(ms))
+                format!(
+                    "this result may lag behind the cluster by {}",
+                    cluster::age(ms)
+                )
             }
-            _ => "nobody can tell how far this lags behind the cluster".to_owned(),
+            _ => "this result may be stale; the node's lag is unknown".to_owned(),
         };
         self.terminal().note(said);
     }
@@ -190,9 +192,7 @@ impl ConnectionArgs {
         let text = std::fs::read(&file);
         text.map(Some).map_err(|why| {
             let file = file.display();
-            Failure::usage(format!(
-                "the certificates to trust, {file}, cannot be read: {why}"
-            ))
+            Failure::usage(format!("cannot read CA file {file}: {why}"))
         })
     }
 
@@ -207,7 +207,7 @@ impl ConnectionArgs {
             let token = token.into_string();
             return token
                 .map(Some)
-                .map_err(|_| Failure::usage(format!("{TOKEN} is not text")));
+                .map_err(|_| Failure::usage(format!("{TOKEN} is not valid UTF-8")));
         }
         of_environment(TOKEN_FILE)
             .map(|file| read_token(Path::new(&file)))
@@ -249,11 +249,11 @@ fn with_scheme(scheme: &str, url: &str) -> String {
 
 /// Reads a duration as people write it: `500ms`, `10s`, `1m 30s`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let example = "is no time; write for example 500ms, 10s or 2m";
+    let example = "is not a valid duration; expected a value such as 500ms, 10s or 2m";
     let duration: SignedDuration = text.parse().map_err(|_| format!("{text:?} {example}"))?;
     match Duration::try_from(duration) {
         Ok(duration) if !duration.is_zero() => Ok(duration),
-        _ => Err(format!("{text:?} {example}, more than nothing")),
+        _ => Err(format!("{text:?} {example}, greater than zero")),
     }
 }
 

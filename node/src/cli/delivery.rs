@@ -20,12 +20,12 @@ const SHOWN_MAX: usize = 50;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  pennon status --env production                    how the environment is, and who has it
-  pennon status checkout.new-ui --env production    who has the last change of a flag
+  pennon status --env production                    delivery status of the environment
+  pennon status checkout.new-ui --env production    delivery status of a flag's last change
 
-Exit code 7 when somebody who is connected does not have it.")]
+Exit code 7 if a connected client has not received the change.")]
 pub(crate) struct StatusCommand {
-    /// Key of a flag; the whole environment unless given
+    /// Flag key; omit for the whole environment
     flag: Option<String>,
 
     /// Environment
@@ -109,7 +109,7 @@ fn seen(body: &Value) -> Option<String> {
         format!("{variant} {}{within}", one["count"])
     });
     let counts: Vec<_> = counts.collect();
-    (!counts.is_empty()).then(|| format!("seen: {}", counts.join(", ")))
+    (!counts.is_empty()).then(|| format!("exposures: {}", counts.join(", ")))
 }
 
 /// Says what came of waiting for more than the commit, if that was asked for.
@@ -149,7 +149,7 @@ fn nodes(delivery: &Value) -> String {
             &applied
         }
     );
-    for (what, which) in [("not yet on", behind), ("no answer from", silent)] {
+    for (what, which) in [("pending on", behind), ("no response from", silent)] {
         if !which.is_empty() {
             text += &format!("; {what} {which}");
         }
@@ -164,14 +164,7 @@ fn people(asking: &Asking, delivery: &Value) -> Result<(), Failure> {
     let all: Vec<&Value> = of(delivery, "laggards").collect();
     if !all.is_empty() {
         let rows = all.iter().take(SHOWN_MAX).map(|one| row(one));
-        let header = [
-            "LAGGARD",
-            "STATE",
-            "NODE",
-            "VERSION",
-            "SEEN",
-            "MAY CALL IT FRESH",
-        ];
+        let header = ["LAGGARD", "STATE", "NODE", "VERSION", "SEEN", "STALE IN"];
         terminal.line(terminal.table(&header, rows))?;
     }
     let total = delivery["laggards_total"].as_u64().unwrap_or_default();
@@ -185,7 +178,7 @@ fn people(asking: &Asking, delivery: &Value) -> Result<(), Failure> {
     match delivery["settled_in_ms"].as_u64() {
         Some(0) | None => Ok(()),
         Some(ms) => terminal.line(format!(
-            "in {} nobody acts on an older state as if it were fresh",
+            "within {} every client is up to date or reports STALE",
             seconds(ms)
         )),
     }
@@ -198,16 +191,13 @@ fn summary(delivery: &Value) -> String {
     let is_whole = of(delivery, "nodes").all(|node| node["answers"] == true);
     let mut text = match (connected, number("acknowledged")) {
         (0, _) if is_whole => "no application is connected".to_owned(),
-        (0, _) => "no application is connected to the nodes that answer".to_owned(),
+        (0, _) => "no application is connected to the reachable nodes".to_owned(),
         (all, have) if have != all as u64 => format!("delivered to {have} of {who}"),
         _ if is_whole => format!("delivered to all: {who}"),
-        _ => format!("delivered to {who}, all that the nodes that answer know of"),
+        _ => format!("delivered to {who} on the reachable nodes"),
     };
     if number("unnamed") > 0 {
-        text += &format!(
-            "; {} without a name, of which nothing is known",
-            number("unnamed")
-        );
+        text += &format!("; {} unnamed (status unknown)", number("unnamed"));
     }
     format!("{text}; {}", nodes(delivery))
 }
@@ -221,8 +211,7 @@ fn doubt(delivery: &Value) -> Option<String> {
     let (names, times): (Vec<_>, Vec<_>) = of.unzip();
     let longest = times.into_iter().max()?;
     Some(format!(
-        "{} cannot name everybody: who left without a name, was there before a restart, or was served by \
-         a node that was removed, may call an older state fresh for {}",
+        "{} may have untracked clients (unnamed and disconnected, connected before a restart, or served by a removed node), which may treat an older version as fresh for {}",
         names.join(", "),
         seconds(longest)
     ))
@@ -268,7 +257,7 @@ mod tests {
         let all = json!({"nodes": [node("n1", true, true), node("n2", true, false), node("n3", false, false)]});
         assert_eq!(
             nodes(&all),
-            "applied on n1; not yet on n2; no answer from n3"
+            "applied on n1; pending on n2; no response from n3"
         );
         assert_eq!(nodes(&json!({"nodes": []})), "applied on no node");
     }
@@ -278,9 +267,9 @@ mod tests {
         let said = |nodes: Value| doubt(&json!({ "nodes": nodes }));
         let node = |name: &str, ms: u64| json!({"name": name, "doubt_ms": ms});
         let one = said(json!([node("n1", 0), node("n2", 4_260)])).unwrap();
-        assert!(one.starts_with("n2 cannot name everybody") && one.ends_with("for 4.2 s"));
+        assert!(one.starts_with("n2 may have untracked clients") && one.ends_with("for 4.2 s"));
         let two = said(json!([node("n1", 900), node("n2", 4_260), node("n3", 10)])).unwrap();
-        assert!(two.starts_with("n1, n2, n3 cannot name") && two.ends_with("for 4.2 s"));
+        assert!(two.starts_with("n1, n2, n3 may have untracked") && two.ends_with("for 4.2 s"));
         assert_eq!(said(json!([node("n2", 0)])), None);
         assert_eq!(said(json!([{"name": "n2"}])), None, "an earlier release");
     }
@@ -292,7 +281,7 @@ mod tests {
             {"flag": "f", "variant": "on", "count": 12, "experiment": "e"},
         ]});
         let said = seen(&body);
-        assert_eq!(said.as_deref(), Some("seen: off 7, on 12 (in e)"));
+        assert_eq!(said.as_deref(), Some("exposures: off 7, on 12 (in e)"));
         for nothing in [
             json!({"exposures": []}),
             json!({"exposures": null}),
@@ -311,7 +300,7 @@ mod tests {
         };
         assert_eq!(of(0, 0, 0), "no application is connected; applied on n1");
         assert!(of(3, 3, 0).starts_with("delivered to all: 3 applications; "));
-        assert!(of(3, 2, 1).starts_with("delivered to 2 of 3 applications; 1 without a name"));
+        assert!(of(3, 2, 1).starts_with("delivered to 2 of 3 applications; 1 unnamed"));
         assert_eq!(seconds(4_260), "4.2 s");
     }
 
@@ -321,13 +310,9 @@ mod tests {
             let silent = json!([{"name": "n1", "answers": false, "applied": false}]);
             summary(&json!({"connected": connected, "acknowledged": connected, "nodes": silent}))
         };
-        assert!(of(0).starts_with("no application is connected to the nodes that answer; "));
+        assert!(of(0).starts_with("no application is connected to the reachable nodes; "));
         let some = of(2);
-        assert!(
-            some.starts_with(
-                "delivered to 2 applications, all that the nodes that answer know of; "
-            )
-        );
-        assert!(some.ends_with("no answer from n1"));
+        assert!(some.starts_with("delivered to 2 applications on the reachable nodes; "));
+        assert!(some.ends_with("no response from n1"));
     }
 }

@@ -47,32 +47,32 @@ const MADE: &str = "dev.toml";
 Examples:
   pennon dev                                     three nodes, http://127.0.0.1:7400 to 7402
   pennon dev --nodes 1 --no-sample --data /tmp/p one empty node
-  rm -r ./pennon-dev                             forget everything")]
+  rm -r ./pennon-dev                             delete all data")]
 pub(crate) struct DevCommand {
-    /// How many nodes [default: 3]
+    /// Number of nodes [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=NODES_MAX as i64))]
     nodes: Option<u16>,
 
-    /// Directory for everything; kept between runs
+    /// Data directory; kept between runs
     #[arg(long, value_name = "DIR", default_value = "./pennon-dev")]
     data: PathBuf,
 
-    /// API port of the first node, the others follow [default: 7400]
+    /// API port of the first node; other nodes use the following ports [default: 7400]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
 
-    /// Peer port of the first node, the others follow [default: 7500]
+    /// Peer port of the first node; other nodes use the following ports [default: 7500]
     #[arg(long, value_name = "PORT")]
     peer_port: Option<u16>,
 
     #[command(flatten)]
     additional: Additional,
 
-    /// Start with no flags at all
+    /// Do not load the sample flags
     #[arg(long)]
     no_sample: bool,
 
-    /// What to log: error, warn, info, debug, trace, or a tracing filter
+    /// Log level: error, warn, info, debug, trace, or a tracing filter
     #[arg(
         long,
         env = "PENNON_LOG",
@@ -95,8 +95,11 @@ impl Made {
     fn read(data: &Path) -> Result<Option<Made>, Failure> {
         let file = data.join(MADE);
         let unusable = |why: String| {
-            Failure::new(Exit::Failure, format!("{} cannot be used: {why}", file.display()))
-                .hint("It says how many nodes this cluster has and their ports. Give --data another directory.")
+            Failure::new(
+                Exit::Failure,
+                format!("{} cannot be used: {why}", file.display()),
+            )
+            .hint("This file records the cluster's size and ports. Use another --data directory.")
         };
         match pennon_client::read_text(&file) {
             Ok(text) => toml::from_str(&text)
@@ -120,7 +123,7 @@ impl Made {
                 Exit::Failure,
                 format!("cannot use the data directory {}: {why}", data.display()),
             )
-            .hint("Give --data a directory that this user may write to.")
+            .hint("Set --data to a writable directory.")
         })
     }
 
@@ -140,14 +143,14 @@ impl Made {
             return Err(Failure::new(
                 Exit::Failure,
                 format!(
-                    "the cluster in {} was made with --nodes {} --port {} --peer-port {}, and its members know each other so",
+                    "the cluster in {} was created with --nodes {} --port {} --peer-port {}, which cannot be changed",
                     command.data.display(),
                     made.nodes,
                     made.port,
                     made.peer_port
                 ),
             )
-            .hint("Leave these options out to start it again, or give --data another directory for another cluster."));
+            .hint("Omit these options to restart it, or use another --data directory for a new cluster."));
         }
         let (first, second) = (
             asked.port.min(asked.peer_port),
@@ -197,7 +200,7 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
         failure = life => Some(failure),
     };
     terminal.note(format!(
-        "stopping; everything stays in {} …",
+        "stopping; data is kept in {} …",
         command.data.display()
     ));
     let end = async {

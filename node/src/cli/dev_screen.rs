@@ -80,9 +80,7 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
         return Ok(lines.join("\n"));
     }
     if sampled {
-        lines.push(dim(
-            "  The cluster was new: sample flags of a shop are in it.",
-        ));
+        lines.push(dim("  Loaded sample flags for an online shop."));
     }
     lines.push(table(asking, &flags, &environments).await?);
     lines.push(String::new());
@@ -226,7 +224,7 @@ fn alias(called: OsString) -> Option<String> {
 fn last(asking: &Asking) -> Vec<String> {
     vec![
         String::new(),
-        asking.terminal.paint("Ctrl-C stops it.", Paint::Dim),
+        asking.terminal.paint("Press Ctrl-C to stop.", Paint::Dim),
     ]
 }
 

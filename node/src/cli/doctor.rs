@@ -23,12 +23,12 @@ use super::failure::{Exit, Failure};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Name all nodes that your application knows, and give its token, to see what it sees:
+To diagnose an application, use the same node URLs and token as it does:
   pennon doctor --url http://10.0.0.1:7400,http://10.0.0.2:7400 --env production
 
-Exit code 7 when something is bad, 5 when no node answers.")]
+Exit code 7 if a check fails, 5 if no node responds.")]
 pub(crate) struct DoctorCommand {
-    /// Environment to look at; all that the token may see unless given
+    /// Environment to check; defaults to all that the token can read
     #[arg(short, long, env = "PENNON_ENV", value_name = "ENV")]
     env: Option<String>,
 }
@@ -68,9 +68,9 @@ fn summary(found: &[Finding]) -> String {
     let count = |state| found.iter().filter(|one| one.state == state).count();
     let (bad, warnings) = (count(State::Bad), count(State::Warning));
     match (bad, warnings) {
-        (0, 0) => "nothing is wrong as far as this can tell".to_owned(),
-        (0, n) => format!("nothing is bad; worth a look: {n}"),
-        (n, 0) => format!("bad: {n}"),
-        (n, more) => format!("bad: {n}; worth a look: {more}"),
+        (0, 0) => "no problems found".to_owned(),
+        (0, n) => format!("no failed checks; warnings: {n}"),
+        (n, 0) => format!("failed checks: {n}"),
+        (n, more) => format!("failed checks: {n}; warnings: {more}"),
     }
 }

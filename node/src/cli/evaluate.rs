@@ -35,7 +35,7 @@ pub(crate) struct EvalCommand {
     #[command(flatten)]
     scope: EnvArgs,
 
-    /// Subject key: who is asking
+    /// Subject key, such as a user ID
     #[arg(short, long, value_name = "KEY")]
     subject: String,
 
@@ -138,7 +138,7 @@ async fn one(asking: &Asking, flag: &str, env: &str, body: &Value) -> Result<(),
 
 fn all(asking: &Asking, evaluations: &[Value]) -> Result<(), Failure> {
     if evaluations.is_empty() {
-        asking.terminal.note("no flags decide anything here yet");
+        asking.terminal.note("no active flags in this environment");
         return Ok(());
     }
     let rows = evaluations.iter().map(|evaluation| {
@@ -176,7 +176,7 @@ pub(crate) async fn not_found(asking: &Asking, flag: &str, env: &str, body: &Val
             format!("the flag {key} is archived: applications get their own default")
         }
         Some(detail) => shown(detail),
-        None => format!("no flag {key} decides anything in {place}"),
+        None => format!("flag {key} is not configured in {place}"),
     };
     hints::with_flag(asking, flag, Failure::new(Exit::NotFound, detail)).await
 }

@@ -29,8 +29,8 @@ Examples:
   pennon explain payments.apple-pay -e production -s u1 -a country=DE --attr-str app_version=2.4
   pennon explain search.ranking-v2 --env staging --subject u1 --attr-json 'groups=[\"a\",\"b\"]' -o json
 
-✓ holds, ✗ does not. Only what was looked at is shown: the first clause that does not hold ends a
-rule, the first rule that serves ends the list. A range [0, 50) holds 0 and does not hold 50.")]
+✓ matched, ✗ did not match. Only evaluated steps are shown: the first failing clause ends a
+rule, and the first matching rule ends evaluation. The range [0, 50) includes 0 and excludes 50.")]
 pub(crate) struct ExplainCommand {
     /// Key of the flag
     flag: String,
@@ -38,7 +38,7 @@ pub(crate) struct ExplainCommand {
     #[command(flatten)]
     scope: EnvArgs,
 
-    /// Subject key: who is asking
+    /// Subject key, such as a user ID
     #[arg(short, long, value_name = "KEY")]
     subject: String,
 
@@ -99,7 +99,7 @@ fn show(asking: &Asking, flag: &str, env: &str, body: &Value) -> Result<(), Fail
     }
     for (attribute, value) in tree.not_text() {
         terminal.note(format!(
-            "note: {} was compared with text but is none; as text: --attr-str {}={}",
+            "note: {} is not a string but was compared with one; use --attr-str {}={}",
             shown(attribute),
             shown(attribute),
             value
@@ -113,12 +113,13 @@ fn without_steps(flag: &str, env: &str, body: &Value) -> String {
     let (flag, env) = (shown(flag), shown(env));
     match (body["reason"].as_str(), body["detail"].as_str()) {
         (Some("DISABLED"), _) => format!(
-            "It is switched off in {env}, so everybody gets its off variant.\n  \
-             To switch it on: pennon flag enable {flag} --env {env}"
+            "The flag is disabled in {env}, so every subject gets its off variant.\n  \
+             To enable it: pennon flag enable {flag} --env {env}"
         ),
         (_, Some("GRAPH_UNSOUND")) => {
-            "It cannot be decided: what it uses has a cycle, is too deep or too much.".to_owned()
+            "The flag cannot be evaluated: its dependencies form a cycle or exceed a limit."
+                .to_owned()
         }
-        _ => "Nothing had to be looked at.".to_owned(),
+        _ => "No rules were evaluated.".to_owned(),
     }
 }

@@ -207,9 +207,9 @@ impl Failure {
         };
         let at = error.endpoint().unwrap_or("the node");
         let unheard = match exit {
-            Exit::Timeout => format!("{at} did not answer in time"),
-            Exit::Unreachable => format!("{at} broke off before it answered"),
-            _ => format!("{at} answered with status {}", error.status().unwrap_or(0)),
+            Exit::Timeout => format!("the request to {at} timed out"),
+            Exit::Unreachable => format!("{at} closed the connection before responding"),
+            _ => format!("{at} responded with status {}", error.status().unwrap_or(0)),
         };
         Failure::of(&error, exit, unheard)
     }
@@ -235,17 +235,17 @@ impl Failure {
         };
         let mut failure = Failure::new(exit, message);
         if problem.is_some_and(|problem| problem.detail().contains("=stale")) {
-            failure = failure.hint("Here that is --stale.");
+            failure = failure.hint("Use --stale to allow a stale read.");
         }
         failure.problem = problem.map(|problem| Box::new(problem.fields().clone()));
         match (exit, problem) {
             (Exit::OutcomeUnknown, _) => failure.hint(
-                "Look at what is there before you ask again.",
+                "Check the current state before retrying.",
             ),
             (Exit::Unreachable, None) => failure
-                .hint("Is a node running there? Name yours with --url http://HOST:7400 or PENNON_URL. To try things with sample flags: pennon dev"),
-            (Exit::Denied, _) => failure.hint("Give a token with --token-file, --token or PENNON_TOKEN."),
-            (Exit::Timeout, _) => failure.hint("Give it longer with --timeout, or ask another node with --url."),
+                .hint("Check that a node is running, and set its address with --url http://HOST:7400 or PENNON_URL. To start a local cluster: pennon dev"),
+            (Exit::Denied, _) => failure.hint("Provide a token with --token-file, --token or PENNON_TOKEN."),
+            (Exit::Timeout, _) => failure.hint("Increase --timeout, or try another node with --url."),
             _ => failure,
         }
     }

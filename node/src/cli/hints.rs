@@ -61,7 +61,7 @@ pub(crate) async fn with_environment(asking: &Asking, env: &str, failure: Failur
     let keys = match keys(asking, "/v1/environments").await {
         Some(keys) if keys.is_empty() => {
             return failure.hint(format!(
-                "There is no environment yet: pennon env create {}",
+                "No environments exist yet: pennon env create {}",
                 shown(env)
             ));
         }
@@ -80,7 +80,10 @@ pub(crate) async fn with_environment(asking: &Asking, env: &str, failure: Failur
         .take(ENVIRONMENTS_MAX)
         .map(|key| shown(key))
         .collect();
-    failure.hint(format!("Environments here: {}{more}", first.join(", ")))
+    failure.hint(format!(
+        "Available environments: {}{more}",
+        first.join(", ")
+    ))
 }
 
 /// Adds, to a failure because an object does not exist, the environment and the flag that were probably meant.

@@ -85,7 +85,7 @@ pub(crate) fn print_rows(
     let rows: Vec<_> = rows.collect();
     match rows.is_empty() {
         true => {
-            asking.terminal.note("nothing here yet");
+            asking.terminal.note("no results");
             Ok(())
         }
         false => asking.terminal.line(asking.terminal.table(header, rows)),

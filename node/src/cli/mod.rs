@@ -52,23 +52,23 @@ const THREADS_GRACE: Duration = Duration::from_secs(2);
 #[command(
     name = "pennon",
     version,
-    about = "Feature flags and A/B tests, replicated by their own store",
+    about = "Feature flags and A/B tests with built-in Raft replication",
     arg_required_else_help = true,
     max_term_width = 100,
     after_help = "\
 Examples:
-  pennon dev                                     a cluster of three with sample flags
-  pennon flag list --env production              every flag, and whether it is on
+  pennon dev                                     start three local nodes with sample flags
+  pennon flag list --env production              list flags and their state
   pennon flag disable checkout.new-ui --env production --ack delivered
   pennon eval checkout.new-ui --env production --subject user-42 --attr country=DE
   pennon explain checkout.new-ui --env production --subject user-42
   pennon cluster status
-  pennon doctor                                  what is wrong, and what to do
-  pennon backup flags.backup                     everything, at one version
-  pennon export -f flags                         flags as files, for a repository
+  pennon doctor                                  diagnose problems
+  pennon backup flags.backup                     save a backup
+  pennon export -f flags                         export files for version control
 
 Exit codes: 0 ok, 1 failure, 2 usage, 3 not found, 4 version conflict, 5 no leader or unreachable,
-6 denied, 7 check failed, 8 staler than asked for, 9 outcome unknown, 124 timeout."
+6 denied, 7 check failed, 8 too stale, 9 outcome unknown, 124 timeout."
 )]
 struct Cli {
     #[command(subcommand)]
@@ -82,7 +82,7 @@ struct Cli {
 enum Command {
     /// Run one node of a cluster
     Serve(Box<serve::ServeCommand>),
-    /// Run a whole cluster in this process, with sample flags
+    /// Run a local development cluster with sample flags
     Dev(dev::DevCommand),
     /// Flags: what they are, and switching them on and off
     #[command(subcommand)]
@@ -105,37 +105,37 @@ enum Command {
     /// Tokens: who may do what
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// Certificates, for a cluster that encrypts
+    /// Create TLS certificates
     #[command(subcommand)]
     Tls(tls::TlsCommand),
-    /// Make several changes at once, all or nothing
+    /// Apply a change set atomically
     Change(write::ChangeCommand),
-    /// Write all flags to files, for a repository
+    /// Export the configuration to files for version control
     Export(repository::ExportCommand),
-    /// Show what files say otherwise than the cluster
+    /// Compare local files with the cluster
     Diff(repository::CompareCommand),
-    /// Make the cluster what files say, as one change
+    /// Apply local files to the cluster as one atomic change
     Apply(repository::ApplyCommand),
-    /// Show who changed what, when and why, over all objects
+    /// Show the audit log
     Audit(audit::AuditCommand),
     /// Evaluate a flag for a subject
     Eval(evaluate::EvalCommand),
-    /// Evaluate a flag for a subject and show how that was decided
+    /// Evaluate a flag for a subject and show each step
     Explain(explain::ExplainCommand),
-    /// Show how an environment or a flag is: who has its last change, and who lags behind
+    /// Show which clients have received the last change to an environment or flag
     Status(delivery::StatusCommand),
-    /// Follow the changes in an environment
+    /// Stream changes in an environment
     Watch(watch::WatchCommand),
-    /// The cluster itself
+    /// Show cluster health and manage members
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Say what is wrong, with nodes, the network, a token or applications, and what to do
+    /// Diagnose problems with nodes, the network, tokens and clients
     Doctor(doctor::DoctorCommand),
-    /// Save everything, with its history, to a file; or check such a file
+    /// Back up the configuration and its history, or verify a backup
     Backup(backup::BackupCommand),
-    /// Bring the flags of a backup back into a running cluster, as one change
+    /// Restore a backup into a running cluster as one atomic change
     Restore(backup::RestoreCommand),
-    /// Begin a new cluster from a backup, or from what one node of a lost cluster has left
+    /// Create a new cluster from a backup or a surviving node's data
     Recover(backup::RecoverCommand),
 }
 
@@ -192,10 +192,12 @@ fn run(cli: Cli) -> Result<(), Failure> {
     if is_node {
         runtime.worker_threads(workers());
     }
-    let runtime = runtime
-        .enable_all()
-        .build()
-        .map_err(|why| Failure::new(Exit::Failure, format!("the runtime does not start: {why}")))?;
+    let runtime = runtime.enable_all().build().map_err(|why| {
+        Failure::new(
+            Exit::Failure,
+            format!("cannot start the async runtime: {why}"),
+        )
+    })?;
     let asks = !matches!(
         cli.command,
         Command::Serve(_) | Command::Dev(_) | Command::Tls(_) | Command::Recover(_)

@@ -208,17 +208,17 @@ Examples:
   pennon flag create checkout.new-ui --tag checkout
   pennon flag create search.ranking --type string --variant control=bm25 --variant new=hybrid
 
-A new flag does nothing anywhere until it has a policy: pennon flag enable KEY --env ENV, or
+A new flag is not served until it has a policy: pennon flag enable KEY --env ENV, or
 pennon policy put KEY --env ENV.")]
 pub(crate) struct CreateCommand {
     /// Key of the flag
     key: String,
 
-    /// Type of all its values: boolean, string, number or object
+    /// Value type: boolean, string, number or object
     #[arg(long = "type", value_name = "TYPE", value_parser = parse_type, default_value = "boolean")]
     value_type: ValueType,
 
-    /// Variant and its value; a boolean flag has on=true and off=false unless told otherwise
+    /// Variant and its value; may be repeated. Boolean flags default to on=true and off=false
     #[arg(long = "variant", value_name = "NAME=VALUE")]
     variants: Vec<String>,
 
@@ -226,11 +226,11 @@ pub(crate) struct CreateCommand {
     #[arg(long, value_name = "NAME")]
     off_variant: Option<String>,
 
-    /// What the flag is for
+    /// Description of the flag
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
 
-    /// Tag; may be given several times
+    /// Tag; may be repeated
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,
 
@@ -441,9 +441,8 @@ fn parse_type(word: &str) -> Result<ValueType, String> {
         ValueType::Object,
     ];
     let found = types.into_iter().find(|known| known.as_str() == word);
-    found.ok_or_else(|| {
-        format!("there is no type {word:?}; there are boolean, string, number and object")
-    })
+    found
+        .ok_or_else(|| format!("unknown type {word:?}; expected boolean, string, number or object"))
 }
 
 impl CreateCommand {
@@ -456,7 +455,7 @@ impl CreateCommand {
                 ValueType::String => text.into(),
                 _ => super::document::json(text).map_err(|why| {
                     Failure::usage(format!("--variant {pair:?}: the value is not JSON: {why}"))
-                        .hint("Any text is a value with --type string.")
+                        .hint("For string values, use --type string.")
                 })?,
             };
             variants.insert(name.to_owned(), value);
@@ -474,7 +473,7 @@ impl CreateCommand {
         };
         let Some(first) = first else {
             return Err(Failure::usage(format!(
-                "a {} flag needs its values: --variant NAME=VALUE, at least one",
+                "a {} flag requires at least one --variant NAME=VALUE",
                 self.value_type
             )));
         };

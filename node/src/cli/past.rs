@@ -20,17 +20,17 @@ use super::write::{self, Precondition, ReasonArgs};
 
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
-Without --from: against what the change at --to replaced. Without --to: up to now.
-Without both: the newest change.")]
+--to defaults to the current version, and --from to the version that it replaced.
+With neither option, shows the most recent change.")]
 pub(crate) struct DiffCommand {
     /// Key of the object
     pub(crate) key: String,
 
-    /// Compare from the object as of this version
+    /// Version to compare from
     #[arg(long, value_name = "VERSION")]
     from: Option<Version>,
 
-    /// Compare to the object as of this version
+    /// Version to compare to
     #[arg(long, value_name = "VERSION")]
     to: Option<Version>,
 }
@@ -40,11 +40,11 @@ pub(crate) struct RevertCommand {
     /// Key of the object
     pub(crate) key: String,
 
-    /// Make it what it was as of this version
+    /// Version to revert to
     #[arg(long, value_name = "VERSION")]
     to: Version,
 
-    /// Replace exactly this version
+    /// Fail unless the object is currently at this version
     #[arg(long, value_name = "VERSION")]
     if_version: Option<Version>,
 
@@ -112,7 +112,7 @@ impl RevertCommand {
         let then = as_of(asking, &place, self.to).await;
         let then = then.map_err(|failure| match is_missing(&failure) {
             true => failure.hint(format!(
-                "There is nothing to go back to. To delete it:  {}",
+                "The object did not exist at that version. To delete it:  {}",
                 retry.replacen("revert", "delete", 1)
             )),
             false => failure,
@@ -134,7 +134,7 @@ impl RevertCommand {
 }
 
 fn conflict(failure: Failure, retry: &str) -> Failure {
-    let failure = failure.hint("Somebody changed it meanwhile; nothing was written.");
+    let failure = failure.hint("The object was modified concurrently; nothing was written.");
     match failure.problem()["current_version"].as_u64() {
         None | Some(0) => failure,
         Some(version) => failure.hint(format!(
@@ -173,7 +173,7 @@ async fn replaced(asking: &Asking, place: &Place, to: Option<Version>) -> Result
         }),
         (None, _) => {
             let message = format!(
-                "what the newest change of {} replaced is not kept any more; say with --from what to compare with",
+                "the previous value of {} is no longer retained; choose a version with --from",
                 place.key
             );
             Err(Failure::new(Exit::NotFound, message))
@@ -196,7 +196,7 @@ fn print(asking: &Asking, place: &Place, before: &Side, after: &Side) -> Result<
     }
     let version = |side: &Side| match side.version {
         Some(version) => format!("version {version}"),
-        None => "not there".to_owned(),
+        None => "absent".to_owned(),
     };
     terminal.line(format!(
         "{}  {} -> {}",
@@ -206,7 +206,7 @@ fn print(asking: &Asking, place: &Place, before: &Side, after: &Side) -> Result<
     ))?;
     let lines = differ::lines(old, new);
     match lines.is_empty() {
-        true => terminal.line("nothing differs"),
+        true => terminal.line("no differences"),
         false => print_lines(terminal, "", &lines),
     }
 }

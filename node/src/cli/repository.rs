@@ -44,22 +44,21 @@ const ASKED_MAX: usize = 16;
 Example:
   pennon export -f flags
 
-One JSON file for each flag, policy, segment, environment, application and setting; tokens are
-not among them. A second export into the same directory brings what changed in the cluster since,
-also what is gone there. What you wrote into the files and did not apply yet stays. Where both
-changed the same that is a conflict (exit code 4).")]
+Writes one JSON file per object, except tokens. Exporting into the same directory again merges in
+the cluster's changes, including deletions, and keeps local edits that have not been applied.
+A field changed both locally and in the cluster is a conflict (exit code 4).")]
 pub(crate) struct ExportCommand {
     #[command(flatten)]
     directory: DirectoryArgs,
 
-    /// Replace what the files say otherwise than the cluster, also what was not applied yet
+    /// Overwrite local files, discarding edits that have not been applied
     #[arg(long)]
     force: bool,
 }
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Exit code 7 when something differs.")]
+Exit code 7 if there are differences.")]
 pub(crate) struct CompareCommand {
     #[command(flatten)]
     directory: DirectoryArgs,
@@ -71,13 +70,12 @@ pub(crate) struct CompareCommand {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  pennon apply -f flags                 shows what differs, asks, and applies exactly that
-  pennon apply -f flags --yes --keep    in a pipeline: what somebody switched by hand stays
+  pennon apply -f flags                 preview, confirm and apply
+  pennon apply -f flags --yes --keep    in CI: apply, but keep manual changes
 
-Everything happens at once, at one version, or nothing does. What somebody changed in the cluster
-by hand since the export, and the files say otherwise, is a conflict (exit code 4) unless you say
-which of the two holds. What came from files is none: apply one state of the repository after the
-other, never an older one.")]
+All changes are applied atomically, at one version. Overwriting a manual change made since the
+export is a conflict (exit code 4) unless you pass --keep or --force. Changes made by an earlier
+apply never conflict, so apply revisions in order.")]
 pub(crate) struct ApplyCommand {
     #[command(flatten)]
     directory: DirectoryArgs,
@@ -85,15 +83,15 @@ pub(crate) struct ApplyCommand {
     #[command(flatten)]
     scope: ScopeArgs,
 
-    /// Leave what was changed by hand as it is, and apply the rest
+    /// Keep manual changes made in the cluster, and apply the rest
     #[arg(long, conflicts_with = "force")]
     keep: bool,
 
-    /// Undo what was changed by hand
+    /// Overwrite manual changes made in the cluster
     #[arg(long)]
     force: bool,
 
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(short, long)]
     yes: bool,
 
@@ -103,15 +101,15 @@ pub(crate) struct ApplyCommand {
 
 #[derive(Args, Debug)]
 struct DirectoryArgs {
-    /// Directory of the files
+    /// Configuration directory
     #[arg(short = 'f', long = "files", value_name = "DIR")]
     path: PathBuf,
 }
 
 #[derive(Args, Debug)]
 struct ScopeArgs {
-    /// Also delete what has no file, of the kinds that have files there; environments never. For when
-    /// everything comes from this directory
+    /// Also delete objects that have no file, if their folder has other files. Never deletes
+    /// environments. Use only if this directory is the sole source of configuration
     #[arg(long)]
     prune: bool,
 }
@@ -149,7 +147,7 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
         return Ok(());
     }
     if !command.yes {
-        agree("Apply?", "give --yes to apply, or look with pennon diff")?;
+        agree("Apply?", "use --yes to apply or pennon diff to preview")?;
     }
     let why = command.why.beginning(APPLIED);
     let answer = write::post(&asking, &plan.writes(), &why).await;

@@ -40,12 +40,12 @@ Examples:
       --listen 10.0.0.1:7400 --peer-listen 10.0.0.1:7500 \\
       --join 10.0.0.1:7500,10.0.0.2:7500,10.0.0.3:7500 --expect 3
                                                  one of three; start all with the same --join
-  pennon serve --config /etc/pennon.toml         every option by its name: peer-listen = \"…\"
+  pennon serve --config /etc/pennon.toml         read options from a file: peer-listen = \"…\"
 
-Flags win over the environment, the environment over the file. The first SIGINT or SIGTERM lets
-open requests finish, a second one does not.")]
+Options override environment variables, which override the file. The first SIGINT or SIGTERM lets
+open requests finish; a second one stops the node immediately.")]
 pub(crate) struct ServeCommand {
-    /// File with settings (TOML), by the names of the options below
+    /// TOML settings file; keys are the names of these options
     #[arg(long, env = "PENNON_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
 
@@ -69,7 +69,7 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
     let broken = broken()?;
     start_logging(&settings.log)?;
     if let Some(broken) = broken {
-        tracing::warn!("{VARIABLE}={broken}: this node breaks a promise on purpose");
+        tracing::warn!("{VARIABLE}={broken}: this node runs with an injected bug");
     }
     take_files();
     let mut signals = Signals::take()?;
@@ -106,13 +106,13 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
     let wires = wires(&settings, api, peer)?;
     let node = start(options, settings.data.clone(), wires, hosts).await?;
     tracing::info!(
-        "{} listens: {urls}; data in {}",
+        "{} is listening: {urls}; data in {}",
         settings.name,
         settings.data.display()
     );
     tokio::select! {
         name = signals.next() => {
-            tracing::info!("{name}: finishing open requests; once more to stop at once");
+            tracing::info!("{name}: finishing open requests; signal again to stop immediately");
             signals.unless_impatient(node.shutdown()).await?;
             tracing::info!("{} stopped", settings.name);
             Ok(())
@@ -131,7 +131,7 @@ pub(crate) fn take_files() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(why) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!(%why, "the limit of open files stays as it is");
+        tracing::warn!(%why, "cannot raise the open file limit");
     }
 }
 
@@ -228,8 +228,8 @@ fn wires(settings: &Settings, api: TcpListener, peer: TcpListener) -> Result<Wir
 fn identity(files: &tls::Files, own: Option<&str>) -> Result<Arc<Identity>, Failure> {
     let host = own.map(tls::host_of);
     Identity::read(files.clone(), host).map_err(|why| {
-        let failure = Failure::usage(format!("the certificate of this node: {why}"))
-            .hint("pennon tls create HOST… makes certificates that work together.");
+        let failure = Failure::usage(format!("invalid node certificate: {why}"))
+            .hint("Create a matching CA, certificate and key with pennon tls create HOST…");
         match own {
             Some(own) => failure.hint(format!(
                 "Other nodes reach this one at {own} (--peer-advertise, else --peer-listen)."
@@ -257,8 +257,9 @@ pub(crate) async fn start(
     };
     let name = options.name.clone();
     let started = Node::start_with_hosts(options, surroundings, allowed_hosts).await;
-    let node = started
-        .map_err(|why| Failure::new(Exit::Failure, format!("node {name} does not start: {why}")))?;
+    let node = started.map_err(|why| {
+        Failure::new(Exit::Failure, format!("node {name} failed to start: {why}"))
+    })?;
     for (purpose, identity) in wires.identities {
         let metrics = node.app().metrics().clone();
         tokio::spawn(identity.keep(move |end| metrics.certificate_ends(purpose, end)));
@@ -282,12 +283,11 @@ pub(crate) async fn listen(
             .find(|resolved| !resolved.ip().is_loopback())
     {
         return Err(Failure::usage(format!(
-            "{option} {address} can be reached from other machines ({}), and this node asks for no token: \
-             whoever reaches it may read and change every flag",
+            "{option} {address} is reachable from other machines ({}) without authentication: anyone could read and change every flag",
             open.ip()
         ))
-        .hint("Give it an admin token: openssl rand -hex 32 > FILE, and --admin-token-file FILE on every node.")
-        .hint("Or listen on 127.0.0.1, or say --insecure if the network itself keeps strangers out."));
+        .hint("Create an admin token: openssl rand -hex 32 > FILE, then pass --admin-token-file FILE on every node.")
+        .hint("Alternatively, listen on 127.0.0.1, or pass --insecure on a trusted network."));
     }
     net::listen(&resolved).map_err(|why| cannot_listen(option, address, &why))
 }
@@ -305,16 +305,14 @@ fn cannot_listen(option: &str, address: &str, why: &io::Error) -> Failure {
         .hint(format!("Choose another address with {option}.")),
         io::ErrorKind::AddrNotAvailable => Failure::new(
             Exit::Failure,
-            format!("this machine does not have the address of {address}"),
+            format!("{address} is not an address of this machine"),
         )
-        .hint(format!(
-            "Choose one it has with {option}; ip addr lists them."
-        )),
+        .hint(format!("Choose a local address with {option}.")),
         io::ErrorKind::PermissionDenied => Failure::new(
             Exit::Failure,
-            format!("this user may not listen on {address}: {why}"),
+            format!("not permitted to listen on {address}: {why}"),
         )
-        .hint(format!("Choose a port from 1024 on with {option}.")),
+        .hint(format!("Choose port 1024 or higher with {option}.")),
         _ => Failure::new(
             Exit::Failure,
             format!("cannot listen on {address} ({option}): {why}"),
@@ -375,7 +373,7 @@ pub(crate) fn start_logging(log: &str) -> Result<(), Failure> {
         .with_env_filter(filter)
         .with_writer(io::stderr);
     let set = logging.with_ansi(colour).with_target(false).try_init();
-    set.map_err(|why| Failure::new(Exit::Failure, format!("logging does not start: {why}")))
+    set.map_err(|why| Failure::new(Exit::Failure, format!("cannot initialize logging: {why}")))
 }
 
 impl From<SettingsError> for Failure {

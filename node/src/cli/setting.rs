@@ -80,7 +80,7 @@ async fn get(asking: &Asking, place: &Place) -> Result<(), Failure> {
             let name = asking.terminal.paint(&place.key, Paint::Bold);
             asking
                 .terminal
-                .line(format!("{name}  not set: the defaults hold"))?;
+                .line(format!("{name}  not set: using defaults"))?;
         }
         stored => heading(asking, stored)?,
     }
@@ -91,7 +91,7 @@ async fn get(asking: &Asking, place: &Place) -> Result<(), Failure> {
     let fields = body["effective"].as_object().into_iter().flatten();
     print_rows(
         asking,
-        &["NAME", "IN FORCE", "DEFAULT", "GREATEST", "AT MOST SO MANY"],
+        &["NAME", "EFFECTIVE", "DEFAULT", "MAXIMUM", "DESCRIPTION"],
         fields.map(|(name, value)| {
             let default = &body["default"][name];
             let in_force = match value == default {

@@ -44,7 +44,7 @@ impl Signals {
         tokio::select! {
             () = end => Ok(()),
             name = self.next() => {
-                Err(Failure::new(Exit::Failure, format!("stopped at once by a second {name}; open requests were cut")))
+                Err(Failure::new(Exit::Failure, format!("stopped immediately by a second {name}; open requests were aborted")))
             }
         }
     }

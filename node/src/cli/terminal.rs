@@ -23,12 +23,12 @@ const LAST_COLUMN_MIN: usize = 8;
 /// The format of what a command prints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// For people.
+    /// Human-readable output.
     #[default]
     Table,
-    /// For programs: the answer of the node, indented.
+    /// The node's response as JSON.
     Json,
-    /// The same as YAML.
+    /// The node's response as YAML.
     Yaml,
 }
 
@@ -407,13 +407,18 @@ pub(crate) fn pretty(value: &Value) -> String {
 /// Asks a person; whoever is none has to agree beforehand, and is told how.
 pub(crate) fn agree(question: &str, beforehand: &str) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
-        let text = format!("nobody can be asked here; {beforehand}");
+        let text = format!("cannot prompt for confirmation without a terminal; {beforehand}");
         return Err(Failure::usage(text));
     }
     let mut answer = String::new();
     let asked = write!(io::stderr(), "{question} [y/N] ").and_then(|()| io::stderr().flush());
     let read = asked.and_then(|()| io::stdin().lock().read_line(&mut answer));
-    read.map_err(|why| Failure::new(Exit::Failure, format!("cannot ask: {why}")))?;
+    read.map_err(|why| {
+        Failure::new(
+            Exit::Failure,
+            format!("cannot read the confirmation: {why}"),
+        )
+    })?;
     match answer.trim() {
         "y" | "Y" | "yes" => Ok(()),
         _ => Err(Failure::new(Exit::Failure, "nothing was changed")),

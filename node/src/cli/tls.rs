@@ -31,19 +31,18 @@ const AUTHORITY_YEARS: i64 = 20;
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
-  pennon tls create 10.0.0.1 10.0.0.2 10.0.0.3      one certificate for all three nodes, in ./pennon-tls
-  pennon tls create --dir n4 n4.internal            by an authority of its own; copy ca.pem and ca.key
-                                                    there first to have it signed by the same
+  pennon tls create 10.0.0.1 10.0.0.2 10.0.0.3    one certificate for three nodes, in ./pennon-tls
+  pennon tls create --dir n4 n4.internal          creates a new CA unless n4 has ca.pem and ca.key
 
-Run it again to renew a certificate: the authority stays, and nodes read the new one without a restart.")]
+Run it again to renew a certificate. The CA is reused, and nodes reload without a restart.")]
 pub(crate) enum TlsCommand {
-    /// Make a certificate for nodes, and the authority that signs it unless there is one
+    /// Create a node certificate, and a CA if none exists
     Create(CreateCommand),
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct CreateCommand {
-    /// Names and addresses by which clients and other nodes reach the nodes, without ports
+    /// Host names and IP addresses of the nodes, without ports
     #[arg(required = true, value_name = "HOST")]
     hosts: Vec<String>,
 
@@ -51,7 +50,7 @@ pub(crate) struct CreateCommand {
     #[arg(long, value_name = "DIR", default_value = "pennon-tls")]
     dir: PathBuf,
 
-    /// How long the certificate is valid
+    /// Validity period of the certificate
     #[arg(long, value_name = "DAYS", default_value_t = 730, value_parser = clap::value_parser!(u16).range(1..=7300))]
     days: u16,
 }
@@ -149,17 +148,17 @@ fn create(command: &CreateCommand, terminal: Terminal) -> Result<(), Failure> {
     let (certificate, key, ca) = (path(certificate), path(key), path(&made.ca));
     let hosts: Vec<_> = command.hosts.iter().map(|host| shown(host)).collect();
     let hosts = hosts.join(", ");
-    terminal.line(format!("{certificate} is for {hosts}, until {until}"))?;
+    terminal.line(format!("{certificate} is valid for {hosts}, until {until}"))?;
     if let Some(ca_key) = &made.ca_key {
         terminal.line(format!(
-            "{} signs further ones: keep it safe, nodes do not need it",
+            "{} is the CA key: keep it safe; nodes do not need it",
             path(ca_key)
         ))?;
     }
     let first = command.hosts.first().map_or("", String::as_str);
     terminal.note(format!(
         "\nNodes:   pennon serve --tls-cert {certificate} --tls-key {key} --peer-ca {ca} …\n\
-         People:  pennon --ca-file {ca} --url https://{}:7400 …",
+         Clients: pennon --ca-file {ca} --url https://{}:7400 …",
         url_host(first)
     ));
     Ok(())
@@ -171,7 +170,7 @@ fn check_host(host: &str) -> Result<(), Failure> {
     match is_one {
         true => Ok(()),
         false => Err(Failure::usage(format!(
-            "{} is no host: write a name or an address alone, without a port or https://",
+            "{} is not a valid host: expected a name or IP address, without a port or https://",
             shown(host)
         ))),
     }
@@ -231,10 +230,10 @@ fn check(files: &Files, hosts: &[String]) -> Result<(), Failure> {
         let authority = files.authority.as_deref().unwrap_or(Path::new("ca.pem"));
         Failure::new(
             Exit::Failure,
-            format!("the certificate would not work: {why}"),
+            format!("the certificate failed verification: {why}"),
         )
         .hint(format!(
-            "{} and the key beside it have to be made by pennon tls create; move them away to begin anew.",
+            "{} and its key must come from pennon tls create; move them away to create a new CA.",
             authority.display()
         ))
     };
@@ -255,7 +254,7 @@ fn read_key(key: &Path, ca: &Path) -> Result<KeyPair, Failure> {
     let text = pennon_client::read_text(key).map_err(|why| {
         let (key, ca) = (key.display(), ca.display());
         Failure::new(Exit::Failure, format!("{key} cannot be read: {why}")).hint(format!(
-            "It belongs to {ca} and signs new certificates. Put it there, or use another --dir for a new authority."
+            "The key of {ca} is required to sign certificates. Restore it, or use another --dir for a new CA."
         ))
     })?;
     KeyPair::from_pem(&text)
@@ -288,7 +287,7 @@ fn belong_as(new: &Path, old: &Path) -> Result<(), Failure> {
     given.map_err(|why| {
         let (old, owner) = (old.display(), before.uid());
         Failure::new(Exit::Failure, format!("{old} cannot be replaced: {why}")).hint(format!(
-            "It belongs to the user {owner}: renew it as that user, or as root."
+            "The file is owned by user {owner}: renew it as that user, or as root."
         ))
     })
 }
@@ -303,7 +302,7 @@ fn cannot_write(file: &Path, why: &io::Error) -> Failure {
 fn failed(why: impl std::fmt::Display) -> Failure {
     Failure::new(
         Exit::Failure,
-        format!("the certificate cannot be made: {why}"),
+        format!("cannot create the certificate: {why}"),
     )
 }
 

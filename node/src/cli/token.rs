@@ -21,26 +21,26 @@ use super::write::{Precondition, ReasonArgs, send};
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
-  pennon token create --kind admin > admin.token                the first one: it closes the cluster
+  pennon token create --kind admin > admin.token
   pennon token create --kind server --env production --description \"the shop\" > shop.token
   pennon token create --kind writer --env staging,test
   pennon token revoke k3v9x0q2m5t7
 
-Without any token everybody who reaches a node may do everything. From the first one on every request needs
-one: --token-file or PENNON_TOKEN_FILE here, PENNON_TOKEN in applications.")]
+Creating the first token turns on authentication; until then, anyone has full access.
+Pass a token to the CLI with --token-file or PENNON_TOKEN_FILE, to applications with PENNON_TOKEN.")]
 pub(crate) enum TokenCommand {
-    /// Make a token and print it: the only time that it is shown
+    /// Create a token and print it; it cannot be shown again
     Create(CreateCommand),
-    /// List the tokens, by what each is for
+    /// List tokens
     List,
-    /// Revoke a token: its open streams end, and what it sends is refused
+    /// Revoke a token and close its open streams
     Revoke(RevokeCommand),
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct CreateCommand {
-    /// What it is for: admin, everything; writer, changing flags; server, applications; browser, evaluated
-    /// values and never rules
+    /// Token kind: admin (full access), writer (change flags), server (fetch rules) or browser
+    /// (evaluate only)
     #[arg(long, value_name = "KIND", value_parser = parse_kind)]
     kind: TokenKind,
 
@@ -54,7 +54,7 @@ pub(crate) struct CreateCommand {
     )]
     env: Vec<String>,
 
-    /// Who has it, or what for
+    /// Owner or purpose of the token
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
 
@@ -64,7 +64,7 @@ pub(crate) struct CreateCommand {
 
 #[derive(Args, Debug)]
 pub(crate) struct RevokeCommand {
-    /// Id of the token, or the whole of one that was found somewhere
+    /// Token ID, or the full token
     #[arg(value_name = "TOKEN")]
     id: String, // `token` is what --token gives.
 
@@ -75,7 +75,7 @@ pub(crate) struct RevokeCommand {
 fn parse_kind(word: &str) -> Result<TokenKind, String> {
     TokenKind::from_word(word).ok_or_else(|| {
         let known = TokenKind::ALL.map(TokenKind::as_str).join(", ");
-        format!("there is no kind {word:?}; there are {known}")
+        format!("unknown token kind {word:?}; expected one of {known}")
     })
 }
 
@@ -106,7 +106,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
                 false => asking.terminal.value(&made(&token))?,
             }
             asking.terminal.note(format!(
-                "Keep {}: the cluster may have taken this token, and it is not shown again.",
+                "Keep {}: the token may have been created, and it is not shown again.",
                 token.id()
             ));
             return Err(failure);
@@ -123,14 +123,14 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     }
     asking.terminal.line(token.text())?;
     asking.terminal.note(format!(
-        "{} is {}. It is not shown again; pennon token revoke {} takes it back.",
+        "{} is {}. It is not shown again; to revoke it: pennon token revoke {}",
         token.id(),
         described(&value),
         token.id()
     ));
     if *kind == TokenKind::Admin {
         asking.terminal.note(
-            "The cluster has tokens now: every request needs one, with --token-file or PENNON_TOKEN_FILE.",
+            "Authentication is on: every request needs a token, from --token-file or PENNON_TOKEN_FILE.",
         );
     }
     delivery::report(asking, answer.body())
@@ -155,7 +155,7 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
         .await?;
     let version = found.body()["version"].as_u64().and_then(Version::new);
     let version = version.ok_or_else(|| {
-        let message = format!("the answer about the token {id} has no version");
+        let message = format!("the response for token {id} has no version");
         Failure::new(Exit::Failure, message)
     })?;
     let path = command.why.onto(asking, path);
@@ -166,7 +166,7 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
         return delivery::report(asking, answer.body());
     }
     asking.terminal.line(format!(
-        "{}: revoked at version {}. It was {}; its open streams end now, and whatever shows it is refused.",
+        "{}: revoked at version {}. It was {}; its open streams are closed and further requests are rejected.",
         shown(&id),
         answer.body()["version"],
         described(&found.body()["value"])
@@ -190,7 +190,7 @@ fn described(value: &Value) -> String {
     };
     let kind = text(&value["kind"]);
     let article = if kind == "admin" { "an" } else { "a" };
-    format!("{article} {kind}'s for {place}{what}")
+    format!("{article} {kind} token for {place}{what}")
 }
 
 #[cfg(test)]
@@ -201,12 +201,12 @@ mod tests {
     fn a_token_is_described_in_a_few_words() {
         let described = |value: Value| super::described(&value);
         let shop = json!({"kind": "server", "environments": ["prod"], "description": "the shop"});
-        assert_eq!(described(shop), "a server's for prod (the shop)");
+        assert_eq!(described(shop), "a server token for prod (the shop)");
         assert_eq!(
             described(json!({"kind": "admin"})),
-            "an admin's for everything"
+            "an admin token for everything"
         );
         let all = json!({"kind": "writer", "environments": ["*"]});
-        assert_eq!(described(all), "a writer's for all environments");
+        assert_eq!(described(all), "a writer token for all environments");
     }
 }

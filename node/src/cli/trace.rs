@@ -63,7 +63,7 @@ pub(crate) fn tree<'a>(terminal: &'a Terminal, explanation: &Value) -> Tree<'a> 
     let trace = &explanation["trace"];
     tree.steps(0, list(&trace["steps"]), &explanation["variant"]);
     if trace["truncated"] == true {
-        let text = "… and more steps than are shown; they are part of the decision";
+        let text = "… further steps were evaluated but are not shown";
         tree.line(0, Mark::Neither, text);
     }
     tree
@@ -126,8 +126,8 @@ impl Tree<'_> {
         let accepts: Vec<String> = list(&step["accepts"]).iter().map(name).collect();
         let found = &step["found"];
         let is = match found.as_str() {
-            Some(variant) => format!("it is at {}", word(variant)),
-            None => "it is missing, archived, disabled or cannot be decided".to_owned(),
+            Some(variant) => format!("it serves {}", word(variant)),
+            None => "it is missing, archived, disabled or cannot be evaluated".to_owned(),
         };
         let steps = list(&step["steps"]);
         let above = match steps.is_empty() && found.is_string() {
@@ -178,10 +178,10 @@ impl Tree<'_> {
         let (clause, found) = (&step["clause"], &step["found"]);
         if found.is_null() {
             let either = match clause["negate"] == true && step["outcome"] == "missing" {
-                true => ", so neither this nor the opposite holds",
+                true => ", so the clause fails even when negated",
                 false => "",
             };
-            return format!("the subject has none{either}");
+            return format!("attribute missing{either}");
         }
         let shown = json(found, FOUND_CHARS_MAX);
         if step["outcome"] != "wrong_type" {
@@ -196,7 +196,7 @@ impl Tree<'_> {
             self.not_text.insert(attribute.to_owned(), shown.clone());
         }
         let kind = match found {
-            Value::String(_) => "the text ",
+            Value::String(_) => "the string ",
             Value::Number(_) => "the number ",
             _ => "",
         };
@@ -214,7 +214,7 @@ impl Tree<'_> {
             }
             _ => {
                 let undecided = match step["outcome"] == "undecided" {
-                    true => "  (one of them cannot be decided, and it is in no other)",
+                    true => "  (one segment cannot be evaluated, and no other matches)",
                     false => "",
                 };
                 self.line(depth, mark, format!("{}{undecided}", question(step)));
@@ -258,8 +258,8 @@ impl Tree<'_> {
     fn experiment(&mut self, depth: usize, experiment: &Value) {
         let mark = Mark::of(&experiment["takes_part"]);
         let part = match mark {
-            Mark::No => "takes no part, so the rule is passed over",
-            _ => "takes part",
+            Mark::No => "not enrolled, so the rule is skipped",
+            _ => "enrolled",
         };
         self.line(
             depth,
@@ -336,7 +336,7 @@ impl Tree<'_> {
     fn bucket(&self, what: &str, step: &Value) -> String {
         let by = name(&step["bucket_by"]);
         let Some(number) = step["bucket"].as_u64() else {
-            return format!("no {what}: {by} of the subject is neither text nor a whole number");
+            return format!("no {what}: {by} of the subject is not a string or an integer");
         };
         let by = match by.as_str() {
             "subject_key" => String::new(),
@@ -401,10 +401,10 @@ fn wanted(op: &str) -> Wanted {
     let (not, is_text) = match op {
         "in" => ("no value is of that type", false),
         "lt" | "lte" | "gt" | "gte" => ("not a number", false),
-        "before" | "after" => ("not a time", false),
-        "in_cidr" => ("not an address as text", true),
-        op if op.starts_with("semver_") => ("not a version as text", true),
-        _ => ("not text", true),
+        "before" | "after" => ("not a timestamp", false),
+        "in_cidr" => ("not an IP address string", true),
+        op if op.starts_with("semver_") => ("not a version string", true),
+        _ => ("not a string", true),
     };
     Wanted { not, is_text }
 }
@@ -420,13 +420,13 @@ fn membership(segment: &Value) -> String {
             None => "by a rule".to_owned(),
         },
         (Some("nothing"), _) => match rules.is_empty() {
-            true => "not listed there".to_owned(),
-            false => "not listed there, and no rule takes it in".to_owned(),
+            true => "not listed".to_owned(),
+            false => "not listed, and no rule matches".to_owned(),
         },
         (Some("seen_before"), Some(true)) => "yes, see above".to_owned(),
         (Some("seen_before"), _) => "no, see above".to_owned(),
         (Some("undecidable") | None, _) => {
-            "this cannot be decided: the segment is missing or not sound".to_owned()
+            "cannot be evaluated: the segment is missing or invalid".to_owned()
         }
         (Some(other), _) => word(other),
     }
@@ -547,7 +547,7 @@ mod tests {
             of_steps(json!([{"step": "default", "rollout": rollout}])),
             [
                 "✓ default serves on",
-                "  · no bucket: team of the subject is neither text nor a whole number; so the fallback variant is served",
+                "  · no bucket: team of the subject is not a string or an integer; so the fallback variant is served",
                 "    · v0     5%  [0, 10)",
                 "    ✓ v1     5%  [10, 20)",
             ]
@@ -572,12 +572,12 @@ mod tests {
         assert_eq!(
             of_clause(step),
             [
-                "  ✗ not in segment a, b  (one of them cannot be decided, and it is in no other)",
+                "  ✗ not in segment a, b  (one segment cannot be evaluated, and no other matches)",
                 "    ✗ segment excluded  (excluded by its key)",
-                "    ✗ segment nothing  (not listed there)",
+                "    ✗ segment nothing  (not listed)",
                 "    ✓ segment seen_before  (yes, see above)",
                 "    ✗ segment seen_before  (no, see above)",
-                "    · segment undecidable  (this cannot be decided: the segment is missing or not sound)",
+                "    · segment undecidable  (cannot be evaluated: the segment is missing or invalid)",
             ]
         );
     }
@@ -602,14 +602,14 @@ mod tests {
                 exists(false),
                 "no_match",
                 false,
-                "✗ a exists  (the subject has none)",
+                "✗ a exists  (attribute missing)",
             ),
             (
                 Value::Null,
                 exists(true),
                 "no_match",
                 true,
-                "✓ a does not exist  (the subject has none)",
+                "✓ a does not exist  (attribute missing)",
             ),
             (
                 json!([1.5, "x", true]),
@@ -623,7 +623,7 @@ mod tests {
                 json!({"attribute": "a", "op": "before", "values": ["2026-01-01T00:00:00Z"]}),
                 "wrong_type",
                 false,
-                "✗ a before \"2026-01-01T00:00:00Z\"  (it is the text \"soon\", wrong type: not a time)",
+                "✗ a before \"2026-01-01T00:00:00Z\"  (it is the string \"soon\", wrong type: not a timestamp)",
             ),
             (
                 json!(true),
@@ -673,10 +673,10 @@ mod tests {
         assert_eq!(
             lines,
             [
-                "✓ prerequisite f at a, b  (it is at a, see above)",
-                "✗ prerequisite g at a  (it is missing, archived, disabled or cannot be decided): serves the off variant",
+                "✓ prerequisite f at a, b  (it serves a, see above)",
+                "✗ prerequisite g at a  (it is missing, archived, disabled or cannot be evaluated): serves the off variant",
                 "· {\"step\":\"oracle\"}",
-                "· … and more steps than are shown; they are part of the decision",
+                "· … further steps were evaluated but are not shown",
             ]
         );
     }

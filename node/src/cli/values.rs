@@ -15,7 +15,7 @@ use super::terminal::{Terminal, shown};
 #[derive(Args, Clone, Debug)]
 #[group(required = true, multiple = false)]
 pub(crate) struct InputArgs {
-    /// File that holds the value as JSON or YAML, or the output of get; - for stdin
+    /// JSON or YAML file with the value, or with the output of get; - for stdin
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
 
@@ -30,22 +30,22 @@ impl InputArgs {
         match (&self.file, &self.value) {
             (Some(file), _) => read_file(file).and_then(without_envelope),
             (None, Some(text)) => parse("--value", text).and_then(without_envelope),
-            (None, None) => Err(Failure::usage("give the value with --file or --value")),
+            (None, None) => Err(Failure::usage("provide the value with --file or --value")),
         }
     }
 }
 
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct AttributeArgs {
-    /// Attribute of the subject; true, false and numbers are taken as such, all else as text
+    /// Subject attribute; parsed as a boolean or number if possible, otherwise a string
     #[arg(short = 'a', long = "attr", value_name = "NAME=VALUE")]
     plain: Vec<String>,
 
-    /// Attribute that is text, whatever it looks like
+    /// Subject attribute, always a string
     #[arg(long = "attr-str", value_name = "NAME=TEXT")]
     text: Vec<String>,
 
-    /// Attribute as JSON, for lists and objects
+    /// Subject attribute as JSON, for lists and objects
     #[arg(long = "attr-json", value_name = "NAME=JSON")]
     json: Vec<String>,
 }

@@ -135,7 +135,7 @@ fn show_status(asking: &Asking, before: &Status, now: &Status) -> Result<(), Fai
             asking,
             "disconnected",
             now,
-            &format!("{}; trying again", shown(&why)),
+            &format!("{}; retrying", shown(&why)),
         )?;
     }
     if !before.is_connected() && now.is_connected() {
@@ -146,7 +146,7 @@ fn show_status(asking: &Asking, before: &Status, now: &Status) -> Result<(), Fai
             asking,
             "stale",
             now,
-            "nobody confirms that nothing newer exists",
+            "the node cannot confirm that this is the latest version",
         ),
         (false, true) => say(asking, "fresh", now, "again"),
         _ => Ok(()),

@@ -45,15 +45,15 @@ pub(crate) struct PutCommand {
 #[derive(Args, Clone, Debug)]
 #[group(multiple = false)]
 struct PutPrecondition {
-    /// Replace exactly this version
+    /// Fail unless the object is currently at this version
     #[arg(long, value_name = "VERSION")]
     if_version: Option<Version>,
 
-    /// Create; refused when it exists
+    /// Fail if the object already exists
     #[arg(long)]
     create: bool,
 
-    /// Create or replace whatever is there, somebody else's newest change included
+    /// Skip the version check, overwriting any concurrent change
     #[arg(long)]
     force: bool,
 }
@@ -63,11 +63,11 @@ pub(crate) struct DeleteCommand {
     /// Key of the object
     pub(crate) key: String,
 
-    /// Delete exactly this version
+    /// Fail unless the object is currently at this version
     #[arg(long, value_name = "VERSION", conflicts_with = "force")]
     if_version: Option<Version>,
 
-    /// Delete whatever is there, somebody else's newest change included
+    /// Skip the version check, discarding any concurrent change
     #[arg(long)]
     force: bool,
 
@@ -77,12 +77,12 @@ pub(crate) struct DeleteCommand {
 
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct ReasonArgs {
-    /// Why, for the history
+    /// Reason to record in the audit log
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
 
-    /// What to wait for: committed; applied, every node has it; delivered, every connected
-    /// application has said so. Exit code 7 when that is not complete in time (--timeout)
+    /// Wait until the write is committed, applied (on every node) or delivered (to every connected
+    /// client). Exits with 7 if it is not applied or delivered within --timeout
     #[arg(
         long,
         value_enum,
@@ -107,10 +107,10 @@ enum Ack {
 The file is a JSON list:
   [{\"op\":\"put\", \"kind\":\"flag\", \"key\":\"a\", \"value\":{…}, \"expected_version\":0},
    {\"op\":\"delete\", \"kind\":\"policy\", \"environment\":\"production\", \"key\":\"b\"}]
-Kinds: flag, environment, policy, segment, setting, application. expected_version: 0 when it must
-not exist, left out when anything will do. Either all of it happens, at one version, or nothing.")]
+Set expected_version to 0 if the object must not exist, or omit it to skip the version check.
+All writes are applied atomically, at one version. Full format: pennon schema change-set")]
 pub(crate) struct ChangeCommand {
-    /// File that holds the change set as JSON or YAML; - for stdin
+    /// JSON or YAML file with the change set; - for stdin
     #[arg(short, long, value_name = "FILE")]
     file: PathBuf,
 
@@ -169,8 +169,8 @@ impl DeleteCommand {
         let answer = send(asking, Method::DELETE, path, Some(&precondition), None).await;
         let answer = answer.map_err(|failure| again(failure, retry, "delete"))?;
         report(asking, &place.key, &answer, |versions| match versions {
-            (Some(previous), new) => format!("deleted, version {previous} -> gone at {new}"),
-            (None, new) => format!("was not there, at version {new}"),
+            (Some(previous), new) => format!("deleted, version {previous} -> {new}"),
+            (None, new) => format!("did not exist at version {new}"),
         })
     }
 }
@@ -211,7 +211,7 @@ pub(crate) async fn put(
         }
     }?;
     report(asking, &place.key, &answer, |versions| match versions {
-        (Some(previous), new) if previous == new => format!("is so already, version {new}"),
+        (Some(previous), new) if previous == new => format!("unchanged, version {new}"),
         (Some(previous), new) => format!("version {previous} -> {new}"),
         (None, new) => format!("created at version {new}"),
     })
@@ -241,7 +241,7 @@ async fn version_of(asking: &Asking, place: &Place) -> Result<Version, Failure> 
         .await?;
     let version = answer.body()["version"].as_u64().and_then(Version::new);
     version.ok_or_else(|| {
-        let message = format!("the answer about {} has no version", place.key);
+        let message = format!("the response for {} has no version", place.key);
         Failure::new(Exit::Failure, message)
     })
 }
@@ -273,7 +273,7 @@ pub(crate) async fn switch(
     let place = shown(environment);
     report(asking, flag, &answer, |versions| match versions {
         (Some(previous), new) if previous == new => {
-            format!("was {state} in {place} already, version {new}")
+            format!("already {state} in {place}, version {new}")
         }
         (Some(previous), new) => format!("{state} in {place}, version {previous} -> {new}"),
         (None, new) => format!("{state} in {place}, policy created at version {new}"),
@@ -295,7 +295,7 @@ async fn serves(asking: &Asking, environment: &str, flag: &str) {
     let variant = policy.body()["value"]["default"]["variant"].as_str();
     let (flag, place) = (shown(flag), shown(environment));
     asking.terminal.note(format!(
-        "everybody gets {}. To serve something else, or some people:\n  \
+        "every subject gets {}. To change the variant or add targeting rules:\n  \
          pennon policy put {flag} --env {place} --value '{{\"enabled\": true, \"default\": {{\"variant\": \"…\"}}}}'",
         shown(variant.unwrap_or("?"))
     ));
@@ -402,7 +402,7 @@ fn again(failure: Failure, retry: &str, verb: &str) -> Failure {
         None | Some(0) if verb == "delete" => failure,
         None | Some(0) => failure.hint(format!("To create it:  {retry} --create …")),
         Some(version) => failure
-            .hint(format!("Look at it:    {}", retry.replacen(verb, "get", 1)))
+            .hint(format!("Review it:     {}", retry.replacen(verb, "get", 1)))
             .hint(format!(
                 "Then, to {verb} that version:  {retry} --if-version {version} …"
             )),

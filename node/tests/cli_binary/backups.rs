@@ -65,7 +65,7 @@ fn a_backup_is_taken_checked_and_restored() {
     assert!(done.out.contains(counts), "{}", done.out);
     node.run("flag get other").exits(3);
     let again = node.run_with("restore --yes", &[name]).exits(0);
-    assert!(again.out.contains("nothing differs"), "{}", again.out);
+    assert!(again.out.contains("no differences"), "{}", again.out);
 
     flip_a_byte(&file);
     for command in ["backup verify", "restore --dry-run"] {
@@ -78,11 +78,11 @@ fn a_backup_is_taken_checked_and_restored() {
     let nothing = directory.path().join("gone");
     node.run_with("restore --yes", &[nothing.to_str().unwrap()])
         .exits(3)
-        .complains("there is no file");
+        .complains("file not found");
     std::fs::write(&file, "hello").unwrap();
     node.run_with("backup verify", &[name])
         .exits(7)
-        .complains("is no backup");
+        .complains("is not a Pennon backup");
 }
 
 #[test]

@@ -65,14 +65,14 @@ fn objects_are_created_listed_replaced_and_deleted() {
     node.run("env list").exits(0).prints("prod");
     node.run("policy delete web/new:ui --env prod").exits(0);
     node.run("flag delete web/new:ui").exits(0);
-    node.run("flag list").exits(0).complains("nothing here yet");
+    node.run("flag list").exits(0).complains("no results");
     node.run("env delete prod").exits(0);
 }
 
 #[test]
 fn applications_are_objects_like_any_other() {
     let node = Single::with_flag();
-    node.run("app list").exits(0).complains("nothing here yet");
+    node.run("app list").exits(0).complains("no results");
     let put = |more: &str, value: &str| {
         node.run_with(&format!("app put shop/web {more} --value"), &[value])
     };
@@ -104,7 +104,7 @@ fn limits_are_shown_whether_set_or_not() {
     node.run("setting list").exits(0).prints("defaults");
     node.run("setting get limits")
         .exits(0)
-        .prints("not set: the defaults hold")
+        .prints("not set: using defaults")
         .prints("variant_value_bytes")
         .prints("rules of a policy or segment");
     let put = |more: &str, value: &str| {
@@ -153,7 +153,7 @@ fn a_new_cluster_says_how_to_get_an_environment() {
     let serves = "--value '{\"enabled\": true, \"default\": {\"variant\": \"…\"}}'";
     node.run("flag enable f --env prod")
         .exits(0)
-        .complains("everybody gets on.")
+        .complains("every subject gets on.")
         .complains(&format!("pennon policy put f --env prod {serves}"));
     node.run("eval f --env prod --subject u")
         .exits(0)
@@ -167,7 +167,7 @@ fn a_new_cluster_says_how_to_get_an_environment() {
         .exits(0);
     node.run("flag enable g --env prod")
         .exits(0)
-        .complains("everybody gets b.");
+        .complains("every subject gets b.");
 }
 
 #[test]
@@ -480,7 +480,7 @@ fn watch_shows_changes_as_they_happen_also_after_a_reconnect() {
     program.says("\"connected\"");
     let switch = "flag disable web/new:ui --env prod --ack delivered";
     let told = node.run(switch).exits(0).prints("delivered to all: 2");
-    assert!(!told.out.contains("cannot name"), "{}", told.out);
+    assert!(!told.out.contains("may have untracked"), "{}", told.out);
     people.says("web/new:ui disabled");
     program.says("\"disabled\"");
     node.run("flag create second --type boolean").exits(0);
@@ -488,7 +488,7 @@ fn watch_shows_changes_as_they_happen_also_after_a_reconnect() {
     people.says("second added");
     // Both have asked what had changed, beside their streams.
     let told = node.run(switch).exits(0).prints("delivered to all: 2");
-    assert!(!told.out.contains("cannot name"), "{}", told.out);
+    assert!(!told.out.contains("may have untracked"), "{}", told.out);
     let node = node.restart();
     people.says("disconnected");
     people.says("connected: again");
@@ -600,7 +600,7 @@ fn a_kill_switch_says_who_has_it_and_who_has_not() {
         .prints("enabled")
         .prints("delivered to 0 of 1 application")
         .prints("silent")
-        .prints("nobody acts on an older state");
+        .prints("every client is up to date or reports STALE");
     assert!(told.err.is_empty(), "the write stands: {}", told.err);
     let json = node
         .run("status web/new:ui --env prod -o json")

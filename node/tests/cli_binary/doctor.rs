@@ -28,11 +28,11 @@ fn a_single_node_that_is_well_has_nothing_bad() {
     let node = Single::with_flag();
     let said = node.run("doctor").exits(0);
     let said = said
-        .prints("n1 answers, in ")
+        .prints("n1 responds in ")
         .prints("the cluster is healthy");
-    said.prints("environment prod: no application is connected")
-        .prints("a single node has all votes")
-        .prints("nothing is bad; worth a look: 1\n");
+    said.prints("environment prod: no named application is connected")
+        .prints("there is only 1 voter")
+        .prints("no failed checks; warnings: 1\n");
     let said = node.run("doctor -o json").exits(0).json();
     assert_eq!(said["overall"], "warning");
     assert_eq!(found(&said, "member", Some("n1"))["state"], "good");
@@ -46,7 +46,7 @@ fn a_single_node_that_is_well_has_nothing_bad() {
 
     node.run("doctor --env pord")
         .exits(7)
-        .prints("environment pord: there is none of this name");
+        .prints("environment pord: not found");
 }
 
 #[test]
@@ -58,15 +58,15 @@ fn an_application_that_has_stopped_is_named() {
     eventually("a look at who is connected", || {
         let said = node.run("doctor").exits(0);
         said.out
-            .contains("the application that is connected has version")
+            .contains("the connected application has version")
             .then_some(())
     });
     watching.signal("STOP");
     node.run("flag disable web/new:ui --env prod").exits(0);
     node.run("doctor")
         .exits(7)
-        .prints("has not arrived at watch-")
-        .prints("-> What they log says why");
+        .prints("has not reached watch-")
+        .prints("-> Check their logs");
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_node_that_died_is_named_and_so_is_a_lost_majority() {
         dead["text"]
             .as_str()
             .unwrap()
-            .contains("nobody listens there")
+            .contains("connection refused")
     );
     assert!(
         dead["todo"]
@@ -120,7 +120,7 @@ fn a_node_that_died_is_named_and_so_is_a_lost_majority() {
         .exits(7)
         .prints("no quorum: 1 of 3 voters answer")
         .prints("pennon recover --help")
-        .prints("bad      n2: it answers neither the others nor this machine");
+        .prints("bad      n2: unreachable from its peers and from this machine");
     drop(first);
 }
 
@@ -129,13 +129,13 @@ fn an_address_of_another_cluster_is_told() {
     let (one, other) = (Single::start(), Single::start());
     let urls = format!("{},{}", one.url, other.url);
     let wrong = format!(
-        "bad      {} is of another cluster than {}",
+        "bad      {} belongs to a different cluster than {}",
         other.url, one.url
     );
     doctor(&urls, &[])
         .exits(7)
         .prints(&wrong)
-        .prints("-> Take one of the two out");
+        .prints("-> Remove one of them");
 }
 
 #[test]
@@ -145,10 +145,10 @@ fn where_nobody_is_that_is_what_it_says() {
     doctor(&urls, &[])
         .exits(5)
         .prints(&format!(
-            "bad      http://{}: nobody listens there",
+            "bad      http://{}: connection refused",
             nobody.address
         ))
-        .prints("bad      http://nobody.invalid:7400: its name is not known here");
+        .prints("bad      http://nobody.invalid:7400: cannot resolve the host name");
     let said = doctor(&urls, &["-o", "json"]).exits(5).json();
     assert_eq!(said["overall"], "bad");
 }
@@ -166,10 +166,8 @@ fn who_never_answers_is_not_waited_for_longer_than_the_timeout() {
         "{:?}",
         began.elapsed()
     );
-    said.prints(&format!(
-        "{silent}: something listens there, and does not answer in time"
-    ))
-    .prints("the cluster is healthy");
+    said.prints(&format!("{silent}: connected, but the request timed out"))
+        .prints("the cluster is healthy");
 }
 
 /// An address that a node names may be anybody's. (I12)
@@ -220,26 +218,26 @@ fn a_token_that_may_do_little_is_enough_to_look() {
 
     by(&admin, "doctor")
         .exits(0)
-        .prints("the token may do everything");
+        .prints("the token has admin access");
     let said = by(server, "doctor").exits(0);
     said.prints("a server's for prod\n")
-        .prints("unknown  who asks may not see how the cluster is")
+        .prints("unknown  not authorized to read the cluster status")
         .prints("good     n1: ready")
         .prints("pennon doctor --env ENV");
     by(server, "doctor --env prod")
         .exits(0)
-        .prints("an application with this token gets its flags");
+        .prints("this token can fetch flags");
     by(server, "doctor --env staging")
         .exits(7)
-        .prints("environment staging: an application with this token gets no flags");
+        .prints("environment staging: this token cannot fetch flags");
     by("", "doctor")
         .exits(0)
-        .prints("the cluster wants a token, and none was given");
+        .prints("the cluster requires a token, but none was provided");
 
     by(&admin, &format!("token revoke {server}")).exits(0);
     by(server, "doctor --env prod")
         .exits(7)
-        .prints("the token is refused: there is no such token");
+        .prints("the token was rejected: there is no such token");
 }
 
 #[test]
@@ -266,18 +264,18 @@ fn encryption_that_one_side_does_not_expect_is_told() {
 
     let ca = file("ca.pem");
     let said = doctor(url, &["--ca-file", &ca]).exits(0);
-    said.prints("n1: leads, ready");
+    said.prints("n1: leader, ready");
     doctor(url, &[])
         .exits(5)
-        .prints("its certificate is not trusted")
+        .prints("the server certificate is not trusted")
         .prints("--ca-file");
     let plain = url.replace("https:", "http:");
     doctor(&plain, &[])
         .exits(5)
-        .prints("what listens there encrypts");
+        .prints("the server requires TLS");
     let open = Single::start();
     let encrypted = open.url.replace("http:", "https:");
     doctor(&encrypted, &["--ca-file", &ca])
         .exits(5)
-        .prints("does not encrypt");
+        .prints("does not use TLS");
 }

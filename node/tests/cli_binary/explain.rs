@@ -105,9 +105,9 @@ fn the_answer_comes_first_then_everything_on_the_way_to_it() {
     shows(
         &said,
         r#"
-  ✓ prerequisite gate at on  (it is at on)
+  ✓ prerequisite gate at on  (it serves on)
     ✗ rule 1 gold
-      ✗ plan in "gold"  (the subject has none)
+      ✗ plan in "gold"  (attribute missing)
     ✓ default serves on
   · target: none for this subject
   ✗ rule 1 inside
@@ -116,14 +116,14 @@ fn the_answer_comes_first_then_everything_on_the_way_to_it() {
         ✓ in segment staff  (by rule 1)
           ✓ rule 1
             ✓ ip in_cidr "10.0.0.0/8", "2001:db8::/32"  (it is "10.1.2.3")
-    ✗ app semver_gte "2.3.0"  (it is the number 2.1, wrong type: not a version as text)
+    ✗ app semver_gte "2.3.0"  (it is the number 2.1, wrong type: not a version string)
   ✗ rule 2
-    ✗ code in "C10", "C11", "C12", "C13", "C14", "C15", "C16", "C17", … and 22 more  (the subject has none)
+    ✗ code in "C10", "C11", "C12", "C13", "C14", "C15", "C16", "C17", … and 22 more  (attribute missing)
   ✓ rule 3 test: serves old
     ✓ not country in "US"  (it is "DE")
     ✓ signed_up after "2020-01-01T00:00:00Z"  (it is "2024-06-01T10:00:00Z")
-    ✓ experiment form-test  (takes part)
-      ✓ not in the holdout held  (not listed there, and no rule takes it in)
+    ✓ experiment form-test  (enrolled)
+      ✓ not in the holdout held  (not listed, and no rule matches)
         ✗ rule 1, without clauses
           ✗ share [0, 5): bucket 20 of 100 = murmur3-v1("helduser-42")
       ✓ layer checkout, slots [0, 9000): slot 3082 of 10000 = murmur3-v1("layer=checkoutuser-42")
@@ -149,7 +149,7 @@ fn each_way_of_deciding_ends_the_tree() {
     shows(
         &explain("u", "-a plan=gold"),
         r#"
-  ✗ prerequisite gate at on  (it is at off): serves the off variant
+  ✗ prerequisite gate at on  (it serves off): serves the off variant
     ✓ rule 1 gold: serves off
       ✓ plan in "gold"  (it is "gold")
 "#,
@@ -157,9 +157,9 @@ fn each_way_of_deciding_ends_the_tree() {
     shows(
         &explain("alice", ""),
         "
-  ✓ prerequisite gate at on  (it is at on)
+  ✓ prerequisite gate at on  (it serves on)
     ✗ rule 1 gold
-      ✗ plan in \"gold\"  (the subject has none)
+      ✗ plan in \"gold\"  (attribute missing)
     ✓ default serves on
   ✓ target: serves own to this subject
 ",
@@ -174,7 +174,7 @@ fn each_way_of_deciding_ends_the_tree() {
     }
     let missing = explain("u", "").out;
     let part =
-        "✗ not country in \"US\"  (the subject has none, so neither this nor the opposite holds)";
+        "✗ not country in \"US\"  (attribute missing, so the clause fails even when negated)";
     assert!(missing.contains(part), "{missing}");
 
     node.run("flag disable form --env prod").exits(0);
@@ -231,7 +231,7 @@ fn what_does_not_exist_is_3_and_what_was_meant_is_offered() {
             ("web/new:iu --env prod", "Did you mean web/new:ui?"),
             ("fomr --env prod", "Did you mean form?"),
             ("form --env prdo", "Did you mean --env prod?"),
-            ("form --env elsewhere", "Environments here: prod"),
+            ("form --env elsewhere", "Available environments: prod"),
             ("bare --env prod", "no policy in prod"),
             ("attic --env prod", "attic is archived"),
             ("payments --env prod", "there is no flag payments"),
@@ -253,7 +253,7 @@ fn what_does_not_exist_is_3_and_what_was_meant_is_offered() {
         ("web/new:iu --env prod", "Did you mean web/new:ui?"),
         ("form --env prdo", "Did you mean --env prod?"),
         ("--env prdo", "Did you mean --env prod?"),
-        ("--env elsewhere", "Environments here: prod"),
+        ("--env elsewhere", "Available environments: prod"),
     ] {
         let said = node.run(&format!("status {line}")).exits(3).err;
         assert!(said.contains(says), "{says:?} is not in: {said}");
@@ -266,7 +266,7 @@ fn what_does_not_exist_is_3_and_what_was_meant_is_offered() {
         ("flag enable form --env prdo", "Did you mean --env prod?"),
         (
             "flag disable form --env elsewhere",
-            "Environments here: prod",
+            "Available environments: prod",
         ),
         ("flag get fomr", "Did you mean form?"),
         ("policy get fomr --env prod", "Did you mean form?"),
@@ -291,7 +291,7 @@ fn a_question_that_nobody_answers_is_never_an_unknown_outcome() {
         let args = "explain f --env prod --subject u --timeout 300ms".split(' ');
         run(&args.collect::<Vec<_>>(), &[("PENNON_URL", url)])
     };
-    let said = explain(&url).exits(124).complains("in time");
+    let said = explain(&url).exits(124).complains("timed out");
     assert!(!said.err.contains("happened"), "{}", said.err);
     explain(&gone).exits(5).complains("pennon dev");
 

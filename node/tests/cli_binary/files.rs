@@ -48,7 +48,7 @@ const BOOLEAN: &str =
 #[test]
 fn files_are_reviewed_and_applied_as_one_change() {
     let here = Repository::new();
-    here.run("diff").exits(0).prints("nothing differs: 3");
+    here.run("diff").exits(0).prints("no differences: 3");
     here.edit(POLICY, r#""variant": "off""#, r#""variant": "on""#);
     here.write("flags/second.json", BOOLEAN);
     here.write(
@@ -59,7 +59,7 @@ fn files_are_reviewed_and_applied_as_one_change() {
     let seen = seen
         .prints(r#"-     "variant": "off""#)
         .prints(r#"+     "variant": "on""#);
-    seen.prints("2 to create, 1 to change, 0 to delete; 2 as the files say");
+    seen.prints("2 to create, 1 to change, 0 to delete; 2 unchanged");
     // Nobody is there to be asked.
     here.run("apply").exits(2).complains("--yes");
     here.run("diff").exits(7);
@@ -124,7 +124,7 @@ fn a_flag_that_somebody_switched_off_is_not_switched_on_by_files() {
         .exits(0)
         .prints("0 to create, 1 to change");
     assert_eq!(policy()["enabled"], true);
-    here.run("apply --yes").exits(0).prints("nothing differs");
+    here.run("apply --yes").exits(0).prints("no differences");
 
     // An export brings it into the file, and whoever puts the file back undoes nothing.
     let before = std::fs::read_to_string(here.path(POLICY)).unwrap();
@@ -183,7 +183,7 @@ fn an_export_brings_what_changed_and_leaves_what_was_written() {
     here.run("export")
         .exits(0)
         .prints("1 file written, 1 removed");
-    here.run("diff").exits(0).prints("nothing differs");
+    here.run("diff").exits(0).prints("no differences");
 
     // Somebody writes that it is to be off; meanwhile it was off and on again, and an export does not hide that.
     here.edit(POLICY, r#""enabled": true"#, r#""enabled": false"#);
@@ -288,7 +288,7 @@ fn what_has_no_file_is_deleted_only_when_asked_for() {
     here.run("diff")
         .exits(0)
         .prints("1 without a file (--prune deletes them)");
-    here.run("apply --yes").exits(0).prints("nothing differs");
+    here.run("apply --yes").exits(0).prints("no differences");
     // Made by hand after the export; and needed where the files say nothing.
     here.run("apply --yes --prune")
         .exits(4)

@@ -64,12 +64,12 @@ fn a_diff_shows_what_a_change_did() {
     );
     node.run(&format!("segment diff beta --env prod --from {second}"))
         .exits(0)
-        .prints("nothing differs");
+        .prints("no differences");
     // A deletion.
     node.run("segment delete beta --env prod").exits(0);
     node.run("segment diff beta --env prod")
         .exits(0)
-        .prints(&format!("version {second} -> not there"))
+        .prints(&format!("version {second} -> absent"))
         .prints("-     \"bob\"");
     for line in [
         "segment diff nothing --env prod".to_owned(),
@@ -83,7 +83,7 @@ fn a_diff_shows_what_a_change_did() {
         "flag diff web/new:ui",
         "policy diff web/new:ui --env prod",
     ] {
-        node.run(line).exits(0).prints("not there -> version");
+        node.run(line).exits(0).prints("absent -> version");
     }
     node.run("env history prod").exits(0).prints("tester");
 }

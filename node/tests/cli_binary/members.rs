@@ -98,12 +98,12 @@ fn a_node_is_added_leads_and_takes_the_place_of_one_that_died() {
     places
         .run("cluster add n4")
         .exits(0)
-        .prints("n4 has a vote");
+        .prints("n4 is now a voter");
     assert_eq!(voters(&places), ["n1", "n2", "n3", "n4"]);
     places
         .run("cluster transfer-leader n4")
         .exits(0)
-        .prints("n4 leads");
+        .prints("n4 is now the leader");
     assert_eq!(places.leader(), "n4");
     places
         .run("cluster transfer-leader n9")
@@ -123,7 +123,7 @@ fn a_node_is_added_leads_and_takes_the_place_of_one_that_died() {
         .complains("itself");
     let replaced = places.run("cluster replace n4 n5").exits(0);
     assert!(
-        replaced.out.contains("n5 has a vote") && replaced.out.contains("n4 is no member"),
+        replaced.out.contains("n5 is now a voter") && replaced.out.contains("n4 was removed"),
         "{}",
         replaced.out
     );

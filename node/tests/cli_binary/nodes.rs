@@ -102,7 +102,7 @@ fn breaking_a_promise_on_purpose_is_for_debug_builds() {
     let asked = [("PENNON_BREAK", "local-reads")];
     if cfg!(debug_assertions) {
         let mut broken = Process::start(&serve(&data, &["--log", "warn"]), &asked);
-        broken.says("PENNON_BREAK=local-reads: this node breaks a promise on purpose");
+        broken.says("PENNON_BREAK=local-reads: this node runs with an injected bug");
     } else {
         run(&serve(&data, &[]), &asked)
             .exits(2)
@@ -236,7 +236,7 @@ fn three_nodes_say_what_they_wait_for_form_a_cluster_and_a_dead_one_shows() {
     status(1)
         .exits(0)
         .prints("healthy")
-        .prints("one node may fail")
+        .prints("tolerates 1 node failure")
         .prints("n3");
     third.signal("KILL");
     assert_eq!(third.ended(), None);
@@ -317,7 +317,7 @@ fn a_dev_cluster_has_flags_and_keeps_everything() {
     let url = format!("http://127.0.0.1:{}", base + 1);
     let ask = |args: &[&str]| run(args, &[("PENNON_URL", &url), ("PENNON_ENV", "production")]);
     let mut cluster = dev(&ports);
-    cluster.says("Ctrl-C stops it");
+    cluster.says("Ctrl-C to stop");
     let screen = cluster.out();
     for part in [
         "checkout.new-ui",
@@ -368,9 +368,9 @@ fn a_dev_cluster_has_flags_and_keeps_everything() {
     assert!(refused.err().contains("--nodes 3"), "{}", refused.err());
 
     let mut again = dev(&[]);
-    again.says("Ctrl-C stops it");
+    again.says("Ctrl-C to stop");
     assert!(
-        !again.out().contains("The cluster was new"),
+        !again.out().contains("Loaded sample flags"),
         "{}",
         again.out()
     );
@@ -412,7 +412,7 @@ fn a_dev_cluster_may_be_empty_and_of_one() {
     let program = directory.path().join("pennon");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_pennon"), &program).unwrap();
     let mut cluster = Process::start_program(&program, directory.path(), &args, &[]);
-    cluster.says("Ctrl-C stops it");
+    cluster.says("Ctrl-C to stop");
     let url = format!("http://127.0.0.1:{port}");
     assert_eq!(
         run(&["flag", "list", "-o", "json", "--url", &url], &[]).json()["items"],

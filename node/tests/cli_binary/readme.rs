@@ -24,7 +24,7 @@ fn the_readme_shows_what_happens() {
     let (port, peer_port) = (row.first.to_string(), (row.first + 3).to_string());
     let args = ["dev", "--port", &port, "--peer-port", &peer_port];
     let mut cluster = Process::start_in(directory.path(), &args, &[]);
-    cluster.says("Ctrl-C stops it");
+    cluster.says("Ctrl-C to stop");
     let url = format!("http://127.0.0.1:{port}");
 
     let readme = Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md");

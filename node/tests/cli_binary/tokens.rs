@@ -38,7 +38,7 @@ fn a_token_of_which_nobody_knows_whether_it_was_taken_is_printed() {
         let args = ["token", "create", "--kind", "admin", "--timeout", "300ms"];
         run(&[&args[..], more].concat(), &[("PENNON_URL", &url)]).exits(9)
     };
-    let made = create(&[]).complains("may have taken this token").out;
+    let made = create(&[]).complains("may have been created").out;
     assert!(TokenId::of(made.trim()).is_some(), "{made:?}");
     let made = create(&["-o", "json"]).json();
     assert!(TokenId::of(made["token"].as_str().unwrap()).is_some());
@@ -93,7 +93,7 @@ fn a_token_does_what_it_is_for_until_it_is_revoked() {
     let revoked = by(admin, &format!("token revoke {text}")).exits(0);
     revoked
         .prints("revoked at version")
-        .prints("a server's for prod (shop)");
+        .prints("a server token for prod (shop)");
     by(text, eval).exits(6).complains("revoked");
     // Nobody waits for a stream that will never come.
     assert_eq!(watching.ended(), Some(6), "{}", watching.err());

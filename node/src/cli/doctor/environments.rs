@@ -21,24 +21,25 @@ pub(super) fn environments(seen: &Seen) -> Vec<Finding> {
     let all = match &seen.environments {
         Ok(all) => all,
         Err(refusal) => {
-            let found = unseen(CHECK, "which environments there are", refusal);
+            let found = unseen(CHECK, "the list of environments", refusal);
             // A token that may not see all of them may be for one.
             return vec![match refusal.status {
-                Some(403) => found
-                    .todo("Name the one that your application asks for: pennon doctor --env ENV."),
+                Some(403) => {
+                    found.todo("Specify your application's environment: pennon doctor --env ENV.")
+                }
                 _ => found,
             }];
         }
     };
     if all.is_empty() {
-        let none = Finding::new(State::Warning, CHECK, "there is no environment yet");
+        let none = Finding::new(State::Warning, CHECK, "no environments exist yet");
         return vec![none.todo("pennon env create production")];
     }
     let each = all.iter().map(|one| environment(one, &seen.access));
     let left = (seen.environments_left > 0).then(|| {
         let left = counted(seen.environments_left, "environment");
-        let text = format!("{left} more: too many to look at at once");
-        Finding::new(State::Unknown, CHECK, text).todo("Name one with --env.")
+        let text = format!("{left} skipped: too many to check at once");
+        Finding::new(State::Unknown, CHECK, text).todo("Select one with --env.")
     });
     each.chain(left).collect()
 }
@@ -48,14 +49,11 @@ fn environment(seen: &EnvironmentSeen, access: &Access) -> Finding {
         (Err(refusal), _) => unserved(&seen.name, refusal, access),
         (Ok(()), Ok(status)) => who_has_it(status),
         (Ok(()), Err(refusal)) if refusal.is_denied() => {
-            let text = "an application with this token gets its flags; who has which version it may not see";
+            let text = "this token can fetch flags but cannot read delivery status";
             (State::Good, text.to_owned(), None)
         }
         (Ok(()), Err(refusal)) => {
-            let text = format!(
-                "who has which version could not be found out: {}",
-                refusal.why
-            );
+            let text = format!("could not read delivery status: {}", refusal.why);
             (State::Unknown, text, None)
         }
     };
@@ -75,31 +73,32 @@ fn unserved(name: &str, refusal: &Refusal, access: &Access) -> Found {
     let (state, text, todo) = match (refusal.status, access.token) {
         (Some(404), _) => (
             State::Bad,
-            "there is none of this name".to_owned(),
-            "pennon env list names them.".to_owned(),
+            "not found".to_owned(),
+            "List environments with pennon env list.".to_owned(),
         ),
         (Some(503), _) => (
             State::Bad,
-            format!("applications that ask now get nothing fresh: {why}"),
-            "They go on with what they have. See what is said of the cluster.".to_owned(),
+            format!("applications cannot fetch fresh flags: {why}"),
+            "They keep using cached flags. See the cluster check.".to_owned(),
         ),
         (Some(403), Some(token)) if token.browser => (
             State::Unknown,
-            "this token is for pages, which get values and no snapshot".to_owned(),
+            "this is a browser token, which can evaluate flags but cannot fetch snapshots"
+                .to_owned(),
             format!("To see values: pennon eval --all --env {name} --subject S"),
         ),
         (Some(401), Some(_)) => (
             State::Bad,
-            "an application with this token gets no flags".to_owned(),
-            "Give it another token.".to_owned(),
+            "this token cannot fetch flags".to_owned(),
+            "Use another token.".to_owned(),
         ),
         (Some(403), Some(_)) => (
             State::Bad,
-            format!("an application with this token gets no flags: {why}"),
-            "Name the environment that the token is for, or give a token for this one.".to_owned(),
+            format!("this token cannot fetch flags: {why}"),
+            "Select the token's environment, or use a token for this one.".to_owned(),
         ),
         _ => {
-            let text = format!("what applications get could not be found out: {why}");
+            let text = format!("could not fetch a snapshot: {why}");
             return (State::Unknown, text, None);
         }
     };
@@ -112,13 +111,13 @@ fn who_has_it(status: &EnvironmentStatus) -> Found {
     let missing: Vec<_> = delivery.laggards.iter().filter(counts).collect();
     if missing.is_empty() {
         let text = match delivery.connected {
-            0 => "no application is connected by name".to_owned(),
-            1 => format!("the application that is connected has version {version}"),
-            n => format!("all {n} applications that are connected have version {version}"),
+            0 => "no named application is connected".to_owned(),
+            1 => format!("the connected application has version {version}"),
+            n => format!("all {n} connected applications have version {version}"),
         };
         let unnamed = match delivery.unnamed {
             0 => String::new(),
-            n => format!("; of {n} without a name nothing is known"),
+            n => format!("; {n} unnamed (status unknown)"),
         };
         return (State::Good, text + &unnamed, None);
     }
@@ -134,9 +133,9 @@ fn who_has_it(status: &EnvironmentStatus) -> Found {
         true => State::Bad,
         false => State::Warning,
     };
-    let text = format!("version {version} has not arrived at {named}{more}");
-    let all = format!("All of them: pennon status --env {}", status.environment);
-    let todo = format!("What they log says why, or restart them. {all}");
+    let text = format!("version {version} has not reached {named}{more}");
+    let all = format!("Full list: pennon status --env {}", status.environment);
+    let todo = format!("Check their logs or restart them. {all}");
     (state, text, Some(todo))
 }
 
@@ -144,7 +143,7 @@ fn who_has_it(status: &EnvironmentStatus) -> Found {
 fn named(laggard: &Laggard) -> String {
     let seen = laggard.last_seen.map(|seen| {
         let ms = u64::try_from(seen.as_millis()).unwrap_or(u64::MAX);
-        format!(", heard of {} ago", age(ms))
+        format!(", last seen {} ago", age(ms))
     });
     let (name, seen) = (cut(&laggard.id, NAME_CHARS_MAX), seen.unwrap_or_default());
     format!("{name} (at {}{seen})", laggard.version)

@@ -61,24 +61,25 @@ fn address(given: &Given, first: Option<(&str, &str)>) -> Finding {
     if let (Some((other, theirs)), Some(its)) = (first, given.cluster_id())
         && its != theirs
     {
-        let text = format!("{url} is of another cluster than {other}: {its}, and not {theirs}");
+        let text =
+            format!("{url} belongs to a different cluster than {other}: {its}, not {theirs}");
         return Finding::new(State::Bad, CHECK, text).todo(
-            "Take one of the two out of --url or PENNON_URL: flags of both would be mixed up.",
+            "Remove one of them from --url or PENNON_URL to avoid mixing flags from two clusters.",
         );
     }
     let name = node.numbers.about("node").unwrap_or("a node");
     if let (Some(_), None, Ready::No(why)) = (first, given.cluster_id(), &node.ready) {
-        let text = format!("{url}: {name} answers, and is in no cluster: {why}");
+        let text = format!("{url}: {name} responds but has not joined a cluster: {why}");
         return Finding::new(State::Bad, CHECK, text);
     }
-    let text = format!("{url}: {name} answers");
+    let text = format!("{url}: {name} responds");
     let Some(ms) = node.took.map(|took| took.as_millis()) else {
         return Finding::new(State::Good, CHECK, text);
     };
-    let text = format!("{text}, in {ms} ms");
+    let text = format!("{text} in {ms} ms");
     match ms > ANSWER_MS_MAX {
         true => Finding::new(State::Warning, CHECK, text)
-            .todo("Ask again; if it stays so, look at the network and at how busy the node is."),
+            .todo("Retry. If latency stays high, check the network and the node's load."),
         false => Finding::new(State::Good, CHECK, text),
     }
 }
@@ -88,36 +89,36 @@ pub(super) fn unreached(silence: &Silence) -> (String, &'static str) {
     let why = silence.why.trim_start_matches("cannot connect: ");
     match silence.reached {
         Reached::Nothing => (
-            format!("its name is not known here: {why}"),
-            "Is it spelled right? It is this machine that has to know it.",
+            format!("cannot resolve the host name: {why}"),
+            "Check the spelling and this machine's DNS configuration.",
         ),
         Reached::Named => (
-            format!("no connection: {why}"),
-            "Is the machine up? A firewall that drops what is sent looks the same.",
+            format!("connection failed: {why}"),
+            "Check that the host is up and that no firewall blocks the port.",
         ),
         Reached::Refused => (
-            "nobody listens there".to_owned(),
-            "Start the node, or name the address where it is. What it logged last says why it ended.",
+            "connection refused".to_owned(),
+            "Start the node or correct the address. If the node exited, check its log.",
         ),
         Reached::Connected if why.contains("https://") => (
-            "what listens there encrypts".to_owned(),
-            "Write https:// in its address.",
+            "the server requires TLS".to_owned(),
+            "Use https:// in the URL.",
         ),
         Reached::Connected if why.contains("http://") => (
-            "what listens there does not encrypt".to_owned(),
-            "Write http:// in its address.",
+            "the server does not use TLS".to_owned(),
+            "Use http:// in the URL.",
         ),
         Reached::Connected if why.contains("certificate") => (
-            format!("its certificate is not trusted: {why}"),
-            "Name who signed it with --ca-file FILE, and the host as the certificate names it.",
+            format!("the server certificate is not trusted: {why}"),
+            "Pass its CA with --ca-file FILE, and use a host name listed in the certificate.",
         ),
         Reached::Connected if why.contains("took too long") => (
-            "something listens there, and does not answer in time".to_owned(),
-            "Is the port right? If it is, the node hangs: keep what it logged, and start it again.",
+            "connected, but the request timed out".to_owned(),
+            "Check the port. If it is correct, the node is unresponsive: save its log and restart it.",
         ),
         Reached::Connected => (
-            format!("something listens there, and does not answer as a node does: {why}"),
-            "Is the port right? If it is, look at what stands between this machine and the node.",
+            format!("connected, but the response is not from a Pennon node: {why}"),
+            "Check the port and any proxy between this machine and the node.",
         ),
     }
 }
@@ -125,40 +126,40 @@ pub(super) fn unreached(silence: &Silence) -> (String, &'static str) {
 fn token(access: &Access, cluster: Option<&Cluster>) -> Finding {
     const CHECK: &str = "token";
     let finding = |state, text: &str| Finding::new(state, CHECK, text);
-    let close = "To close the cluster: pennon serve --admin-token-file FILE on every node.";
+    let close = "To turn on authentication: pennon serve --admin-token-file FILE on every node.";
     let refusal = match (&access.token, &access.with) {
         (None, Ok(())) => {
             let members = cluster.map_or(&[][..], |cluster| &cluster.members);
-            let text = "no token is needed: whoever reaches a node may do everything";
+            let text = "authentication is off: anyone who can reach a node has full access";
             return match members.iter().all(|member| is_loopback(&member.api)) {
                 true => finding(State::Good, text),
                 false => finding(State::Warning, text).todo(close),
             };
         }
         (Some(token), Ok(())) if token.needless => {
-            let text = "the cluster has no tokens, so the one given means nothing: whoever reaches a node may do everything";
+            let text = "the token is ignored because authentication is off: anyone who can reach a node has full access";
             return finding(State::Warning, text).todo(close);
         }
-        (Some(_), Ok(())) => return finding(State::Good, "the token may do everything"),
+        (Some(_), Ok(())) => return finding(State::Good, "the token has admin access"),
         (_, Err(refusal)) => refusal,
     };
     match (&access.token, refusal.status) {
         (None, Some(401 | 403)) => finding(
             State::Warning,
-            "the cluster wants a token, and none was given",
+            "the cluster requires a token, but none was provided",
         )
-        .todo("Give one with --token-file, --token or PENNON_TOKEN."),
+        .todo("Provide one with --token-file, --token or PENNON_TOKEN."),
         (Some(_), Some(401)) => finding(
             State::Bad,
-            &format!("the token is refused: {}", refusal.why),
+            &format!("the token was rejected: {}", refusal.why),
         )
-        .todo("Ask who runs the cluster for another one: pennon token create."),
+        .todo("Ask a cluster administrator for a new one: pennon token create."),
         (Some(_), Some(403)) => {
             // It says whose it is, and then what it is not for.
             let whose = refusal.why.split(", and this needs").next();
             finding(State::Good, whose.unwrap_or(&refusal.why))
         }
-        _ => unseen(CHECK, "what may be done", refusal),
+        _ => unseen(CHECK, "the token's permissions", refusal),
     }
 }
 
@@ -166,17 +167,17 @@ fn token(access: &Access, cluster: Option<&Cluster>) -> Finding {
 pub(super) fn unseen(check: &'static str, what: &str, refusal: &Refusal) -> Finding {
     let finding = |text| Finding::new(State::Unknown, check, text);
     match refusal.status {
-        Some(401 | 403) => finding(format!("who asks may not see {what}")),
+        Some(401 | 403) => finding(format!("not authorized to read {what}")),
         // What is said of the nodes tells why, once.
-        Some(503) => finding(format!("{what} could not be found out now")),
-        _ => finding(format!("{what} could not be found out: {}", refusal.why)),
+        Some(503) => finding(format!("could not read {what}: temporarily unavailable")),
+        _ => finding(format!("could not read {what}: {}", refusal.why)),
     }
 }
 
 fn unseen_cluster(refusal: &Refusal) -> Finding {
-    let found = unseen("cluster", "how the cluster is", refusal);
+    let found = unseen("cluster", "the cluster status", refusal);
     match refusal.is_denied() {
-        true => found.todo("Ask with the token of an admin or a writer."),
+        true => found.todo("Use an admin or writer token."),
         false => found,
     }
 }
@@ -201,9 +202,9 @@ fn cut_off(cluster: &Cluster, seen: &Seen) -> Option<Finding> {
         return None;
     }
     let others = others.join(", ");
-    let text = format!("{asked} has lost the others; the cluster goes on at {others}");
-    let todo =
-        format!("Look at the network of {asked}. To ask the others, name one of them with --url.");
+    let text =
+        format!("{asked} is partitioned from the cluster, which is still available at {others}");
+    let todo = format!("Check the network of {asked}. To query another node, use --url.");
     Some(Finding::new(State::Bad, "cluster", text).todo(todo))
 }
 
@@ -211,9 +212,9 @@ fn verdict(cluster: &Cluster) -> Finding {
     const CHECK: &str = "cluster";
     if cluster.is_healthy() {
         let may = match cluster.failure_tolerance {
-            0 => "no node may fail".to_owned(),
-            1 => "one node may fail".to_owned(),
-            n => format!("{n} nodes may fail"),
+            0 => "tolerates no node failures".to_owned(),
+            1 => "tolerates 1 node failure".to_owned(),
+            n => format!("tolerates {n} node failures"),
         };
         let text = format!(
             "the cluster is healthy, at version {}; {may}",
@@ -223,10 +224,10 @@ fn verdict(cluster: &Cluster) -> Finding {
     }
     let todo = match (cluster.failure_tolerance, cluster.leader) {
         (..0, _) => {
-            "Start the nodes that do not answer. If most are gone for good: pennon recover --help."
+            "Start the unreachable nodes. If quorum is permanently lost: pennon recover --help."
         }
-        (_, None) => "Ask again in some seconds: an election takes no longer.",
-        _ => "What is below says which member it is.",
+        (_, None) => "Retry in a few seconds, after the leader election.",
+        _ => "See the member checks below.",
     };
     Finding::new(
         State::Bad,
@@ -244,26 +245,24 @@ fn voters(cluster: &Cluster) -> Option<Finding> {
         return None;
     }
     let text = match voters {
-        1 => "a single node has all votes: while it is away nothing can be changed".to_owned(),
-        2 => "there are 2 voters: when either is away nothing can be changed".to_owned(),
+        1 => "there is only 1 voter: writes fail while it is down".to_owned(),
+        2 => "there are 2 voters: writes fail while either is down".to_owned(),
         n => format!(
-            "there are {n} voters: no more of them may fail than of {}",
+            "there are {n} voters, which tolerate no more failures than {}",
             n - 1
         ),
     };
     let todo = match voters {
-        1 | 2 => "Three may lose one: pennon cluster add NAME.",
-        _ => {
-            "Give one more a vote, or take one: pennon cluster add NAME, pennon cluster demote NAME."
-        }
+        1 | 2 => "Three voters tolerate one failure: pennon cluster add NAME.",
+        _ => "Use an odd number of voters: pennon cluster add NAME, pennon cluster demote NAME.",
     };
     Some(Finding::new(State::Warning, "voters", text).todo(todo))
 }
 
 fn changing(cluster: &Cluster) -> Option<Finding> {
     let found = || {
-        Finding::new(State::Warning, "change", "a change of members is not over")
-            .todo("It ends by itself once those that get a vote have caught up: pennon cluster status --watch.")
+        Finding::new(State::Warning, "change", "membership change in progress")
+            .todo("It completes once the new voters have caught up: pennon cluster status --watch.")
     };
     cluster.changing.then(found)
 }
@@ -282,18 +281,18 @@ fn releases(cluster: &Cluster) -> Option<Finding> {
     let each = by_release.iter();
     let each = each.map(|(release, names)| format!("{release} on {}", names.join(", ")));
     let text = format!(
-        "there are several releases: {}",
+        "nodes run different releases: {}",
         each.collect::<Vec<_>>().join("; ")
     );
-    let todo = "Upgrade the others, one after the other: what is new waits for the last one.";
+    let todo =
+        "Upgrade the remaining nodes one at a time. New features require all nodes to be upgraded.";
     Some(Finding::new(State::Warning, "release", text).todo(todo))
 }
 
 /// The clocks of all nodes against each other, and against the one here.
 fn clocks(seen: &Seen) -> Option<Finding> {
     const CHECK: &str = "clocks";
-    const TODO: &str =
-        "Have it set from the network: certificates and the times in the history go by it.";
+    const TODO: &str = "Synchronize clocks with NTP. Certificate validation and history timestamps depend on them.";
     let clocks: Vec<_> = member::nodes(seen)
         .into_iter()
         .filter_map(|(name, node)| Some((name, node.clock?)))
@@ -305,14 +304,14 @@ fn clocks(seen: &Seen) -> Option<Finding> {
     if apart > CLOCKS_APART_MAX {
         let (ahead, behind) = (ahead.0, behind.0);
         return warning(format!(
-            "the clock of {ahead} is at least {} s ahead of that of {behind}",
+            "the clock of {ahead} is at least {} s ahead of {behind}",
             apart.as_secs()
         ));
     }
     let off = |by: SignedDuration, how: &str| {
         let by = by.as_secs();
         warning(format!(
-            "the clock of this machine is at least {by} s {how} those of the nodes"
+            "the clock of this machine is at least {by} s {how} the nodes"
         ))
     };
     let all = || clocks.iter().map(|(_, clock)| clock);
@@ -328,7 +327,7 @@ fn clocks(seen: &Seen) -> Option<Finding> {
     }
     let within = most.max(-least);
     let text = format!(
-        "the clocks of the nodes are within {} s of the one here",
+        "node clocks are within {} s of the local clock",
         within.as_secs() + 1
     );
     Some(Finding::new(State::Good, CHECK, text))

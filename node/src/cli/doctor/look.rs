@@ -84,7 +84,7 @@ pub(super) async fn look(asking: &Asking, environment: Option<&str>) -> Result<S
 fn nobody(given: Vec<Given>) -> Seen {
     let refusal = || Refusal {
         status: None,
-        why: "no node answers".to_owned(),
+        why: "no node responds".to_owned(),
     };
     Seen {
         now: Timestamp::now(),
@@ -284,7 +284,7 @@ async fn node(admin: &Admin, steps: &Steps) -> Result<Node, Silence> {
         },
         Err(error) if error.slug() == "not-ready" => Ready::No(reasons(&error)),
         _ if is_node => Ready::Unsaid,
-        Ok(_) => return Err(steps.silence_of("it says what no node says".to_owned())),
+        Ok(_) => return Err(steps.silence_of("unexpected response".to_owned())),
         Err(error) => return Err(steps.silence(&error)),
     };
     let clock = date.and_then(|date| Clock::read(&date, sent, had));

@@ -55,7 +55,7 @@ pub(super) fn all(seen: &Seen) -> Vec<Finding> {
             let health: Vec<_> = health.into_iter().filter(is_told).collect();
             found.extend(health);
         } else if found.is_empty() {
-            let text = "it answers, and its numbers are not to be seen from here";
+            let text = "responds, but its metrics are not accessible from this machine";
             found.push(Finding::new(State::Unknown, "member", text).of(&member.name));
         }
         found
@@ -82,7 +82,7 @@ pub(super) fn nodes(seen: &Seen) -> BTreeMap<&str, &Node> {
 
 /// What is wrong with where a member is, from here and from the others.
 fn whereabouts(member: &Member, place: &Place, cluster: &Cluster) -> Option<Finding> {
-    const ADVERTISE: &str = "Start it with --advertise HOST:PORT, as others reach it.";
+    const ADVERTISE: &str = "Set --advertise HOST:PORT to an address that clients can reach.";
     if cluster.members.len() < 2 {
         return None; // It is the one that was asked, wherever it says that it is.
     }
@@ -95,7 +95,7 @@ fn whereabouts(member: &Member, place: &Place, cluster: &Cluster) -> Option<Find
             .any(|one| !is_loopback(&one.api) || !is_loopback(&one.peer))
     };
     if is_everywhere(api) || is_loopback(api) && is_apart() {
-        let text = format!("it says that its API is at {api}, where others do not find it");
+        let text = format!("advertises its API at {api}, which other machines cannot reach");
         return Some(finding(State::Warning, text).todo(ADVERTISE));
     }
     if let Ok(node) = &place.node
@@ -106,33 +106,34 @@ fn whereabouts(member: &Member, place: &Place, cluster: &Cluster) -> Option<Find
     match (&place.node, member.answers) {
         (Err(silence), false) => {
             let (why, _) = unreached(silence);
-            let text = format!("it answers neither the others nor this machine; at {api} {why}");
+            let text = format!("unreachable from its peers and from this machine; {api}: {why}");
             let todo = match cluster.failure_tolerance {
                 // Nobody decides about members now.
-                ..0 => "Start it again.".to_owned(),
+                ..0 => "Restart the node.".to_owned(),
                 _ => format!(
-                    "Start it again. If it is gone for good, start a new node with --learner, then: pennon cluster replace {} NEW",
+                    "Restart the node. If it is permanently lost, start a new node with --learner, then: pennon cluster replace {} NEW",
                     member.name
                 ),
             };
             Some(finding(State::Bad, text).todo(todo))
         }
         (Ok(node), false) if has_leader(node) => {
-            let text = "it follows a leader, and the node that was asked does not hear of it";
-            Some(finding(State::Warning, text.to_owned()).todo("See what is said of the cluster."))
+            let text = "follows a leader, but is unreachable from the queried node";
+            Some(finding(State::Warning, text.to_owned()).todo("See the cluster check."))
         }
         (Ok(_), false) => {
-            let text = format!("it answers here, and not the others at {peer}");
-            Some(finding(State::Bad, text).todo(
-                "Let nodes through to each other's peer ports; the log of each says what it hears.",
-            ))
+            let text = format!("reachable from this machine, but not from its peers at {peer}");
+            Some(
+                finding(State::Bad, text)
+                    .todo("Allow traffic between the nodes' peer ports, and check their logs."),
+            )
         }
         (Err(silence), true) => {
             let (why, _) = unreached(silence);
-            let text = format!("the others hear of it, but not this machine: at {api} {why}");
+            let text = format!("reachable from its peers, but not from this machine; {api}: {why}");
             // Whoever restarts it takes a vote away for nothing.
             Some(finding(State::Warning, text).todo(
-                "It runs. Look at the way there, if applications take it too, and at its --advertise.",
+                "The node is running. Check its --advertise address and the network path that applications use.",
             ))
         }
         (Ok(_), true) => None,
@@ -151,7 +152,7 @@ fn stranger(member: &Member, node: &Node, cluster: &Cluster) -> Option<Finding> 
     let (name, its) = (node.numbers.about("node")?, node.numbers.about("cluster"));
     match (its, &node.ready) {
         (None, Ready::No(why)) => {
-            let text = format!("at {api} {name} answers, and is in no cluster: {why}");
+            let text = format!("{name} responds at {api} but has not joined a cluster: {why}");
             Some(finding(State::Bad, text))
         }
         (Some(its), _) if its != cluster.cluster_id || name != member.name => {
@@ -159,8 +160,9 @@ fn stranger(member: &Member, node: &Node, cluster: &Cluster) -> Option<Finding> 
                 true => "",
                 false => " of another cluster",
             };
-            let text = format!("at {api}, where it says that its API is, {name}{whose} answers");
-            let todo = "Start it with --advertise HOST:PORT, as others reach it; or that address has somebody else now.";
+            let text = format!("{name}{whose} responds at this member's advertised address {api}");
+            let todo =
+                "Correct --advertise HOST:PORT, or check whether the address was reassigned.";
             Some(finding(State::Warning, text).todo(todo))
         }
         _ => None,
@@ -191,9 +193,9 @@ fn of_node(name: &str, node: &Node, member: Option<&Member>, now: Timestamp) -> 
 fn facts(node: &Node, member: Option<&Member>) -> String {
     let numbers = &node.numbers;
     let role = member.map(|member| match &member.role {
-        Role::Leader => "leads".to_owned(),
-        Role::Follower => "follows".to_owned(),
-        Role::Learner => "learns".to_owned(),
+        Role::Leader => "leader".to_owned(),
+        Role::Follower => "follower".to_owned(),
+        Role::Learner => "learner".to_owned(),
         Role::Other(word) => word.clone(),
     });
     let is_ready = matches!(node.ready, Ready::Yes { .. });
@@ -213,9 +215,9 @@ fn ready(node: &Node) -> Option<Finding> {
     let Ready::No(why) = &node.ready else {
         return None;
     };
-    let text = format!("it is not ready and should get no traffic: {why}");
+    let text = format!("not ready for traffic: {why}");
     let found = Finding::new(State::Bad, "ready", text);
-    Some(found.todo("If that does not pass, see what is said of the cluster, and its log."))
+    Some(found.todo("If this persists, see the cluster check and the node's log."))
 }
 
 fn lag(member: Option<&Member>) -> Option<Finding> {
@@ -223,27 +225,27 @@ fn lag(member: Option<&Member>) -> Option<Finding> {
     let found = Finding::new(
         State::Warning,
         "lag",
-        format!("it is {lag} versions behind the others"),
+        format!("{lag} versions behind the other nodes"),
     );
-    Some(found.todo("Ask again: less is catching up. If not, look at its disk and how busy it is."))
+    Some(found.todo("Run this again. If the lag is not shrinking, check the node's disk and load."))
 }
 
 fn disk(numbers: &Numbers) -> Option<Finding> {
     let free = numbers.get("pennon_disk_free_bytes")?;
     let kept = numbers.get("pennon_disk_kept_bytes")?;
     let (state, so) = match free {
-        free if free < kept => (State::Bad, "below which it takes no changes"),
-        free if free < kept * FREE_ENOUGH => (State::Warning, "and soon it takes no changes"),
+        free if free < kept => (State::Bad, "so writes are rejected"),
+        free if free < kept * FREE_ENOUGH => (State::Warning, "so writes will soon be rejected"),
         _ => return None,
     };
     let text = format!(
-        "its disk has {:.0} MiB free; it keeps {:.0}, {so}",
+        "the disk has {:.0} MiB free and the minimum is {:.0} MiB, {so}",
         free / MIB,
         kept / MIB
     );
     Some(
         Finding::new(state, "disk", text)
-            .todo("Make room on the disk of its --data; it needs no restart."),
+            .todo("Free up space on the --data disk. No restart is needed."),
     )
 }
 
@@ -253,25 +255,21 @@ fn writes(numbers: &Numbers) -> Option<Finding> {
         return None;
     }
     let text = format!(
-        "of the latest writes to its log, {:.0} % took more than {} s",
+        "{:.0}% of recent log writes took more than {} s",
         (slow * 100.0).ceil(),
         WRITE_MAX.as_secs_f64()
     );
     let found = Finding::new(State::Warning, "log", text);
-    Some(
-        found.todo(
-            "Changes wait for its disk: give it a quicker one, or one that nobody else uses.",
-        ),
-    )
+    Some(found.todo("Disk latency delays writes. Use a faster or dedicated disk."))
 }
 
 fn files(numbers: &Numbers) -> Option<Finding> {
     let open = numbers.get("process_open_fds")?;
     let most = numbers.get("process_max_fds")?;
-    let text = || format!("it has {open} files and connections open, of {most} that it may have");
+    let text = || format!("{open} of {most} file descriptors are in use");
     let found = || Finding::new(State::Warning, "files", text());
     (open > most * FILES_PART_MAX)
-        .then(|| found().todo("Let it have more: LimitNOFILE= of systemd, or ulimit -n."))
+        .then(|| found().todo("Raise the limit with LimitNOFILE= in systemd, or ulimit -n."))
 }
 
 fn certificate(numbers: &Numbers, now: Timestamp) -> Option<Finding> {
@@ -280,17 +278,21 @@ fn certificate(numbers: &Numbers, now: Timestamp) -> Option<Finding> {
     let left = end - now.as_second() as f64;
     let whom = value(labels, "for").unwrap_or("all");
     let (state, text) = match left {
-        left if left <= 0.0 => (State::Bad, format!("its certificate for {whom} has ended")),
+        left if left <= 0.0 => (
+            State::Bad,
+            format!("its certificate for {whom} has expired"),
+        ),
         left if left < CERTIFICATE_LEFT_MIN => {
             let days = (left / DAY).floor();
             (
                 State::Warning,
-                format!("its certificate for {whom} ends in {days} days"),
+                format!("its certificate for {whom} expires in {days} days"),
             )
         }
         _ => return None,
     };
-    let todo = "Put a new one in the place of its files, with pennon tls create for example; it needs no restart.";
+    let todo =
+        "Replace the certificate files, for example with pennon tls create. No restart is needed.";
     Some(Finding::new(state, "certificate", text).todo(todo))
 }
 
@@ -298,13 +300,13 @@ fn complaint(node: &Node) -> Option<Finding> {
     let text = match &node.ready {
         Ready::Yes {
             warning: Some(warning),
-        } => format!("it says: {warning}"),
+        } => format!("reports: {warning}"),
         _ if node.numbers.get("pennon_complains") == Some(1.0) => {
-            "it found something wrong with itself".to_owned()
+            "reports a health error".to_owned()
         }
         _ => return None,
     };
-    Some(Finding::new(State::Bad, "complaint", text).todo("Its log says more."))
+    Some(Finding::new(State::Bad, "complaint", text).todo("Check the node's log."))
 }
 
 /// Whether an address is found by its own machine alone.

@@ -65,12 +65,12 @@ pub(super) async fn export_to(asking: &Asking, root: &Path, force: bool) -> Resu
 
 fn of_another(root: &Path, known: &str, this: &str) -> Failure {
     let root = root.display();
-    let text = format!("{root} is an export of cluster {known}, and this is {this}");
+    let text = format!("{root} is an export of cluster {known}, but this cluster is {this}");
     Failure::new(Exit::Conflict, text)
         .hint(format!(
-            "To see what it has that this cluster lacks: pennon diff -f {root}; to bring it here: pennon apply."
+            "To compare it with this cluster: pennon diff -f {root}. To import it: pennon apply."
         ))
-        .hint("To write this cluster's flags over it: --force. Files of flags that this cluster lacks go then.")
+        .hint("To overwrite it, use --force. This deletes the files of objects that this cluster does not have.")
 }
 
 async fn fate(
@@ -212,12 +212,13 @@ fn report(
     if both.is_empty() {
         return Ok(());
     }
-    let text = "these were changed both in the cluster and here; here they are as they were";
+    let text =
+        "these objects changed both in the cluster and locally; their files were not modified";
     let mut failure = Failure::new(Exit::Conflict, text);
     for object in both.iter().take(SHOWN_MAX) {
         failure = failure.hint(object);
     }
-    Err(failure.hint("pennon diff shows them. To have them as they are here: pennon apply --force; as in the cluster: pennon export --force, which writes over all files."))
+    Err(failure.hint("Review them with pennon diff. To keep the local values: pennon apply --force. To keep the cluster's: pennon export --force, which overwrites all files."))
 }
 
 #[cfg(test)]

@@ -107,7 +107,7 @@ impl Exported {
                 is_whole: said["unfinished"].is_null(),
             })),
             _ => {
-                let text = format!("{} names no cluster", path.display());
+                let text = format!("{} has no cluster ID", path.display());
                 Err(Failure::usage(text).hint("pennon export writes it; do not edit it."))
             }
         }
@@ -118,7 +118,7 @@ impl Files {
     /// Reads every file in the folders of objects.
     pub(crate) fn read(root: &Path) -> Result<Files, Failure> {
         if !root.is_dir() {
-            let text = format!("there is no directory {}", root.display());
+            let text = format!("directory not found: {}", root.display());
             return Err(Failure::new(Exit::NotFound, text));
         }
         let mut files = Files {
@@ -135,7 +135,7 @@ impl Files {
                 return Err(stranger(
                     root,
                     &within,
-                    "a folder with the key of an environment",
+                    "a folder named after an environment",
                 ));
             };
             files.read_environment(root, &within, &environment)?;
@@ -151,7 +151,7 @@ impl Files {
             && let Some(folder) = taken.find(|folder| root.join(folder).exists())
         {
             let text = format!(
-                "{} is there, and no export (it has no {EXPORTED} beside it); name another directory",
+                "{} exists but is not part of an export ({EXPORTED} is missing); choose another directory",
                 root.join(folder).display()
             );
             return Err(Failure::usage(text));
@@ -208,10 +208,7 @@ impl Files {
             let key = stem(&name).and_then(key_of);
             let object = key.and_then(|key| object_of(kind, environment, &key));
             let Some(object) = object else {
-                let wanted = format!(
-                    "the file of a {}, named KEY.json or KEY.yaml",
-                    kind.as_str()
-                );
+                let wanted = format!("a valid {} file, named KEY.json or KEY.yaml", kind.as_str());
                 return Err(stranger(root, &path, &wanted));
             };
             self.add(root, object, path)?;
@@ -224,7 +221,7 @@ impl Files {
         if let Some(other) = self.objects.get(&object) {
             let (one, other) = (root.join(&path), root.join(&other.path));
             let text = format!(
-                "{} and {} are both {object}",
+                "{} and {} both define {object}",
                 other.display(),
                 one.display()
             );
@@ -238,7 +235,10 @@ impl Files {
             None => 0,
             Some(Some(version)) => version,
             Some(None) => {
-                let text = format!("{VERSION} in {} is no version", root.join(path).display());
+                let text = format!(
+                    "{VERSION} in {} is not a valid version",
+                    root.join(path).display()
+                );
                 return Err(Failure::usage(text));
             }
         };
@@ -438,7 +438,7 @@ fn names(root: &Path, within: &Path) -> Result<Option<Vec<String>>, Failure> {
             return Err(stranger(
                 root,
                 &within.join(name),
-                "a file or folder but a link",
+                "a regular file or folder; symbolic links are not supported",
             ));
         }
         if is_folder && name.ends_with(CONTINUED) {
@@ -643,19 +643,19 @@ mod tests {
             (
                 "flags/a.json",
                 r#"{"exported_version": "x"}"#,
-                "is no version",
+                "is not a valid version",
             ),
-            ("flags/a.yaml", "a: 1", "are both flag a"),
+            ("flags/a.yaml", "a: 1", "both define flag a"),
             ("flags/a.toml", "a = 1", "named KEY.json"),
             ("flags/more/a.json", "{}", "named KEY.json"),
-            ("flags/%61.json", "{}", "are both flag a"),
-            ("environments/prod.json", "{}", "a folder with the key"),
+            ("flags/%61.json", "{}", "both define flag a"),
+            ("environments/prod.json", "{}", "a folder named after"),
             (
                 "environments/prod/segment/a.json",
                 "{}",
                 "policies or segments",
             ),
-            ("pennon.json", "{}", "names no cluster"),
+            ("pennon.json", "{}", "has no cluster ID"),
         ] {
             let root = tempfile::tempdir().unwrap();
             exported(root.path(), &saves([ObjectId::flag("a")]));
@@ -676,7 +676,11 @@ mod tests {
         std::os::unix::fs::symlink("a", link).unwrap();
         std::os::unix::fs::symlink("x", root.path().join("environments/.#a")).unwrap();
         let failure = Files::read(root.path()).unwrap_err();
-        assert!(failure.text().contains("but a link"), "{}", failure.text());
+        assert!(
+            failure.text().contains("symbolic links"),
+            "{}",
+            failure.text()
+        );
     }
 
     #[test]
@@ -702,6 +706,10 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(root.path().join("flags")).unwrap();
         let refused = Files::before_export(root.path()).unwrap_err();
-        assert!(refused.text().contains("no export"), "{}", refused.text());
+        assert!(
+            refused.text().contains("not part of an export"),
+            "{}",
+            refused.text()
+        );
     }
 }

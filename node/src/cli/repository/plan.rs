@@ -64,8 +64,8 @@ impl Plan {
     pub(super) async fn make(asking: &Asking, root: &Path, prune: bool) -> Result<Plan, Failure> {
         let mut files = Files::read(root)?;
         if files.objects.is_empty() {
-            let text = format!("{} has no files of flags", root.display());
-            let make = format!("To make some: pennon export -f {}", root.display());
+            let text = format!("{} contains no configuration files", root.display());
+            let make = format!("To create them: pennon export -f {}", root.display());
             return Err(Failure::usage(text).hint(make));
         }
         let mut cluster = Cluster::read(asking).await?;
@@ -74,9 +74,11 @@ impl Plan {
         // Versions of another cluster say nothing about this one.
         let is_known = exported.as_ref().is_some_and(is_ours);
         if prune && !exported.is_some_and(|from| is_known && from.is_whole) {
-            let text = format!("{} is no whole export of this cluster", root.display());
-            let hint =
-                "So nobody knows what is missing there on purpose; pennon export makes it one.";
+            let text = format!(
+                "{} is not a complete export of this cluster",
+                root.display()
+            );
+            let hint = "--prune requires a complete export. Run pennon export first.";
             return Err(Failure::usage(text).hint(hint));
         }
         let missed = cluster.objects.keys().filter(|object| files.miss(object));
@@ -168,7 +170,7 @@ impl Plan {
             n => format!("{n} objects were"),
         };
         let text = format!(
-            "{objects} changed by hand since the export, and the files say otherwise; nothing was applied"
+            "{objects} changed manually since the export, in conflict with the files; nothing was applied"
         );
         let mut failure = Failure::new(Exit::Conflict, text);
         for one in by_hand.take(SHOWN_MAX) {
@@ -176,9 +178,10 @@ impl Plan {
                 failure = failure.hint(format!("{}: {by_hand}", one.object));
             }
         }
-        let failure = failure
-            .hint("To leave these as they are and apply the rest: --keep. To undo them: --force.");
-        Some(failure.hint("To have them in the files: pennon export."))
+        let failure = failure.hint(
+            "Use --keep to keep these changes and apply the rest, or --force to overwrite them.",
+        );
+        Some(failure.hint("To merge them into the files: pennon export."))
     }
 
     /// What was changed by hand and stays.
@@ -251,14 +254,14 @@ impl Plan {
             0 => String::new(),
             n => format!("; {n} without a file (--prune deletes them)"),
         };
-        let same = format!("{} as the files say{only_there}", self.same);
+        let same = format!("{} unchanged{only_there}", self.same);
         if self.differences.is_empty() {
             let word = if self.kept.is_empty() {
-                "differs"
+                "no differences"
             } else {
-                "to apply"
+                "nothing to apply"
             };
-            return terminal.line(format!("nothing {word}: {same}"));
+            return terminal.line(format!("{word}: {same}"));
         }
         let counts = ["create", "change", "delete"].map(|op| {
             let count = self.differences.iter().filter(|one| one.op() == op).count();
@@ -413,7 +416,9 @@ pub(super) fn differing(one: Option<&Value>, other: Option<&Value>) -> BTreeSet<
 impl std::fmt::Display for ByHand {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.change {
-            Value::Null => f.write_str("changed by somebody, which is not kept any more")?,
+            Value::Null => {
+                f.write_str("changed by an unknown actor (history no longer retained)")?
+            }
             change => f.write_str(&who(change))?,
         }
         match self.fields.is_empty() {

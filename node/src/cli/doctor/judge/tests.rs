@@ -173,7 +173,7 @@ fn of_a_cluster_that_is_well_every_line_is_good() {
     };
     assert_eq!(
         about("n1"),
-        ["leads, ready, at most 12ms behind, 4096 MiB free, release 0.1.0"]
+        ["leader, ready, at most 12ms behind, 4096 MiB free, release 0.1.0"]
     );
     assert_eq!((about("n2").len(), about("n3").len()), (1, 1));
 }
@@ -188,27 +188,27 @@ fn an_address_says_how_far_one_got() {
         (
             Reached::Nothing,
             "cannot connect: no such host",
-            "not known here: no such host",
+            "host name: no such host",
         ),
         (
             Reached::Named,
             "connecting took too long",
-            "no connection: connecting took",
+            "connection failed: connecting took",
         ),
         (
             Reached::Refused,
             "cannot connect: refused (os error 111)",
-            "nobody listens there",
+            "connection refused",
         ),
         (
             Reached::Connected,
             "this port speaks https: write https:// there",
-            "there encrypts",
+            "requires TLS",
         ),
         (
             Reached::Connected,
             "it may be http:// that is meant",
-            "does not encrypt",
+            "does not use TLS",
         ),
         (
             Reached::Connected,
@@ -218,12 +218,12 @@ fn an_address_says_how_far_one_got() {
         (
             Reached::Connected,
             "the answer took too long",
-            "does not answer in time",
+            "the request timed out",
         ),
         (
             Reached::Connected,
             "Not Found (404)",
-            "as a node does: Not Found",
+            "not from a Pennon node: Not Found",
         ),
     ] {
         assert_has(
@@ -234,7 +234,7 @@ fn an_address_says_how_far_one_got() {
     let slow = one_after(|seen| {
         seen.given[0].place.node.as_mut().unwrap().took = Some(Duration::from_secs(2));
     });
-    assert_has(&slow, &["address warning", "n1 answers, in 2000 ms"]);
+    assert_has(&slow, &["address warning", "n1 responds in 2000 ms"]);
 }
 
 #[test]
@@ -246,8 +246,8 @@ fn addresses_of_two_clusters_are_told_apart() {
     assert_has(
         &found,
         &[
-            "address bad: http://10.0.0.2:7400 is of another",
-            "c2, and not c1",
+            "address bad: http://10.0.0.2:7400 belongs to a different",
+            "c2, not c1",
         ],
     );
 }
@@ -279,20 +279,20 @@ fn a_token_is_judged_by_what_it_may_see() {
     let unclear = one_after(with(Err(refusal(503, "no quorum")), false));
     assert_has(
         &unclear,
-        &["token unknown", "what may be done could not be found out"],
+        &["token unknown", "could not read the token's permissions"],
     );
     assert_has(
         &one_after(with(Ok(()), true)),
-        &["token warning", "means nothing"],
+        &["token warning", "is ignored"],
     );
 
     let none = |with| move |seen: &mut Seen| seen.access = Access { with, token: None };
     assert_has(
         &one_after(none(Ok(()))),
-        &["token warning", "no token is needed"],
+        &["token warning", "authentication is off"],
     );
     let missing = one_after(none(Err(refusal(401, "send one"))));
-    assert_has(&missing, &["token warning", "none was given"]);
+    assert_has(&missing, &["token warning", "none was provided"]);
 }
 
 #[test]
@@ -306,7 +306,7 @@ fn a_cluster_that_is_not_well_is_bad() {
     let unseen = after(|seen| seen.given[0].cluster = Err(refusal(403, "a server's")));
     assert_eq!(
         unseen,
-        ["cluster unknown: who asks may not see how the cluster is"]
+        ["cluster unknown: not authorized to read the cluster status"]
     );
 }
 
@@ -319,7 +319,7 @@ fn what_a_cluster_could_have_better_is_worth_a_look() {
         all["members"][1]["voter"] = false.into();
         all["members"][2]["voter"] = false.into();
     });
-    assert_has(&one, &["voters warning", "a single node"]);
+    assert_has(&one, &["voters warning", "only 1 voter"]);
     let changing = changed(|all| all["changing"] = true.into());
     assert_has(&changing, &["change warning"]);
     let releases = changed(|all| all["members"][2]["release"] = "0.2.0".into());
@@ -339,15 +339,21 @@ fn a_member_is_looked_for_where_it_says_that_it_is() {
     };
     assert_has(
         &away(false),
-        &["reached bad n3", "neither the others nor this machine"],
+        &[
+            "reached bad n3",
+            "unreachable from its peers and from this machine",
+        ],
     );
-    assert_has(&away(true), &["reached warning n3", "but not this machine"]);
+    assert_has(
+        &away(true),
+        &["reached warning n3", "but not from this machine"],
+    );
     let cut_off = one_after(|seen| {
         with_cluster(seen, |all| all["members"][2]["answers"] = false.into());
     });
     assert_has(
         &cut_off,
-        &["reached bad n3", "not the others at 10.0.0.3:7500"],
+        &["reached bad n3", "not from its peers at 10.0.0.3:7500"],
     );
     for api in [
         "0.0.0.0:7400",
@@ -360,7 +366,7 @@ fn a_member_is_looked_for_where_it_says_that_it_is() {
         assert_has(&wrong, &["reached warning n3", api]);
     }
     let other = one_after(|seen| seen.advertised[2].place = place(2));
-    assert_has(&other, &["reached warning n3", "n2 answers"]);
+    assert_has(&other, &["reached warning n3", "n2 responds"]);
 }
 
 #[test]
@@ -389,7 +395,7 @@ fn nobody_is_told_to_replace_a_member_while_nothing_can_be_decided() {
         found.next().unwrap().todo.unwrap()
     };
     assert!(todo(0).contains("pennon cluster replace n3 NEW"));
-    assert_eq!(todo(-1), "Start it again.");
+    assert_eq!(todo(-1), "Restart the node.");
 }
 
 #[test]
@@ -432,7 +438,7 @@ fn a_member_is_judged_by_its_own_words() {
         (
             "pennon_complains 0.0",
             "pennon_complains 1.0",
-            ["complaint bad n3", "with itself"],
+            ["complaint bad n3", "health error"],
         ),
         (
             "free_bytes 4294967296",
@@ -447,15 +453,15 @@ fn a_member_is_judged_by_its_own_words() {
         (
             "slow_writes_ratio 0.01",
             "slow_writes_ratio 0.011",
-            ["log warning n3", "2 % took more than 0.1 s"],
+            [
+                "log warning n3",
+                "2% of recent log writes took more than 0.1 s",
+            ],
         ),
         (
             "open_fds 100.0",
             "open_fds 1000.0",
-            [
-                "files warning n3",
-                "1000 files and connections open, of 1024",
-            ],
+            ["files warning n3", "1000 of 1024 file descriptors"],
         ),
         (
             &format!("{}", NOW + 400 * 86_400),
@@ -465,7 +471,7 @@ fn a_member_is_judged_by_its_own_words() {
         (
             &format!("{}", NOW + 400 * 86_400),
             &format!("{ended}"),
-            ["certificate bad n3", "for clients has ended"],
+            ["certificate bad n3", "for clients has expired"],
         ),
     ] {
         assert_has(&one_after(|seen| with_number(seen, from, to)), &parts);
@@ -513,7 +519,7 @@ fn clocks_are_compared_with_each_other_and_with_the_one_here() {
     let apart = one_after(set([0, -4, 5]));
     assert_has(
         &apart,
-        &["clocks warning", "n3 is at least 7 s ahead of that of n2"],
+        &["clocks warning", "n3 is at least 7 s ahead of n2"],
     );
     assert_has(
         &one_after(set([60, 61, 60])),
@@ -546,7 +552,7 @@ fn applications_that_lack_a_version_are_named() {
         &one,
         &[
             "environment bad",
-            "prod: version 80 has not arrived at cart (at 70, heard of 900ms ago)",
+            "prod: version 80 has not reached cart (at 70, last seen 900ms ago)",
         ],
     );
     let perhaps = one_after(with(json!([laggard("cart", "node-unreachable")])));
@@ -570,27 +576,30 @@ fn an_environment_that_is_not_served_says_why() {
             });
         })
     };
-    assert_has(
-        &with(Some(404), false),
-        &["environment bad", "none of this name"],
-    );
+    assert_has(&with(Some(404), false), &["environment bad", "not found"]);
     assert_has(
         &with(Some(403), false),
-        &["environment bad", "gets no flags: because"],
+        &["environment bad", "cannot fetch flags: because"],
     );
     assert_has(
         &with(Some(503), false),
-        &["environment bad", "get nothing fresh: because"],
+        &["environment bad", "cannot fetch fresh flags: because"],
     );
     assert_has(&with(None, false), &["environment unknown"]);
     assert_has(
         &with(Some(403), true),
-        &["environment unknown", "for pages"],
+        &["environment unknown", "browser token"],
     );
     let none = one_after(|seen| seen.environments = Ok(Vec::new()));
-    assert_has(&none, &["environments warning", "no environment yet"]);
+    assert_has(
+        &none,
+        &["environments warning", "no environments exist yet"],
+    );
     let unseen = one_after(|seen| seen.environments = Err(refusal(403, "because")));
-    assert_has(&unseen, &["environments unknown", "may not see which"]);
+    assert_has(
+        &unseen,
+        &["environments unknown", "not authorized to read the list"],
+    );
     assert_has(
         &one_after(|seen| seen.environments_left = 2),
         &["2 environments more"],
