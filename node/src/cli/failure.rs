@@ -12,7 +12,7 @@ use std::io;
 use pennon_client::Error;
 use serde_json::{Map, Value, json};
 
-use super::terminal::shown;
+use crate::cli::output::terminal::shown;
 
 /// How a command ended, as a number that scripts look at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

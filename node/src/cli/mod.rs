@@ -5,36 +5,12 @@
 //! is a client of the HTTP surface, through `pennon-client`, and could be written by anybody. A
 //! command returns a `Failure` instead of printing it, so that exit codes are chosen in one place.
 
-mod audit;
-mod backup;
-mod cluster;
-mod connection;
-mod delivery;
-mod dev;
-mod dev_screen;
-mod differ;
-mod doctor;
-mod document;
-mod evaluate;
-mod explain;
+mod commands;
 mod failure;
-mod hints;
-mod lists;
-mod objects;
-mod past;
-mod place;
-mod repository;
-mod serve;
-mod setting;
+mod input;
+mod output;
+mod remote;
 mod signals;
-mod terminal;
-pub(crate) mod tls;
-mod token;
-mod trace;
-mod values;
-mod warnings;
-mod watch;
-mod write;
 
 use std::pin::pin;
 use std::process::ExitCode;
@@ -42,8 +18,15 @@ use std::time::Duration;
 
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use self::connection::ConnectionArgs;
+use self::commands::objects::setting;
+pub(crate) use self::commands::tls;
+use self::commands::{
+    audit, backup, cluster, delivery, dev, doctor, evaluate, explain, objects, repository, serve,
+    token, watch, write,
+};
 use self::failure::{Exit, Failure};
+use self::remote::connection::ConnectionArgs;
+use self::remote::hints;
 
 /// How long threads that still work may take once everything else has ended.
 const THREADS_GRACE: Duration = Duration::from_secs(2);

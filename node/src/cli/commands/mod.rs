@@ -1,0 +1,17 @@
+//! One module per command or group of commands.
+
+pub(crate) mod audit;
+pub(crate) mod backup;
+pub(crate) mod cluster;
+pub(crate) mod delivery;
+pub(crate) mod dev;
+pub(crate) mod doctor;
+pub(crate) mod evaluate;
+pub(crate) mod explain;
+pub(crate) mod objects;
+pub(crate) mod repository;
+pub(crate) mod serve;
+pub(crate) mod tls;
+pub(crate) mod token;
+pub(crate) mod watch;
+pub(crate) mod write;

@@ -1,0 +1,234 @@
+//! `diff` and `revert`: what an object was, and making it that again.
+//!
+//! What must hold: a revert is a conditional write of the value at a version, against exactly the
+//! version that was current a moment ago, so that somebody else's change in between is a conflict
+//! and never lost (I2); what is not kept any more, or was not there, is refused and nothing is
+//! written.
+//!
+//! Left out: how two values are compared (`differ.rs`), and deleting.
+
+use clap::Args;
+use pennon_client::Version;
+use serde_json::{Value, json};
+
+use crate::cli::commands::write::{self, Precondition, ReasonArgs};
+use crate::cli::failure::{Exit, Failure};
+use crate::cli::output::differ::{self, Fate};
+use crate::cli::output::terminal::{Paint, Terminal, shown};
+use crate::cli::remote::connection::Asking;
+use crate::cli::remote::place::Place;
+
+#[derive(Args, Clone, Debug)]
+#[command(after_help = "\
+--to defaults to the current version, and --from to the version that it replaced.
+With neither option, shows the most recent change.")]
+pub(crate) struct DiffCommand {
+    /// Key of the object
+    pub(crate) key: String,
+
+    /// Version to compare from
+    #[arg(long, value_name = "VERSION")]
+    from: Option<Version>,
+
+    /// Version to compare to
+    #[arg(long, value_name = "VERSION")]
+    to: Option<Version>,
+}
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct RevertCommand {
+    /// Key of the object
+    pub(crate) key: String,
+
+    /// Version to revert to
+    #[arg(long, value_name = "VERSION")]
+    to: Version,
+
+    /// Fail unless the object is currently at this version
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<Version>,
+
+    #[command(flatten)]
+    why: ReasonArgs,
+}
+
+/// One side of a comparison; both are missing where the object was not there.
+#[derive(Debug, Default)]
+struct Side {
+    version: Option<u64>,
+    value: Option<Value>,
+}
+
+impl Side {
+    fn of(object: &Value) -> Side {
+        Side {
+            version: object["version"].as_u64(),
+            value: Some(object["value"].clone()),
+        }
+    }
+
+    /// A side that was not there is none at all when the other was not there either.
+    fn or_missing(found: Result<Side, Failure>) -> Result<(Side, Option<Failure>), Failure> {
+        match found {
+            Ok(side) => Ok((side, None)),
+            Err(failure) if is_missing(&failure) => Ok((Side::default(), Some(failure))),
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+impl DiffCommand {
+    /// Shows what differs.
+    pub(crate) async fn run(&self, asking: &Asking, place: Place) -> Result<(), Failure> {
+        let after = match self.to {
+            Some(version) => as_of(asking, &place, version).await,
+            None => now(asking, &place).await,
+        };
+        let (after, missing) = Side::or_missing(after)?;
+        let before = match self.from {
+            Some(version) => Side::or_missing(as_of(asking, &place, version).await)?.0,
+            None => match replaced(asking, &place, self.to).await {
+                Err(failure) if missing.is_some() && failure.exit() == Exit::NotFound => {
+                    Side::default()
+                }
+                found => found?,
+            },
+        };
+        match missing {
+            Some(failure) if before.value.is_none() => Err(failure),
+            _ => print(asking, &place, &before, &after),
+        }
+    }
+}
+
+impl RevertCommand {
+    /// Writes the object as it was. `retry` is the command as far as the key.
+    pub(crate) async fn run(
+        &self,
+        asking: &Asking,
+        place: Place,
+        retry: &str,
+    ) -> Result<(), Failure> {
+        let then = as_of(asking, &place, self.to).await;
+        let then = then.map_err(|failure| match is_missing(&failure) {
+            true => failure.hint(format!(
+                "The object did not exist at that version. To delete it:  {}",
+                retry.replacen("revert", "delete", 1)
+            )),
+            false => failure,
+        })?;
+        let precondition = match self.if_version {
+            Some(version) => Precondition::At(version),
+            None => write::current(asking, &place).await?,
+        };
+        let value = then.value.unwrap_or_default();
+        let why = self.why.or(format!("revert to version {}", self.to));
+        let retry = format!("{retry} --to {}", self.to);
+        write::put(asking, &place, &value, precondition, &why)
+            .await
+            .map_err(|failure| match failure.exit() {
+                Exit::Conflict => conflict(failure, &retry),
+                _ => failure,
+            })
+    }
+}
+
+fn conflict(failure: Failure, retry: &str) -> Failure {
+    let failure = failure.hint("The object was modified concurrently; nothing was written.");
+    match failure.problem()["current_version"].as_u64() {
+        None | Some(0) => failure,
+        Some(version) => failure.hint(format!(
+            "To replace that change:  {retry} --if-version {version}"
+        )),
+    }
+}
+
+/// Whether the node said that the object is not, or was not, there.
+fn is_missing(failure: &Failure) -> bool {
+    failure.problem()["type"] == "/problems/not-found"
+}
+
+async fn now(asking: &Asking, place: &Place) -> Result<Side, Failure> {
+    Ok(Side::of(&asking.read(&place.path).await?))
+}
+
+async fn as_of(asking: &Asking, place: &Place, version: Version) -> Result<Side, Failure> {
+    let path = format!("{}/history?at={version}", place.path);
+    Ok(Side::of(&asking.read(&path).await?))
+}
+
+/// What the newest change up to a version replaced.
+async fn replaced(asking: &Asking, place: &Place, to: Option<Version>) -> Result<Side, Failure> {
+    let before = to.and_then(|to| to.checked_add(1));
+    let before = before.map_or_else(String::new, |before| format!("&before={before}"));
+    let path = format!("{}/history?limit=1{before}", place.path);
+    let body = asking.read(&path).await?;
+    let line = &body["items"][0];
+    let version = line["previous_version"].as_u64();
+    match (line.get("before"), version) {
+        (Some(_), None) => Ok(Side::default()),
+        (Some(value), version) => Ok(Side {
+            version,
+            value: Some(value.clone()),
+        }),
+        (None, _) => {
+            let message = format!(
+                "the previous value of {} is no longer retained; choose a version with --from",
+                place.key
+            );
+            Err(Failure::new(Exit::NotFound, message))
+        }
+    }
+}
+
+fn print(asking: &Asking, place: &Place, before: &Side, after: &Side) -> Result<(), Failure> {
+    let (old, new) = (before.value.as_ref(), after.value.as_ref());
+    let terminal = &asking.terminal;
+    if !terminal.is_table() {
+        let mut body = json!({
+            "key": place.key, "from": before.version, "to": after.version,
+            "changes": differ::pointers(old, new),
+        });
+        if let Some(environment) = &place.environment {
+            body["environment"] = json!(environment);
+        }
+        return terminal.value(&body);
+    }
+    let version = |side: &Side| match side.version {
+        Some(version) => format!("version {version}"),
+        None => "absent".to_owned(),
+    };
+    terminal.line(format!(
+        "{}  {} -> {}",
+        terminal.paint(shown(&place.key), Paint::Bold),
+        version(before),
+        version(after)
+    ))?;
+    let lines = differ::lines(old, new);
+    match lines.is_empty() {
+        true => terminal.line("no differences"),
+        false => print_lines(terminal, "", &lines),
+    }
+}
+
+/// Prints what became of lines.
+pub(crate) fn print_lines(
+    terminal: &Terminal,
+    indent: &str,
+    lines: &[(Fate, String)],
+) -> Result<(), Failure> {
+    for (fate, line) in lines {
+        let (mark, paint) = match fate {
+            Fate::Kept => (' ', None),
+            Fate::Removed => ('-', Some(Paint::Bad)),
+            Fate::Added => ('+', Some(Paint::Good)),
+            Fate::Skipped => (' ', Some(Paint::Dim)),
+        };
+        let line = format!("{indent}{mark} {}", shown(line));
+        terminal.line(match paint {
+            Some(paint) => terminal.paint(line, paint),
+            None => line,
+        })?;
+    }
+    Ok(())
+}

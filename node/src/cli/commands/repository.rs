@@ -1,0 +1,180 @@
+//! `pennon export`, `diff` and `apply`: flags in a repository.
+//!
+//! ```text
+//!  cluster ──export──► files ──review──► diff ──► apply ──► one change set
+//! ```
+//! What must hold: nothing is undone unseen. What somebody changed in the cluster by hand since the export, least of all a
+//! flag that was switched off in an emergency, is a conflict when the files say otherwise; and what somebody wrote
+//! into a file and did not apply yet is not overwritten by an export. Each write names the version that was looked
+//! at (I2), and either everything is applied, at one version, or nothing.
+//!
+//! `files.rs` is what is where in the directory, `cluster.rs` reads what is in the cluster and what became of it,
+//! `plan.rs` compares the two, `export.rs` goes the other way.
+
+mod cluster;
+mod export;
+mod files;
+mod plan;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::Value;
+
+use self::export::export_to;
+use self::plan::Plan;
+use crate::cli::commands::delivery;
+use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::failure::{Exit, Failure};
+use crate::cli::output::terminal::agree;
+use crate::cli::output::warnings::Configuration;
+use crate::cli::remote::connection::Asking;
+
+/// What the reason of a change begins with that came from files. What begins otherwise was done by hand.
+const APPLIED: &str = "applied from files";
+
+/// Lines shown at most of each kind; `-o json` gives all of them.
+const SHOWN_MAX: usize = 50;
+
+/// Histories that are asked for at a time.
+const ASKED_MAX: usize = 16;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  pennon export -f flags
+
+Writes one JSON file per object, except tokens. Exporting into the same directory again merges in
+the cluster's changes, including deletions, and keeps local edits that have not been applied.
+A field changed both locally and in the cluster is a conflict (exit code 4).")]
+pub(crate) struct ExportCommand {
+    #[command(flatten)]
+    directory: DirectoryArgs,
+
+    /// Overwrite local files, discarding edits that have not been applied
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Exit code 7 if there are differences.")]
+pub(crate) struct CompareCommand {
+    #[command(flatten)]
+    directory: DirectoryArgs,
+
+    #[command(flatten)]
+    scope: ScopeArgs,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  pennon apply -f flags                 preview, confirm and apply
+  pennon apply -f flags --yes --keep    in CI: apply, but keep manual changes
+
+All changes are applied atomically, at one version. Overwriting a manual change made since the
+export is a conflict (exit code 4) unless you pass --keep or --force. Changes made by an earlier
+apply never conflict, so apply revisions in order.")]
+pub(crate) struct ApplyCommand {
+    #[command(flatten)]
+    directory: DirectoryArgs,
+
+    #[command(flatten)]
+    scope: ScopeArgs,
+
+    /// Keep manual changes made in the cluster, and apply the rest
+    #[arg(long, conflicts_with = "force")]
+    keep: bool,
+
+    /// Overwrite manual changes made in the cluster
+    #[arg(long)]
+    force: bool,
+
+    /// Skip the confirmation prompt
+    #[arg(short, long)]
+    yes: bool,
+
+    #[command(flatten)]
+    why: ReasonArgs,
+}
+
+#[derive(Args, Debug)]
+struct DirectoryArgs {
+    /// Configuration directory
+    #[arg(short = 'f', long = "files", value_name = "DIR")]
+    path: PathBuf,
+}
+
+#[derive(Args, Debug)]
+struct ScopeArgs {
+    /// Also delete objects that have no file, if their folder has other files. Never deletes
+    /// environments. Use only if this directory is the sole source of configuration
+    #[arg(long)]
+    prune: bool,
+}
+
+/// `pennon export`.
+pub(crate) async fn export(command: ExportCommand, asking: Asking) -> Result<(), Failure> {
+    export_to(&asking, &command.directory.path, command.force).await
+}
+
+/// `pennon diff`.
+pub(crate) async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Failure> {
+    let plan = Plan::make(&asking, &command.directory.path, command.scope.prune).await?;
+    plan.show(&asking)?;
+    match plan.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::silent(Exit::CheckFailed)),
+    }
+}
+
+/// `pennon apply`.
+pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure> {
+    let mut plan = Plan::make(&asking, &command.directory.path, command.scope.prune).await?;
+    if command.keep {
+        plan.keep();
+    }
+    // Also what is not asked about is in the log of whoever did it.
+    let is_table = asking.terminal.is_table();
+    if is_table || plan.is_empty() {
+        plan.show(&asking)?;
+    }
+    if let (Some(conflict), false) = (plan.conflict(), command.force) {
+        return Err(conflict);
+    }
+    if plan.is_empty() {
+        return Ok(());
+    }
+    if !command.yes {
+        agree("Apply?", "use --yes to apply or pennon diff to preview")?;
+    }
+    let why = command.why.beginning(APPLIED);
+    let answer = write::post(&asking, &plan.writes(), &why).await;
+    let answer = answer.map_err(|failure| plan.explained(failure))?;
+    let body = answer.body();
+    match is_table {
+        false => {
+            let mut body = body.clone();
+            body["kept"] = plan.kept().into();
+            asking.terminal.value(&body)?;
+        }
+        true => asking
+            .terminal
+            .line(format!("applied as version {}", body["version"]))?,
+    }
+    delivery::report(&asking, body)
+}
+
+/// Reads everything that the token may see.
+pub(crate) async fn configuration(asking: &Asking) -> Result<Configuration, Failure> {
+    Ok(cluster::Cluster::read(asking).await?.configuration())
+}
+
+/// Whether a change came from files.
+fn is_applied(change: &Value) -> bool {
+    let rest = change["reason"]
+        .as_str()
+        .and_then(|reason| reason.strip_prefix(APPLIED));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
+}

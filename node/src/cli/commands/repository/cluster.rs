@@ -1,0 +1,219 @@
+//! What is in a cluster, and what became of it since an export.
+//!
+//! What must hold: a value comes with the version that it has; what the history does not have any more is never taken for
+//! something that did not happen.
+
+use std::collections::BTreeMap;
+
+use pennon_client::admin::Collection;
+use pennon_evaluator::EnvironmentKey;
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use serde_json::{Map, Value};
+
+use super::files::object_of;
+use super::is_applied;
+use super::plan::differing;
+use crate::cli::commands::objects::lists::{moment, read_list};
+use crate::cli::failure::{Exit, Failure};
+use crate::cli::output::warnings::Configuration;
+use crate::cli::remote::connection::Asking;
+use crate::cli::remote::place::Place;
+
+/// Changes read at a time.
+const PAGE: usize = 50;
+
+/// The ground state of a cluster, but for its tokens.
+pub(super) struct Cluster {
+    pub(super) id: String,
+    pub(super) objects: BTreeMap<ObjectId, Held>,
+}
+
+/// What is at a place now.
+#[derive(Clone, Debug)]
+pub(super) struct Held {
+    pub(super) version: u64,
+    pub(super) value: Value,
+}
+
+/// What became of an object after a version.
+#[derive(Debug, Default)]
+pub(super) struct Past {
+    /// Its changes, from the newest.
+    pub(super) changes: Vec<Value>,
+    /// Whether there were no others.
+    pub(super) is_whole: bool,
+    /// What the object was at that version, if it had that version and that is kept.
+    pub(super) began_as: Option<Value>,
+}
+
+impl Cluster {
+    /// Reads it.
+    pub(super) async fn read(asking: &Asking) -> Result<Cluster, Failure> {
+        let id = asking.read("/v1/cluster").await?["cluster_id"].take();
+        let mut cluster = Cluster {
+            id: id.as_str().unwrap_or_default().to_owned(),
+            objects: BTreeMap::new(),
+        };
+        for (kind, path) in [
+            (ObjectKind::Application, Collection::Applications),
+            (ObjectKind::Setting, Collection::Settings),
+            (ObjectKind::Flag, Collection::Flags),
+            (ObjectKind::Environment, Collection::Environments),
+        ] {
+            cluster.add(asking, &path, kind, None).await?;
+        }
+        let environments = cluster.objects.keys();
+        let environments = environments.filter(|object| object.kind() == ObjectKind::Environment);
+        // They came from a node, which has no other ones.
+        let environments = environments.filter_map(|one| EnvironmentKey::try_from(one.key()).ok());
+        for within in environments.collect::<Vec<_>>() {
+            let environment = within.as_str().to_owned();
+            let policies = Collection::Policies {
+                environment: environment.clone(),
+            };
+            let segments = Collection::Segments { environment };
+            for (kind, path) in [
+                (ObjectKind::Policy, policies),
+                (ObjectKind::Segment, segments),
+            ] {
+                cluster.add(asking, &path, kind, Some(&within)).await?;
+            }
+        }
+        Ok(cluster)
+    }
+
+    /// The values alone.
+    pub(super) fn configuration(&self) -> Configuration {
+        Configuration(
+            self.objects
+                .iter()
+                .map(|(object, held)| (object.clone(), held.value.to_string()))
+                .collect(),
+        )
+    }
+
+    async fn add(
+        &mut self,
+        asking: &Asking,
+        collection: &Collection,
+        kind: ObjectKind,
+        environment: Option<&EnvironmentKey>,
+    ) -> Result<(), Failure> {
+        let (items, _) = read_list(asking, &collection.path()).await?;
+        for mut item in items {
+            let key = item["key"].as_str().unwrap_or_default();
+            let Some(object) = object_of(kind, environment, key) else {
+                continue;
+            };
+            let version = item["version"].as_u64().unwrap_or_default();
+            let value = item["value"].take();
+            self.objects.insert(object, Held { version, value });
+        }
+        Ok(())
+    }
+}
+
+impl Past {
+    /// What files said last that the cluster had, too, field by field. An export is the first to say something.
+    pub(super) fn said_by_files(&self) -> Map<String, Value> {
+        let mut known = match &self.began_as {
+            Some(Value::Object(fields)) => fields.clone(),
+            _ => Map::new(),
+        };
+        for change in self
+            .changes
+            .iter()
+            .rev()
+            .filter(|change| is_applied(change))
+        {
+            for field in differing(change.get("before"), change.get("value")) {
+                match change["value"].get(&field) {
+                    Some(value) => known.insert(field, value.clone()),
+                    None => known.shift_remove(&field),
+                };
+            }
+        }
+        known
+    }
+
+    /// Reads what became of an object after a version that it had; all of it when it never had that one.
+    pub(super) async fn of(
+        asking: &Asking,
+        object: &ObjectId,
+        since: u64,
+    ) -> Result<Past, Failure> {
+        let path = format!("{}/history", place_of(object).path);
+        let mut past = Past::default();
+        let mut page = format!("{path}?limit={PAGE}");
+        loop {
+            let mut found = match asking.read(&page).await {
+                Err(failure) if failure.exit() == Exit::NotFound => break,
+                found => found?,
+            };
+            let lines = found["items"].as_array_mut().map(std::mem::take);
+            for line in lines.unwrap_or_default() {
+                if line["version"] == since {
+                    past.began_as = Some(line["value"].clone());
+                    past.is_whole = true;
+                    return Ok(past);
+                }
+                past.changes.push(line);
+            }
+            match found["next"].as_str() {
+                Some(next) => page = format!("{path}?limit={PAGE}&before={next}"),
+                None => break,
+            }
+        }
+        past.is_whole = match past.changes.last() {
+            Some(oldest) => {
+                let before = oldest["previous_version"].as_u64();
+                before.is_none_or(|before| before == since)
+            }
+            None => was_missing(asking, object, since).await?,
+        };
+        Ok(past)
+    }
+}
+
+/// Whether it is certain that an object was not there at a version.
+async fn was_missing(asking: &Asking, object: &ObjectId, at: u64) -> Result<bool, Failure> {
+    if at == 0 {
+        return Ok(true);
+    }
+    let path = format!("{}/history?at={at}&wait=1ms", place_of(object).path);
+    match asking.read(&path).await {
+        Ok(_) => Ok(false),
+        Err(failure) if failure.problem()["type"] == "/problems/not-retained" => Ok(false),
+        // No object had a version yet that the cluster has not reached.
+        Err(failure) if matches!(failure.exit(), Exit::NotFound | Exit::Stale) => Ok(true),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// `changed by ana, 2026-12-23 03:12Z: incident 42`.
+pub(super) fn who(change: &Value) -> String {
+    let text = |name: &str| change[name].as_str().unwrap_or_default();
+    let what = match text("op") {
+        "delete" => "deleted",
+        _ => "changed",
+    };
+    let (by, at) = (text("updated_by"), moment(text("updated_at")));
+    match text("reason") {
+        "" => format!("{what} by {by}, {at}"),
+        reason => format!("{what} by {by}, {at}: {reason}"),
+    }
+}
+
+fn place_of(object: &ObjectId) -> Place {
+    let (key, environment) = (object.key(), object.environment());
+    let environment = environment.map_or("", EnvironmentKey::as_str);
+    match object.kind() {
+        ObjectKind::Policy => Place::policy(environment, key),
+        ObjectKind::Segment => Place::segment(environment, key),
+        ObjectKind::Environment => Place::environment(key),
+        ObjectKind::Application => Place::application(key),
+        ObjectKind::Setting => Place::setting(key),
+        // Tokens have no files.
+        ObjectKind::Flag | ObjectKind::Token => Place::flag(key),
+    }
+}

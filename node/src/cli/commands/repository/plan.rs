@@ -1,0 +1,541 @@
+//! What files say otherwise than the cluster, and what of that somebody did by hand.
+//!
+//! Hands are told from files field by field: who has last changed `enabled` is another question than who has last changed
+//! `rules`. So a flag that was switched off stays off when somebody applies a rule to it, and a switch that
+//! is as the files say stands in nobody's way.
+//!
+//! What must hold: a field whose last change since the export did not come from files is never overwritten unless that is
+//! asked for; where the history cannot say so any more it counts as changed by hand.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use pennon_evaluator::lint::Warning;
+use pennon_raft_store::command::ObjectId;
+use serde_json::{Map, Value, json};
+
+use super::cluster::{Cluster, Held, Past, who};
+use super::files::{Exported, Files};
+use super::{ASKED_MAX, SHOWN_MAX, is_applied};
+use crate::cli::commands::objects::past::print_lines;
+use crate::cli::failure::{Exit, Failure};
+use crate::cli::output::differ;
+use crate::cli::output::terminal::{Paint, shown};
+use crate::cli::output::warnings::{Configuration, describe};
+use crate::cli::remote::connection::Asking;
+use crate::http::named;
+
+/// Everything that differs.
+pub(super) struct Plan {
+    /// What was changed by hand comes first.
+    differences: Vec<Difference>,
+    same: usize,
+    /// Objects without a file that stay.
+    only_there: usize,
+    /// What was changed by hand and stays.
+    kept: Vec<String>,
+    /// The cluster once the plan is applied.
+    after: Configuration,
+}
+
+struct Difference {
+    object: ObjectId,
+    /// The file, where there is one.
+    path: Option<PathBuf>,
+    now: Option<Held>,
+    then: Option<Value>,
+    /// The version that the file knows.
+    since: u64,
+    by_hand: Vec<ByHand>,
+}
+
+/// Fields that were last changed by hand.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct ByHand {
+    /// None: the whole object, which is not there any more.
+    fields: Vec<String>,
+    /// As the history has it; `null` when it does not have it any more.
+    change: Value,
+}
+
+impl Plan {
+    /// Compares the files of a directory with a cluster.
+    pub(super) async fn make(asking: &Asking, root: &Path, prune: bool) -> Result<Plan, Failure> {
+        let mut files = Files::read(root)?;
+        if files.objects.is_empty() {
+            let text = format!("{} contains no configuration files", root.display());
+            let make = format!("To create them: pennon export -f {}", root.display());
+            return Err(Failure::usage(text).hint(make));
+        }
+        let mut cluster = Cluster::read(asking).await?;
+        let exported = files.exported.take();
+        let is_ours = |from: &Exported| from.cluster == cluster.id;
+        // Versions of another cluster say nothing about this one.
+        let is_known = exported.as_ref().is_some_and(is_ours);
+        if prune && !exported.is_some_and(|from| is_known && from.is_whole) {
+            let text = format!(
+                "{} is not a complete export of this cluster",
+                root.display()
+            );
+            let hint = "--prune requires a complete export. Run pennon export first.";
+            return Err(Failure::usage(text).hint(hint));
+        }
+        let missed = cluster.objects.keys().filter(|object| files.miss(object));
+        let missed: Vec<ObjectId> = missed.cloned().collect();
+        let mut plan = Plan {
+            differences: Vec::new(),
+            same: 0,
+            only_there: if prune { 0 } else { missed.len() },
+            kept: Vec::new(),
+            after: cluster.configuration(),
+        };
+        for (object, file) in files.objects {
+            match cluster.objects.remove(&object) {
+                Some(held) if held.value == file.value => plan.same += 1,
+                now => plan.differences.push(Difference {
+                    object,
+                    path: Some(file.path),
+                    now,
+                    then: Some(file.value),
+                    since: if is_known { file.version } else { 0 },
+                    by_hand: Vec::new(),
+                }),
+            }
+        }
+        for object in missed.into_iter().filter(|_| prune) {
+            plan.differences.push(Difference {
+                now: cluster.objects.remove(&object),
+                object,
+                path: None,
+                then: None,
+                since: 0,
+                by_hand: Vec::new(),
+            });
+        }
+        let found = stream::iter(&plan.differences)
+            .map(|one| one.done_by_hand(asking))
+            .buffered(ASKED_MAX);
+        let found: Vec<Vec<ByHand>> = found.try_collect().await?;
+        for (one, by_hand) in plan.differences.iter_mut().zip(found) {
+            one.by_hand = by_hand;
+        }
+        plan.differences.sort_by_key(|one| one.by_hand.is_empty());
+        plan.project();
+        Ok(plan)
+    }
+
+    fn project(&mut self) {
+        for one in &self.differences {
+            match &one.then {
+                Some(value) => self.after.0.insert(one.object.clone(), value.to_string()),
+                None => self.after.0.remove(&one.object),
+            };
+        }
+    }
+
+    fn warnings(&self, one: &Difference) -> Vec<Warning> {
+        self.after
+            .warnings(&one.object, one.now.as_ref().map(|held| &held.value))
+    }
+
+    /// Whether there is nothing to apply.
+    pub(super) fn is_empty(&self) -> bool {
+        self.differences.is_empty()
+    }
+
+    /// Leaves out what was changed by hand.
+    pub(super) fn keep(&mut self) {
+        for one in &mut self.differences {
+            let kept = one
+                .by_hand
+                .iter()
+                .map(|by_hand| format!("{}: {by_hand}", one.object));
+            self.kept.extend(kept);
+            one.keep();
+        }
+        self.project();
+        self.differences.retain(Difference::is_some);
+    }
+
+    /// The failure to be had when something was changed by hand.
+    pub(super) fn conflict(&self) -> Option<Failure> {
+        let by_hand = self
+            .differences
+            .iter()
+            .filter(|one| !one.by_hand.is_empty());
+        let objects = match by_hand.clone().count() {
+            0 => return None,
+            1 => "1 object was".to_owned(),
+            n => format!("{n} objects were"),
+        };
+        let text = format!(
+            "{objects} changed manually since the export, in conflict with the files; nothing was applied"
+        );
+        let mut failure = Failure::new(Exit::Conflict, text);
+        for one in by_hand.take(SHOWN_MAX) {
+            for by_hand in &one.by_hand {
+                failure = failure.hint(format!("{}: {by_hand}", one.object));
+            }
+        }
+        let failure = failure.hint(
+            "Use --keep to keep these changes and apply the rest, or --force to overwrite them.",
+        );
+        Some(failure.hint("To merge them into the files: pennon export."))
+    }
+
+    /// What was changed by hand and stays.
+    pub(super) fn kept(&self) -> &[String] {
+        &self.kept
+    }
+
+    /// The change set.
+    pub(super) fn writes(&self) -> Value {
+        self.differences.iter().map(Difference::write).collect()
+    }
+
+    /// A refusal with the files in the place of numbers.
+    pub(super) fn explained(&self, failure: Failure) -> Failure {
+        failure.with_places(|pointer| {
+            let pointer = pointer.strip_prefix('/')?;
+            let (at, rest) = pointer.split_once('/').unwrap_or((pointer, ""));
+            let one = self.differences.get(at.parse::<usize>().ok()?)?;
+            let rest = rest.strip_prefix("value").unwrap_or(rest);
+            Some(match &one.path {
+                Some(path) if rest.is_empty() => path.display().to_string(),
+                Some(path) => format!("{} {rest}", path.display()),
+                None => one.object.to_string(),
+            })
+        })
+    }
+
+    /// Prints it.
+    pub(super) fn show(&self, asking: &Asking) -> Result<(), Failure> {
+        let terminal = &asking.terminal;
+        if !terminal.is_table() {
+            return terminal.value(&self.json());
+        }
+        for kept in &self.kept {
+            let kept = format!("{} {}", terminal.paint("keep", Paint::Warn), shown(kept));
+            terminal.line(kept)?;
+        }
+        for (n, one) in self.differences.iter().enumerate() {
+            // By hand is never too much to say.
+            if n >= SHOWN_MAX && one.by_hand.is_empty() {
+                terminal.line(format!("… and {} more", self.differences.len() - n))?;
+                break;
+            }
+            let (op, paint) = match one.op() {
+                "create" => ("create", Paint::Good),
+                "delete" => ("delete", Paint::Bad),
+                op => (op, Paint::Bold),
+            };
+            let object = shown(&one.object.to_string());
+            terminal.line(format!("{} {object}", terminal.paint(op, paint)))?;
+            for by_hand in &one.by_hand {
+                let text = format!("  since the export {}", shown(&by_hand.to_string()));
+                terminal.line(terminal.paint(text, Paint::Warn))?;
+            }
+            if let (Some(now), Some(then)) = (&one.now, &one.then) {
+                print_lines(terminal, "  ", &differ::lines(Some(&now.value), Some(then)))?;
+            }
+        }
+        for one in &self.differences {
+            for warning in self.warnings(one) {
+                let label = terminal.paint("warning:", Paint::Warn);
+                terminal.line(format!(
+                    "{label} {} {}",
+                    shown(&one.object.to_string()),
+                    describe(&warning)
+                ))?;
+            }
+        }
+        let only_there = match self.only_there {
+            0 => String::new(),
+            n => format!("; {n} without a file (--prune deletes them)"),
+        };
+        let same = format!("{} unchanged{only_there}", self.same);
+        if self.differences.is_empty() {
+            let word = if self.kept.is_empty() {
+                "no differences"
+            } else {
+                "nothing to apply"
+            };
+            return terminal.line(format!("{word}: {same}"));
+        }
+        let counts = ["create", "change", "delete"].map(|op| {
+            let count = self.differences.iter().filter(|one| one.op() == op).count();
+            format!("{count} to {op}")
+        });
+        terminal.line(format!("{}; {same}", counts.join(", ")))
+    }
+
+    fn json(&self) -> Value {
+        let differences = self.differences.iter().map(|one| {
+            let mut line = named(&one.object);
+            line["op"] = one.op().into();
+            line["file"] = json!(one.path);
+            line["version"] = json!(one.now.as_ref().map(|held| held.version));
+            let now = one.now.as_ref().map(|held| &held.value);
+            line["changes"] = differ::pointers(now, one.then.as_ref()).into();
+            let by_hand = one.by_hand.iter();
+            let by_hand = by_hand.map(|by| json!({"fields": by.fields, "change": by.change}));
+            line["by_hand"] = by_hand.collect();
+            line["warnings"] = json!(self.warnings(one));
+            line
+        });
+        json!({
+            "objects": differences.collect::<Vec<_>>(),
+            "same": self.same,
+            "without_file": self.only_there,
+            "kept": self.kept,
+        })
+    }
+}
+
+impl Difference {
+    fn op(&self) -> &'static str {
+        match (&self.now, &self.then) {
+            (None, _) => "create",
+            (Some(_), Some(_)) => "change",
+            (Some(_), None) => "delete",
+        }
+    }
+
+    fn is_some(&self) -> bool {
+        self.now.as_ref().map(|held| &held.value) != self.then.as_ref()
+    }
+
+    fn write(&self) -> Value {
+        let mut write = named(&self.object);
+        write["expected_version"] = self.now.as_ref().map_or(0, |held| held.version).into(); // I2
+        match &self.then {
+            Some(value) => {
+                write["op"] = "put".into();
+                write["value"] = value.clone();
+            }
+            None => write["op"] = "delete".into(),
+        }
+        write
+    }
+
+    async fn done_by_hand(&self, asking: &Asking) -> Result<Vec<ByHand>, Failure> {
+        let version = self.now.as_ref().map(|held| held.version);
+        if version == Some(self.since) {
+            return Ok(Vec::new());
+        }
+        let past = Past::of(asking, &self.object, self.since).await?;
+        let newest = past.changes.first().and_then(|one| one["version"].as_u64());
+        let past = match version {
+            // A node that lags behind said it.
+            Some(_) if version != newest => Past::default(),
+            _ => past,
+        };
+        let now = self.now.as_ref().map(|held| &held.value);
+        Ok(by_hand(now, self.then.as_ref(), &past))
+    }
+
+    /// Takes over from the cluster what was changed there by hand.
+    fn keep(&mut self) {
+        if self.by_hand.is_empty() {
+            return;
+        }
+        let now = self.now.as_ref().map(|held| &held.value);
+        self.then = match (now, self.then.take()) {
+            (Some(Value::Object(now)), Some(Value::Object(mut then))) => {
+                let fields = self.by_hand.iter().flat_map(|by_hand| &by_hand.fields);
+                for field in fields {
+                    match now.get(field) {
+                        Some(value) => then.insert(field.clone(), value.clone()),
+                        None => then.shift_remove(field),
+                    };
+                }
+                Some(Value::Object(then))
+            }
+            _ => now.cloned(),
+        };
+        self.by_hand.clear();
+    }
+}
+
+/// The fields that are to be changed and were last changed by hand.
+pub(super) fn by_hand(now: Option<&Value>, then: Option<&Value>, past: &Past) -> Vec<ByHand> {
+    if now.is_none() || then.is_none() {
+        // It is gone, or would be: whoever had it last.
+        return match past.changes.first() {
+            Some(last) if is_applied(last) => Vec::new(),
+            None if past.is_whole => Vec::new(),
+            last => vec![ByHand {
+                fields: Vec::new(),
+                change: last.cloned().unwrap_or_default(),
+            }],
+        };
+    }
+    let mut open = differing(now, then);
+    let mut found = Vec::new();
+    for change in &past.changes {
+        let touched = match change.get("before") {
+            Some(before) => differing(Some(before), change.get("value")),
+            // What it replaced is not kept any more, and so nobody knows what came from files.
+            None if is_applied(change) => BTreeSet::new(),
+            None => open.clone(),
+        };
+        let (fields, rest) = open.into_iter().partition(|field| touched.contains(field));
+        open = rest;
+        let fields: BTreeSet<String> = fields;
+        if !fields.is_empty() && !is_applied(change) {
+            found.push(ByHand {
+                fields: fields.into_iter().collect(),
+                change: change.clone(),
+            });
+        }
+    }
+    if !open.is_empty() && !past.is_whole {
+        found.push(ByHand {
+            fields: open.into_iter().collect(),
+            change: Value::Null,
+        });
+    }
+    found
+}
+
+/// The fields in which two values differ.
+pub(super) fn differing(one: Option<&Value>, other: Option<&Value>) -> BTreeSet<String> {
+    let none = Map::new();
+    let fields = |value: Option<&Value>| value.and_then(Value::as_object).cloned();
+    let (one, other) = (fields(one), fields(other));
+    let (one, other) = (
+        one.as_ref().unwrap_or(&none),
+        other.as_ref().unwrap_or(&none),
+    );
+    let names = one.keys().chain(other.keys());
+    let differ = names.filter(|name| one.get(*name) != other.get(*name));
+    differ.cloned().collect()
+}
+
+impl std::fmt::Display for ByHand {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.change {
+            Value::Null => {
+                f.write_str("changed by an unknown actor (history no longer retained)")?
+            }
+            change => f.write_str(&who(change))?,
+        }
+        match self.fields.is_empty() {
+            true => Ok(()),
+            false => write!(f, " ({})", self.fields.join(", ")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn change(version: u64, reason: &str, before: Value, value: Value) -> Value {
+        json!({"version": version, "op": "put", "reason": reason, "updated_by": "ana", "before": before, "value": value})
+    }
+
+    fn whole(changes: &[Value]) -> Past {
+        Past {
+            changes: changes.to_vec(),
+            is_whole: true,
+            began_as: None,
+        }
+    }
+
+    fn fields(found: &[ByHand]) -> Vec<&str> {
+        let fields = found.iter().flat_map(|one| &one.fields);
+        fields.map(String::as_str).collect()
+    }
+
+    #[test]
+    fn a_switch_stays_by_hand_when_files_change_another_field() {
+        let value = |enabled: bool, rules: u64| json!({"enabled": enabled, "rules": rules});
+        let off = change(10, "incident 42", value(true, 1), value(false, 1));
+        let rule = change(
+            12,
+            "applied from files: x",
+            value(false, 1),
+            value(false, 2),
+        );
+        let past = whole(&[rule.clone(), off.clone()]);
+        let (now, then) = (value(false, 2), value(true, 3));
+        let found = by_hand(Some(&now), Some(&then), &past);
+        assert_eq!(fields(&found), ["enabled"]);
+        assert_eq!(found[0].change, off);
+        // It was undone from files, on purpose.
+        let undone = change(13, "applied from files", value(false, 2), value(true, 2));
+        let past = whole(&[undone, rule.clone(), off.clone()]);
+        assert_eq!(
+            by_hand(Some(&value(true, 2)), Some(&value(false, 2)), &past),
+            []
+        );
+        // It was off and on again: nobody's change is in the way of a new rule.
+        let on = change(11, "", value(false, 1), value(true, 1));
+        assert_eq!(
+            by_hand(
+                Some(&value(true, 1)),
+                Some(&value(true, 2)),
+                &whole(&[on, off])
+            ),
+            []
+        );
+    }
+
+    #[test]
+    fn what_is_not_kept_any_more_counts_as_done_by_hand() {
+        let (now, then) = (json!({"a": 1, "b": 1}), json!({"a": 2, "b": 2}));
+        let mut newest = change(
+            9,
+            "applied from files",
+            json!({"a": 0, "b": 1}),
+            now.clone(),
+        );
+        let mut past = whole(std::slice::from_ref(&newest));
+        assert_eq!(by_hand(Some(&now), Some(&then), &past), []);
+        past.is_whole = false;
+        assert_eq!(fields(&by_hand(Some(&now), Some(&then), &past)), ["b"]);
+        assert_eq!(
+            fields(&by_hand(Some(&now), Some(&then), &Past::default())),
+            ["a", "b"]
+        );
+        newest.as_object_mut().unwrap().remove("before");
+        past.changes = vec![newest.clone()];
+        let found = by_hand(Some(&now), Some(&then), &past);
+        assert_eq!(
+            fields(&found),
+            ["a", "b"],
+            "what was before it may have been by hand"
+        );
+        newest["reason"] = "applied from filesystem".into();
+        assert_eq!(
+            fields(&by_hand(Some(&now), Some(&then), &whole(&[newest]))),
+            ["a", "b"]
+        );
+        // The same for what is gone.
+        assert_eq!(by_hand(None, Some(&then), &Past::default()).len(), 1);
+        assert_eq!(by_hand(None, Some(&then), &whole(&[])), []);
+    }
+
+    #[test]
+    fn to_keep_is_to_take_over_those_fields_alone() {
+        let mut one = Difference {
+            object: ObjectId::flag("a"),
+            path: None,
+            since: 0,
+            now: Some(Held {
+                version: 3,
+                value: json!({"enabled": false, "rules": 1, "note": "x"}),
+            }),
+            then: Some(json!({"enabled": true, "rules": 2, "targets": 1})),
+            by_hand: vec![ByHand {
+                fields: vec!["enabled".into(), "targets".into()],
+                change: Value::Null,
+            }],
+        };
+        one.keep();
+        assert_eq!(one.then, Some(json!({"enabled": false, "rules": 2})));
+        assert!(one.is_some());
+    }
+}

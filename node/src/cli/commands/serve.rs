@@ -1,0 +1,383 @@
+//! `pennon serve`: one node of a cluster, from the command line to the last request.
+//!
+//! Order: settings; both listeners, so that a port in use is found before the directory is touched;
+//! the node; then one line when it serves, and until then a line about what it waits for. A signal
+//! drains; a node that fails by itself says why and the process exits 1.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use pennon_raft_store::raft::RaftOptions;
+use rand::RngExt;
+use rand::rngs::StdRng;
+use rustix::process::{Resource, getrlimit, setrlimit};
+use tokio::net::TcpListener;
+use tracing_subscriber::EnvFilter;
+
+use crate::auth::AdminTokens;
+use crate::broken::{Broken, VARIABLE};
+use crate::cli::failure::{Exit, Failure};
+use crate::cli::output::terminal::may_colour;
+use crate::cli::signals::Signals;
+use crate::clock::SystemClock;
+use crate::net::{self, Connect, Listen, TcpConnect};
+use crate::server::{Node, NodeOptions, Storage, Surroundings};
+use crate::settings::{self, Additional, Given, Settings, SettingsError};
+use crate::tls::{self, Identity, TlsConnect, TlsListener};
+
+/// Between two lines about what is still waited for.
+const STILL_WAITING: Duration = Duration::from_secs(5);
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  pennon serve                                   a single node on this machine
+  pennon serve --name n1 --data /var/lib/pennon --admin-token-file /etc/pennon.token \\
+      --listen 10.0.0.1:7400 --peer-listen 10.0.0.1:7500 \\
+      --join 10.0.0.1:7500,10.0.0.2:7500,10.0.0.3:7500 --expect 3
+                                                 one of three; start all with the same --join
+  pennon serve --config /etc/pennon.toml         read options from a file: peer-listen = \"…\"
+
+Options override environment variables, which override the file. The first SIGINT or SIGTERM lets
+open requests finish; a second one stops the node immediately.")]
+pub(crate) struct ServeCommand {
+    /// TOML settings file; keys are the names of these options
+    #[arg(long, env = "PENNON_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    #[command(flatten)]
+    given: Given,
+
+    #[command(flatten)]
+    additional: Additional,
+}
+
+/// Runs a node until a signal ends it.
+pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
+    let file = command
+        .config
+        .as_deref()
+        .map(settings::read_file)
+        .transpose()?;
+    let (given, additional) = file.unwrap_or_default();
+    let hosts = command.additional.allowed_hosts(additional)?;
+    let settings = command.given.or(given).resolve()?;
+    let broken = broken()?;
+    start_logging(&settings.log)?;
+    if let Some(broken) = broken {
+        tracing::warn!("{VARIABLE}={broken}: this node runs with an injected bug");
+    }
+    take_files();
+    let mut signals = Signals::take()?;
+    let admin_tokens = match &settings.admin_token_file {
+        Some(file) => read_tokens(file)?,
+        None => AdminTokens::default(),
+    };
+    // Whoever is given tokens asks for them. (I12)
+    let beyond = settings.insecure || admin_tokens.are_given();
+    let api = listen("--listen", &settings.listen, beyond).await?;
+    let peer = listen("--peer-listen", &settings.peer_listen, beyond).await?;
+    let scheme = if settings.tls.is_some() {
+        "https"
+    } else {
+        "http"
+    };
+    let urls = format!("API {scheme}://{}, peers {}", address(&api), address(&peer));
+    let options = NodeOptions {
+        advertise_api: settings.advertise.clone(),
+        advertise_peer: settings.peer_advertise.clone(),
+        join: settings.join.clone(),
+        expect: settings.expect,
+        learner: settings.learner,
+        min_free: settings.min_free,
+        exposures_rate: settings.exposures_rate,
+        exposures_held: settings.exposures_held,
+        admin_tokens,
+        raft: RaftOptions {
+            ..RaftOptions::every(settings.snapshot_every)
+        },
+        broken,
+        ..NodeOptions::single(&settings.name)
+    };
+    let wires = wires(&settings, api, peer)?;
+    let node = start(options, settings.data.clone(), wires, hosts).await?;
+    tracing::info!(
+        "{} is listening: {urls}; data in {}",
+        settings.name,
+        settings.data.display()
+    );
+    tokio::select! {
+        name = signals.next() => {
+            tracing::info!("{name}: finishing open requests; signal again to stop immediately");
+            signals.unless_impatient(node.shutdown()).await?;
+            tracing::info!("{} stopped", settings.name);
+            Ok(())
+        }
+        why = lead(&node, &settings, &urls) => {
+            // A second signal may cut the end short; the reason stays the same.
+            let _ = signals.unless_impatient(node.shutdown()).await;
+            Err(Failure::new(Exit::Failure, format!("node {} stopped: {why}", settings.name)))
+        }
+    }
+}
+
+/// Lets this process open as many files as it may at all. The usual limit is for programs that people use by hand, and
+/// each client here is a file.
+pub(crate) fn take_files() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    if let Err(why) = setrlimit(Resource::Nofile, limit) {
+        tracing::warn!(%why, "cannot raise the open file limit");
+    }
+}
+
+fn read_tokens(file: &Path) -> Result<AdminTokens, Failure> {
+    let wrong = |why: String| {
+        let file = file.display();
+        Failure::usage(format!("--admin-token-file {file}: {why}"))
+    };
+    let text = pennon_client::read_text(file).map_err(|why| wrong(why.to_string()))?;
+    AdminTokens::parse(&text).map_err(wrong)
+}
+
+/// What the environment asks to be broken; a release build refuses (I1, I9).
+fn broken() -> Result<Option<Broken>, Failure> {
+    let asked = std::env::var_os(VARIABLE).map(|asked| asked.to_string_lossy().into_owned());
+    Broken::read(asked.as_deref(), cfg!(debug_assertions))
+        .map_err(|why| Failure::usage(why).hint(format!("Start it without {VARIABLE}.")))
+}
+
+/// Says what is waited for, then that the node serves; returns why when it fails.
+async fn lead(node: &Node, settings: &Settings, urls: &str) -> String {
+    tokio::select! {
+        why = node.failed() => return why,
+        () = announce(node, &settings.name, urls) => {}
+    }
+    node.failed().await
+}
+
+async fn announce(node: &Node, name: &str, urls: &str) {
+    let ready = async {
+        let core = node.core().await;
+        while core.proved(Duration::from_secs(3600)).await.is_err() {}
+        core
+    };
+    tokio::pin!(ready);
+    // The node logs by itself what is new; what goes on for long is said again.
+    let core = loop {
+        match tokio::time::timeout(STILL_WAITING, &mut ready).await {
+            Ok(core) => break core,
+            Err(_) => tracing::info!("still waiting: {}", node.app().waits_for()),
+        }
+    };
+    let (cluster, role) = (core.cluster(), core.status().role);
+    tracing::info!(
+        "{name} is ready: {} of cluster {cluster}, version {}; {urls}",
+        role.as_str(),
+        core.view().version()
+    );
+}
+
+/// How a node is reached, and reaches others.
+pub(crate) struct Wires {
+    pub(crate) connect: Arc<dyn Connect>,
+    pub(crate) api: Box<dyn Listen>,
+    pub(crate) peer: Box<dyn Listen>,
+    /// Whose certificates are used, by what for.
+    pub(crate) identities: Vec<(&'static str, Arc<Identity>)>,
+}
+
+/// Encrypts what the settings say.
+fn wires(settings: &Settings, api: TcpListener, peer: TcpListener) -> Result<Wires, Failure> {
+    let connect = TcpConnect::via(settings.peer_via.clone());
+    let mut identities = Vec::new();
+    let api: Box<dyn Listen> = match &settings.tls {
+        Some(files) => {
+            let identity = identity(files, None)?;
+            identities.push(("api", Arc::clone(&identity)));
+            Box::new(TlsListener::new(api, identity))
+        }
+        None => Box::new(api),
+    };
+    let Some(files) = &settings.peer_tls else {
+        return Ok(Wires {
+            connect: Arc::new(connect),
+            api,
+            peer: Box::new(peer),
+            identities,
+        });
+    };
+    // What this node tells the others: an address, where --peer-listen has a name.
+    let own = settings.peer_advertise.clone();
+    let own = own.unwrap_or_else(|| Listen::address(&peer));
+    let identity = identity(files, Some(&own))?;
+    identities.push(("peers", Arc::clone(&identity)));
+    Ok(Wires {
+        connect: Arc::new(TlsConnect::new(connect, Arc::clone(&identity))),
+        api,
+        peer: Box::new(TlsListener::new(peer, identity)),
+        identities,
+    })
+}
+
+/// Reads certificates; `own` is where other nodes reach this one, if they are for those.
+fn identity(files: &tls::Files, own: Option<&str>) -> Result<Arc<Identity>, Failure> {
+    let host = own.map(tls::host_of);
+    Identity::read(files.clone(), host).map_err(|why| {
+        let failure = Failure::usage(format!("invalid node certificate: {why}"))
+            .hint("Create a matching CA, certificate and key with pennon tls create HOST…");
+        match own {
+            Some(own) => failure.hint(format!(
+                "Other nodes reach this one at {own} (--peer-advertise, else --peer-listen)."
+            )),
+            None => failure,
+        }
+    })
+}
+
+/// Starts a node on a directory, with randomness of the system. Certificates are read again when they change.
+pub(crate) async fn start(
+    options: NodeOptions,
+    data: PathBuf,
+    wires: Wires,
+    allowed_hosts: Vec<String>,
+) -> Result<Node, Failure> {
+    let mut random: StdRng = rand::make_rng();
+    let surroundings = Surroundings {
+        storage: Storage::Directory(data),
+        clock: Arc::new(SystemClock),
+        connect: wires.connect,
+        seed: random.random(),
+        api: wires.api,
+        peer: wires.peer,
+    };
+    let name = options.name.clone();
+    let started = Node::start_with_hosts(options, surroundings, allowed_hosts).await;
+    let node = started.map_err(|why| {
+        Failure::new(Exit::Failure, format!("node {name} failed to start: {why}"))
+    })?;
+    for (purpose, identity) in wires.identities {
+        let metrics = node.app().metrics().clone();
+        tokio::spawn(identity.keep(move |end| metrics.certificate_ends(purpose, end)));
+    }
+    Ok(node)
+}
+
+/// Opens a listener, or says in one sentence why not. `beyond`: others than this machine may reach it.
+pub(crate) async fn listen(
+    option: &str,
+    address: &str,
+    beyond: bool,
+) -> Result<TcpListener, Failure> {
+    let resolved: Vec<SocketAddr> = match tokio::net::lookup_host(address).await {
+        Ok(resolved) => resolved.collect(),
+        Err(why) => return Err(Failure::usage(format!("{option} {address}: {why}"))),
+    };
+    if !beyond
+        && let Some(open) = resolved
+            .iter()
+            .find(|resolved| !resolved.ip().is_loopback())
+    {
+        return Err(Failure::usage(format!(
+            "{option} {address} is reachable from other machines ({}) without authentication: anyone could read and change every flag",
+            open.ip()
+        ))
+        .hint("Create an admin token: openssl rand -hex 32 > FILE, then pass --admin-token-file FILE on every node.")
+        .hint("Alternatively, listen on 127.0.0.1, or pass --insecure on a trusted network."));
+    }
+    net::listen(&resolved).map_err(|why| cannot_listen(option, address, &why))
+}
+
+fn cannot_listen(option: &str, address: &str, why: &io::Error) -> Failure {
+    let port = address.rsplit(':').next().unwrap_or_default();
+    match why.kind() {
+        io::ErrorKind::AddrInUse => Failure::new(
+            Exit::Failure,
+            format!("{address} is in use by another process; nothing was changed"),
+        )
+        .hint(format!(
+            "See which one with: ss -ltnp 'sport = :{port}'   (or: lsof -i :{port})"
+        ))
+        .hint(format!("Choose another address with {option}.")),
+        io::ErrorKind::AddrNotAvailable => Failure::new(
+            Exit::Failure,
+            format!("{address} is not an address of this machine"),
+        )
+        .hint(format!("Choose a local address with {option}.")),
+        io::ErrorKind::PermissionDenied => Failure::new(
+            Exit::Failure,
+            format!("not permitted to listen on {address}: {why}"),
+        )
+        .hint(format!("Choose port 1024 or higher with {option}.")),
+        _ => Failure::new(
+            Exit::Failure,
+            format!("cannot listen on {address} ({option}): {why}"),
+        ),
+    }
+}
+
+/// Where a listener really is; differs from what was asked for with port 0.
+pub(crate) fn address(listener: &TcpListener) -> String {
+    listener
+        .local_addr()
+        .map_or_else(|_| "?".to_owned(), |address| address.to_string())
+}
+
+/// Sends log lines to stderr. A bare level is about Pennon's own; libraries then only warn.
+pub(crate) fn start_logging(log: &str) -> Result<(), Failure> {
+    let levels = ["off", "error", "warn", "info", "debug", "trace"];
+    let directive = |given: &str| {
+        let level = given.trim().to_ascii_lowercase();
+        let level = match level.as_str() {
+            "warning" => "warn",
+            "" => "info",
+            level => level,
+        };
+        if levels.contains(&level) {
+            return Ok(level.to_owned());
+        }
+        // A filter takes any other bare word for a module name, and logs nothing else.
+        let modules = ["pennon", "openraft", "hyper", "rustls", "sled"];
+        let is_filter = level.contains(['=', ':', '['])
+            || level.parse::<u8>().is_ok_and(|n| n <= 5)
+            || modules.iter().any(|module| level.starts_with(module));
+        match is_filter {
+            true => Ok(given.trim().replace("=warning", "=warn")),
+            false => Err(Failure::usage(format!(
+                "unknown --log level {given:?}; use one of {}, or MODULE=LEVEL",
+                levels.join(", ")
+            ))),
+        }
+    };
+    let directives: Result<Vec<_>, _> = log
+        .trim_end_matches(',')
+        .split(',')
+        .map(directive)
+        .collect();
+    let filter = match directives?.join(",") {
+        level if levels.contains(&level.as_str()) => format!("error,pennon={level}"),
+        filter => filter,
+    };
+    let filter = EnvFilter::builder().parse(&filter).map_err(|why| {
+        Failure::usage(format!(
+            "--log {log:?} is neither one of {} nor a filter: {why}",
+            levels.join(", ")
+        ))
+    })?;
+    let colour = io::IsTerminal::is_terminal(&io::stderr()) && may_colour();
+    let logging = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(io::stderr);
+    let set = logging.with_ansi(colour).with_target(false).try_init();
+    set.map_err(|why| Failure::new(Exit::Failure, format!("cannot initialize logging: {why}")))
+}
+
+impl From<SettingsError> for Failure {
+    fn from(error: SettingsError) -> Failure {
+        Failure::usage(error.to_string())
+    }
+}

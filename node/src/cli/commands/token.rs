@@ -1,0 +1,212 @@
+//! `pennon token`: who may do what.
+//!
+//! What must hold: a token is made here and shown once, alone on stdout so that it can go into a file; the cluster
+//! gets its hash.
+
+use clap::{Args, Subcommand};
+use http::{HeaderMap, Method};
+use pennon_client::Version;
+use pennon_client::admin::{NewToken, Resource};
+use pennon_evaluator::{TokenId, TokenKind};
+use serde_json::{Value, json};
+
+use crate::cli::commands::delivery;
+use crate::cli::commands::objects::lists::list_tokens;
+use crate::cli::commands::write::{Precondition, ReasonArgs, send};
+use crate::cli::failure::{Exit, Failure};
+use crate::cli::output::terminal::shown;
+use crate::cli::remote::connection::Asking;
+use crate::cli::remote::hints;
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = "\
+Examples:
+  pennon token create --kind admin > admin.token
+  pennon token create --kind server --env production --description \"the shop\" > shop.token
+  pennon token create --kind writer --env staging,test
+  pennon token revoke k3v9x0q2m5t7
+
+Creating the first token turns on authentication; until then, anyone has full access.
+Pass a token to the CLI with --token-file or PENNON_TOKEN_FILE, to applications with PENNON_TOKEN.")]
+pub(crate) enum TokenCommand {
+    /// Create a token and print it; it cannot be shown again
+    Create(CreateCommand),
+    /// List tokens
+    List,
+    /// Revoke a token and close its open streams
+    Revoke(RevokeCommand),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct CreateCommand {
+    /// Token kind: admin (full access), writer (change flags), server (fetch rules) or browser
+    /// (evaluate only)
+    #[arg(long, value_name = "KIND", value_parser = parse_kind)]
+    kind: TokenKind,
+
+    /// Environment: one for server and browser, one or several for writer, or '*' for all
+    #[arg(
+        short,
+        long,
+        alias = "environment",
+        value_name = "ENV,…",
+        value_delimiter = ','
+    )]
+    env: Vec<String>,
+
+    /// Owner or purpose of the token
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+
+    #[command(flatten)]
+    why: ReasonArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RevokeCommand {
+    /// Token ID, or the full token
+    #[arg(value_name = "TOKEN")]
+    id: String, // `token` is what --token gives.
+
+    #[command(flatten)]
+    why: ReasonArgs,
+}
+
+fn parse_kind(word: &str) -> Result<TokenKind, String> {
+    TokenKind::from_word(word).ok_or_else(|| {
+        let known = TokenKind::ALL.map(TokenKind::as_str).join(", ");
+        format!("unknown token kind {word:?}; expected one of {known}")
+    })
+}
+
+/// `pennon token`.
+pub(crate) async fn run(command: TokenCommand, asking: Asking) -> Result<(), Failure> {
+    match command {
+        TokenCommand::Create(command) => create(command, &asking).await,
+        TokenCommand::List => list_tokens(&asking).await,
+        TokenCommand::Revoke(command) => revoke(command, &asking).await,
+    }
+}
+
+async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> {
+    let CreateCommand { kind, env, .. } = &command;
+    let mut token = NewToken::of(*kind, env.clone());
+    if let Some(description) = &command.description {
+        token = token.described(description);
+    }
+    let path = command.why.onto(asking, Resource::token(token.id()).path());
+    let (absent, value) = (Precondition::Absent, token.value());
+    let created = send(asking, Method::PUT, path, Some(&absent), Some(&value)).await;
+    let answer = match (created, env.first()) {
+        (Ok(answer), _) => answer,
+        // The first one may have closed the cluster, and nobody else has it.
+        (Err(failure), _) if failure.exit() == Exit::OutcomeUnknown => {
+            match asking.terminal.is_table() {
+                true => asking.terminal.line(token.text())?,
+                false => asking.terminal.value(&made(&token))?,
+            }
+            asking.terminal.note(format!(
+                "Keep {}: the token may have been created, and it is not shown again.",
+                token.id()
+            ));
+            return Err(failure);
+        }
+        (Err(failure), Some(env)) => {
+            return Err(hints::with_environment(asking, env, failure).await);
+        }
+        (Err(failure), None) => return Err(failure),
+    };
+    if !asking.terminal.is_table() {
+        let mut shown = made(&token);
+        shown["version"] = answer.body()["version"].clone();
+        return asking.terminal.value(&shown);
+    }
+    asking.terminal.line(token.text())?;
+    asking.terminal.note(format!(
+        "{} is {}. It is not shown again; to revoke it: pennon token revoke {}",
+        token.id(),
+        described(&value),
+        token.id()
+    ));
+    if *kind == TokenKind::Admin {
+        asking.terminal.note(
+            "Authentication is on: every request needs a token, from --token-file or PENNON_TOKEN_FILE.",
+        );
+    }
+    delivery::report(asking, answer.body())
+}
+
+/// A token as programs get it.
+fn made(token: &NewToken) -> Value {
+    let mut shown = json!({"id": token.id(), "token": token.text()});
+    for (name, field) in token.value().as_object().into_iter().flatten() {
+        shown[name] = field.clone();
+    }
+    shown
+}
+
+async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> {
+    let id = TokenId::of(&command.id).map(|id| id.to_string());
+    let id = id.unwrap_or(command.id);
+    let path = Resource::token(&id).path();
+    let found = asking
+        .admin
+        .request(Method::GET, &path, HeaderMap::new(), None)
+        .await?;
+    let version = found.body()["version"].as_u64().and_then(Version::new);
+    let version = version.ok_or_else(|| {
+        let message = format!("the response for token {id} has no version");
+        Failure::new(Exit::Failure, message)
+    })?;
+    let path = command.why.onto(asking, path);
+    let exactly = Precondition::At(version);
+    let answer = send(asking, Method::DELETE, path, Some(&exactly), None).await?;
+    if !asking.terminal.is_table() {
+        asking.terminal.value(answer.body())?;
+        return delivery::report(asking, answer.body());
+    }
+    asking.terminal.line(format!(
+        "{}: revoked at version {}. It was {}; its open streams are closed and further requests are rejected.",
+        shown(&id),
+        answer.body()["version"],
+        described(&found.body()["value"])
+    ))?;
+    delivery::report(asking, answer.body())
+}
+
+/// `a server's for production (the shop)`.
+fn described(value: &Value) -> String {
+    let text = |value: &Value| shown(value.as_str().unwrap_or_default());
+    let environments = value["environments"].as_array().into_iter().flatten();
+    let environments: Vec<String> = environments.map(text).collect();
+    let place = match environments.join(", ").as_str() {
+        "" => "everything".to_owned(),
+        "*" => "all environments".to_owned(),
+        these => these.to_owned(),
+    };
+    let what = match text(&value["description"]).as_str() {
+        "" => String::new(),
+        what => format!(" ({what})"),
+    };
+    let kind = text(&value["kind"]);
+    let article = if kind == "admin" { "an" } else { "a" };
+    format!("{article} {kind} token for {place}{what}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_described_in_a_few_words() {
+        let described = |value: Value| super::described(&value);
+        let shop = json!({"kind": "server", "environments": ["prod"], "description": "the shop"});
+        assert_eq!(described(shop), "a server token for prod (the shop)");
+        assert_eq!(
+            described(json!({"kind": "admin"})),
+            "an admin token for everything"
+        );
+        let all = json!({"kind": "writer", "environments": ["*"]});
+        assert_eq!(described(all), "a writer token for all environments");
+    }
+}

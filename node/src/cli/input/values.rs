@@ -1,0 +1,166 @@
+//! Values that people give: JSON from a file, stdin or the command line, and attributes.
+//!
+//! What must hold: nothing is sent that could not be read whole, and what could not be read is
+//! named with its place.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::{Map, Number, Value};
+
+use crate::cli::failure::Failure;
+use crate::cli::input::document::{self, parse, read_file, without_envelope};
+use crate::cli::output::terminal::{Terminal, shown};
+
+#[derive(Args, Clone, Debug)]
+#[group(required = true, multiple = false)]
+pub(crate) struct InputArgs {
+    /// JSON or YAML file with the value, or with the output of get; - for stdin
+    #[arg(short, long, value_name = "FILE")]
+    file: Option<PathBuf>,
+
+    /// The value as JSON
+    #[arg(long, value_name = "JSON")]
+    value: Option<String>,
+}
+
+impl InputArgs {
+    /// Reads the value.
+    pub(crate) fn read(&self) -> Result<Value, Failure> {
+        match (&self.file, &self.value) {
+            (Some(file), _) => read_file(file).and_then(without_envelope),
+            (None, Some(text)) => parse("--value", text).and_then(without_envelope),
+            (None, None) => Err(Failure::usage("provide the value with --file or --value")),
+        }
+    }
+}
+
+#[derive(Args, Clone, Debug, Default)]
+pub(crate) struct AttributeArgs {
+    /// Subject attribute; parsed as a boolean or number if possible, otherwise a string
+    #[arg(short = 'a', long = "attr", value_name = "NAME=VALUE")]
+    plain: Vec<String>,
+
+    /// Subject attribute, always a string
+    #[arg(long = "attr-str", value_name = "NAME=TEXT")]
+    text: Vec<String>,
+
+    /// Subject attribute as JSON, for lists and objects
+    #[arg(long = "attr-json", value_name = "NAME=JSON")]
+    json: Vec<String>,
+}
+
+impl AttributeArgs {
+    /// Points out values that may have been meant as text, such as the version `1.10`.
+    pub(crate) fn note_numbers(&self, terminal: &Terminal) {
+        for (name, text) in self.plain.iter().filter_map(|pair| pair.split_once('=')) {
+            if let Ok(number) = text.parse::<Number>()
+                && (number.to_string() != text || name.to_lowercase().contains("version"))
+            {
+                terminal.note(shown(&format!("note: --attr {name}={text} is read as the number {number}; for text use --attr-str {name}={text}")));
+            }
+        }
+    }
+
+    /// Reads the attributes.
+    pub(crate) fn read(&self) -> Result<Value, Failure> {
+        let mut attributes = Map::new();
+        for (option, given, read) in [
+            (
+                "--attr",
+                &self.plain,
+                guessed as fn(&str) -> Result<Value, String>,
+            ),
+            ("--attr-str", &self.text, |text| Ok(text.into())),
+            ("--attr-json", &self.json, |text| {
+                document::json(text).map_err(|why| why.to_string())
+            }),
+        ] {
+            for pair in given {
+                let (name, text) = split(option, pair)?;
+                let value = read(text)
+                    .map_err(|why| Failure::usage(format!("{option} {pair:?}: {why}")))?;
+                if attributes.insert(name.to_owned(), value).is_some() {
+                    return Err(Failure::usage(format!(
+                        "the attribute {name:?} is given twice"
+                    )));
+                }
+            }
+        }
+        Ok(Value::Object(attributes))
+    }
+}
+
+/// Splits `NAME=VALUE`.
+pub(crate) fn split<'a>(option: &str, pair: &'a str) -> Result<(&'a str, &'a str), Failure> {
+    match pair.split_once('=') {
+        Some((name, value)) if !name.trim().is_empty() => Ok((name.trim(), value)),
+        _ => Err(Failure::usage(format!(
+            "{option} {pair:?} is not of the form NAME=VALUE"
+        ))),
+    }
+}
+
+/// Reads a boolean or a number where the text is exactly one.
+fn guessed(text: &str) -> Result<Value, String> {
+    Ok(match text {
+        "true" => true.into(),
+        "false" => false.into(),
+        text => text
+            .parse::<Number>()
+            .map_or_else(|_| text.into(), Value::Number),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn attributes(plain: &[&str], text: &[&str], json: &[&str]) -> Result<Value, Failure> {
+        let owned = |given: &[&str]| given.iter().map(|pair| (*pair).to_owned()).collect();
+        AttributeArgs {
+            plain: owned(plain),
+            text: owned(text),
+            json: owned(json),
+        }
+        .read()
+    }
+
+    #[test]
+    fn attributes_have_the_type_they_look_like() {
+        let read = attributes(
+            &[
+                "a=true", "b=1.5", "c=-2", "d=DE", "e=007", "f=", "g=x=y", "h=null", "i= 1",
+            ],
+            &["j=true", "k=1"],
+            &["l=[\"x\",1]"],
+        );
+        let expected = json!({"a": true, "b": 1.5, "c": -2, "d": "DE", "e": "007", "f": "", "g": "x=y",
+            "h": "null", "i": " 1", "j": "true", "k": "1", "l": ["x", 1]});
+        assert_eq!(read.unwrap(), expected);
+    }
+
+    #[test]
+    fn attributes_that_are_none_are_refused() {
+        for (plain, json) in [
+            (&["novalue"][..], &[][..]),
+            (&["=x"], &[]),
+            (&["a=1", "a=2"], &[]),
+            (&[], &["a=[1"]),
+        ] {
+            let failure = attributes(plain, &[], json).unwrap_err();
+            assert_eq!(failure.code(), 2, "{plain:?} {json:?}");
+        }
+    }
+
+    #[test]
+    fn json_that_is_none_is_named_with_its_place() {
+        let text = parse("f.json", "{\"a\":}").unwrap_err().text();
+        assert!(
+            text.contains("f.json") && text.contains("line 1 column 6"),
+            "{text}"
+        );
+        assert!(parse("stdin", " \n").unwrap_err().text().contains("empty"));
+    }
+}

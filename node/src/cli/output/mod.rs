@@ -1,0 +1,6 @@
+//! Formats and prints results.
+
+pub(crate) mod differ;
+pub(crate) mod terminal;
+pub(crate) mod trace;
+pub(crate) mod warnings;

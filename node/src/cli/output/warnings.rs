@@ -1,0 +1,57 @@
+//! Shows the warnings of a write, and finds them in a configuration that was read whole.
+
+use std::collections::BTreeMap;
+
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{EnvironmentKey, FlagKey, SegmentKey};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::cli::output::terminal::{Terminal, shown};
+use crate::lint::{self, Objects};
+
+/// Prints the warnings of a write response to stderr.
+pub(crate) fn report(terminal: &Terminal, response: &Value) {
+    for warning in Vec::deserialize(&response["warnings"]).unwrap_or_default() {
+        terminal.note(format!("warning: {}", describe(&warning)));
+    }
+}
+
+/// One line, safe for a terminal.
+pub(crate) fn describe(warning: &Warning) -> String {
+    let Warning {
+        code,
+        pointer,
+        message,
+        ..
+    } = warning;
+    let separator = if pointer.is_empty() { "" } else { ": " };
+    shown(&format!("{pointer}{separator}{message} [{code}]"))
+}
+
+/// The JSON text of every object.
+pub(crate) struct Configuration(pub(crate) BTreeMap<ObjectId, String>);
+
+impl Configuration {
+    pub(crate) fn warnings(&self, object: &ObjectId, previous: Option<&Value>) -> Vec<Warning> {
+        let previous = previous.map(Value::to_string);
+        self.text(object).map_or_else(Vec::new, |value| {
+            lint::warnings(self, object, value, previous.as_deref())
+        })
+    }
+}
+
+impl Objects for Configuration {
+    fn text(&self, object: &ObjectId) -> Option<&str> {
+        self.0.get(object).map(String::as_str)
+    }
+
+    fn dependents(&self, environment: &EnvironmentKey, _: &SegmentKey) -> Vec<FlagKey> {
+        let here = self
+            .0
+            .keys()
+            .filter(|id| id.kind() == ObjectKind::Policy && id.environment() == Some(environment));
+        here.filter_map(|id| id.key().parse().ok()).collect()
+    }
+}

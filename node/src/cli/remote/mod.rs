@@ -1,0 +1,5 @@
+//! Access to a cluster: the connection, object paths, pagination and error hints.
+
+pub(crate) mod connection;
+pub(crate) mod hints;
+pub(crate) mod place;
