@@ -9,6 +9,8 @@ mod commands;
 mod failure;
 mod input;
 mod output;
+#[cfg(test)]
+mod reference;
 mod remote;
 mod signals;
 
@@ -18,11 +20,10 @@ use std::time::Duration;
 
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use self::commands::objects::setting;
 pub(crate) use self::commands::tls;
 use self::commands::{
-    audit, backup, cluster, delivery, dev, doctor, evaluate, explain, objects, repository, serve,
-    token, watch, write,
+    audit, backup, cluster, completions, delivery, dev, doctor, evaluate, explain, objects,
+    repository, serve, watch, write,
 };
 use self::failure::{Exit, Failure};
 use self::remote::connection::ConnectionArgs;
@@ -67,27 +68,8 @@ enum Command {
     Serve(Box<serve::ServeCommand>),
     /// Run a local development cluster with sample flags
     Dev(dev::DevCommand),
-    /// Flags: what they are, and switching them on and off
-    #[command(subcommand)]
-    Flag(objects::FlagCommand),
-    /// Targeting policies: what a flag does in one environment
-    #[command(subcommand)]
-    Policy(objects::PolicyCommand),
-    /// Segments: named groups of subjects in one environment
-    #[command(subcommand)]
-    Segment(objects::SegmentCommand),
-    /// Environments
-    #[command(subcommand)]
-    Env(objects::EnvCommand),
-    /// Applications: which flags a program needs, by their tags
-    #[command(subcommand)]
-    App(objects::AppCommand),
-    /// Settings of the cluster, such as its limits
-    #[command(subcommand)]
-    Setting(setting::SettingCommand),
-    /// Tokens: who may do what
-    #[command(subcommand)]
-    Token(token::TokenCommand),
+    #[command(flatten)]
+    Object(objects::args::ObjectCommand),
     /// Create TLS certificates
     #[command(subcommand)]
     Tls(tls::TlsCommand),
@@ -120,6 +102,8 @@ enum Command {
     Restore(backup::RestoreCommand),
     /// Create a new cluster from a backup or a surviving node's data
     Recover(backup::RecoverCommand),
+    /// Print a shell completion script
+    Completions(completions::CompletionsCommand),
 }
 
 /// The table of commands, without the options of a connection in the help of those that have none.
@@ -137,6 +121,7 @@ fn command() -> clap::Command {
     command
         .mut_subcommand("serve", without)
         .mut_subcommand("dev", without)
+        .mut_subcommand("completions", without)
         .mut_subcommand("recover", but_output)
         .mut_subcommand("tls", |command| {
             command.mut_subcommand("create", but_output)
@@ -183,7 +168,11 @@ fn run(cli: Cli) -> Result<(), Failure> {
     })?;
     let asks = !matches!(
         cli.command,
-        Command::Serve(_) | Command::Dev(_) | Command::Tls(_) | Command::Recover(_)
+        Command::Serve(_)
+            | Command::Dev(_)
+            | Command::Tls(_)
+            | Command::Recover(_)
+            | Command::Completions(_)
     );
     // These say themselves what there is to wait for.
     let waits = asks
@@ -222,13 +211,7 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Serve(command) => serve::run(*command).await,
         Command::Dev(command) => dev::run(command, connection.terminal()).await,
-        Command::Flag(command) => objects::flag(command, connection.asking()?).await,
-        Command::Policy(command) => objects::policy(command, connection.asking()?).await,
-        Command::Segment(command) => objects::segment(command, connection.asking()?).await,
-        Command::Env(command) => objects::environment(command, connection.asking()?).await,
-        Command::App(command) => objects::application(command, connection.asking()?).await,
-        Command::Setting(command) => setting::run(command, connection.asking()?).await,
-        Command::Token(command) => token::run(command, connection.asking()?).await,
+        Command::Object(command) => objects::run(command, connection.asking()?).await,
         Command::Tls(command) => tls::run(command, connection.terminal()),
         Command::Change(command) => write::change(command, connection.asking()?).await,
         Command::Export(command) => repository::export(command, connection.asking()?).await,
@@ -244,6 +227,7 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Backup(command) => backup::backup(command, connection.asking()?).await,
         Command::Restore(command) => backup::restore(command, connection.asking()?).await,
         Command::Recover(command) => backup::recover(command, &connection.terminal()),
+        Command::Completions(args) => args.run(command(), &connection.terminal()),
     }
 }
 

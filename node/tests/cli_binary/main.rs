@@ -19,6 +19,7 @@ mod doctor;
 mod encryption;
 mod explain;
 mod files;
+mod help;
 mod history;
 mod input;
 mod members;

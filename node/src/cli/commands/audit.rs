@@ -11,10 +11,10 @@ use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
 use crate::cli::commands::objects::lists::{moment, print_rows};
-use crate::cli::commands::write::encoded;
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint};
 use crate::cli::remote::connection::Asking;
+use crate::cli::remote::place::encoded;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -30,7 +30,7 @@ pub(crate) struct AuditCommand {
     actor: Option<String>,
 
     /// Filter by object kind
-    #[arg(long, value_name = "KIND", hide_possible_values = true,
+    #[arg(long, value_name = "KIND", 
         value_parser = PossibleValuesParser::new(ObjectKind::ALL.map(ObjectKind::as_str)))]
     kind: Option<String>,
 

@@ -9,10 +9,10 @@ use clap::{Args, Subcommand};
 use http::{HeaderMap, Method};
 use serde_json::Value;
 
-use crate::cli::commands::write::encoded;
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::output::terminal::{Cell, Paint, shown};
+use crate::cli::output::terminal::{Cell, Paint, age, shown};
 use crate::cli::remote::connection::{Asking, parse_duration};
+use crate::cli::remote::place::encoded;
 use crate::cli::signals::Signals;
 
 /// What is shown is read here, with whatever the node says; what is acted on is typed.
@@ -364,15 +364,6 @@ fn member(member: &Value) -> Vec<Cell> {
     ]
 }
 
-pub(crate) fn age(ms: u64) -> String {
-    match ms {
-        0..1_000 => format!("{ms}ms"),
-        1_000..60_000 => format!("{}.{}s", ms / 1_000, ms % 1_000 / 100),
-        60_000..86_400_000 => format!("{}m", ms / 60_000),
-        _ => "-".to_owned(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -422,14 +413,5 @@ mod tests {
             "membership change in progress\n"
         );
         assert_eq!(changing(&json!({"changing": false, "members": []})), None);
-    }
-
-    #[test]
-    fn ages_are_short() {
-        assert_eq!(
-            [0, 999, 1_250, 61_000].map(age),
-            ["0ms", "999ms", "1.2s", "1m"]
-        );
-        assert_eq!(age(9_007_199_254_740_991), "-");
     }
 }

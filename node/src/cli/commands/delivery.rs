@@ -7,12 +7,12 @@ use clap::Args;
 use http::{HeaderMap, Method};
 use serde_json::Value;
 
-use crate::cli::commands::write::encoded;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, counted, shown};
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
 use crate::cli::remote::place::Place;
+use crate::cli::remote::place::encoded;
 
 /// Laggards shown in a table at most.
 const SHOWN_MAX: usize = 50;

@@ -324,11 +324,11 @@ async fn show(
         authority: None,
         timeout: READY_MAX,
     };
-    let is_new = crate::cli::commands::objects::lists::read_list(&asking, "/v1/environments")
+    let is_new = crate::cli::remote::pages::read_list(&asking, "/v1/environments")
         .await?
         .0
         .is_empty()
-        && crate::cli::commands::objects::lists::read_list(&asking, "/v1/flags")
+        && crate::cli::remote::pages::read_list(&asking, "/v1/flags")
             .await?
             .0
             .is_empty();

@@ -6,13 +6,13 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::cli::commands::objects::EnvArgs;
-use crate::cli::commands::write::encoded;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::AttributeArgs;
+use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{Cell, Paint, brief, cut, shown};
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
+use crate::cli::remote::place::encoded;
 
 /// The longest value shown in the table of all flags, in characters.
 const VALUE_CHARS_MAX: usize = 20;

@@ -10,14 +10,14 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::cli::commands::evaluate::{experiment, not_found, reason};
-use crate::cli::commands::objects::EnvArgs;
-use crate::cli::commands::write::encoded;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::AttributeArgs;
+use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{Paint, brief, cut, shown};
 use crate::cli::output::trace::tree;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
+use crate::cli::remote::place::encoded;
 
 /// The longest value shown, in characters; `-o json` shows all of it.
 const VALUE_CHARS_MAX: usize = 200;

@@ -3,6 +3,7 @@
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod cluster;
+pub(crate) mod completions;
 pub(crate) mod delivery;
 pub(crate) mod dev;
 pub(crate) mod doctor;

@@ -129,7 +129,12 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
 /// each client here is a file.
 pub(crate) fn take_files() {
     let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
+    // macOS reports no hard limit, but can reject a soft limit above OPEN_MAX.
+    const MACOS_OPEN_MAX: u64 = 10_240;
+    limit.current = match limit.maximum {
+        None if cfg!(target_os = "macos") => limit.current.map(|soft| soft.max(MACOS_OPEN_MAX)),
+        maximum => maximum,
+    };
     if let Err(why) = setrlimit(Resource::Nofile, limit) {
         tracing::warn!(%why, "cannot raise the open file limit");
     }

@@ -8,10 +8,11 @@ use http::{HeaderMap, Method};
 use pennon_client::Version;
 use pennon_client::admin::{NewToken, Resource};
 use pennon_evaluator::{TokenId, TokenKind};
+use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
 use crate::cli::commands::delivery;
-use crate::cli::commands::objects::lists::list_tokens;
+use crate::cli::commands::objects::lists;
 use crate::cli::commands::write::{Precondition, ReasonArgs, send};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::shown;
@@ -83,7 +84,7 @@ fn parse_kind(word: &str) -> Result<TokenKind, String> {
 pub(crate) async fn run(command: TokenCommand, asking: Asking) -> Result<(), Failure> {
     match command {
         TokenCommand::Create(command) => create(command, &asking).await,
-        TokenCommand::List => list_tokens(&asking).await,
+        TokenCommand::List => lists::run(&asking, ObjectKind::Token, None).await,
         TokenCommand::Revoke(command) => revoke(command, &asking).await,
     }
 }

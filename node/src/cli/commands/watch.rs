@@ -16,11 +16,11 @@ use jiff::Zoned;
 use pennon_client::{Client, Status, Version};
 use serde_json::{Value, json};
 
-use crate::cli::commands::objects::EnvArgs;
-use crate::cli::commands::write::encoded;
 use crate::cli::failure::Failure;
+use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{Format, Paint, counted, shown};
 use crate::cli::remote::connection::Asking;
+use crate::cli::remote::place::encoded;
 use crate::cli::signals::Signals;
 
 /// Pause before the nodes are asked again what has changed.

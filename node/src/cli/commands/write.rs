@@ -13,7 +13,6 @@ use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use pennon_client::Version;
 use pennon_client::admin::{self, Answer};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use crate::auth::Caller;
@@ -25,7 +24,7 @@ use crate::cli::output::terminal::{Paint, shown};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
-use crate::cli::remote::place::Place;
+use crate::cli::remote::place::{Place, encoded};
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PutCommand {
@@ -129,13 +128,8 @@ pub(crate) enum Precondition {
 }
 
 impl PutCommand {
-    /// Creates or replaces the object. `retry` is the command as far as the key.
-    pub(crate) async fn run(
-        &self,
-        asking: &Asking,
-        place: Place,
-        retry: &str,
-    ) -> Result<(), Failure> {
+    /// Creates or replaces the object.
+    pub(crate) async fn run(&self, asking: &Asking, place: &Place) -> Result<(), Failure> {
         let value = self.input.read()?;
         let precondition = match &self.precondition {
             PutPrecondition { create: true, .. } => Precondition::Absent,
@@ -144,30 +138,25 @@ impl PutCommand {
                 if_version: Some(version),
                 ..
             } => Precondition::At(*version),
-            _ => current(asking, &place).await?,
+            _ => current(asking, place).await?,
         };
-        put(asking, &place, &value, precondition, &self.why)
+        put(asking, place, &value, precondition, &self.why)
             .await
-            .map_err(|failure| again(failure, retry, "put"))
+            .map_err(|failure| again(failure, place, "put"))
     }
 }
 
 impl DeleteCommand {
     /// Deletes the object.
-    pub(crate) async fn run(
-        &self,
-        asking: &Asking,
-        place: Place,
-        retry: &str,
-    ) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, asking: &Asking, place: &Place) -> Result<(), Failure> {
         let precondition = match (self.force, self.if_version) {
             (true, _) => Precondition::Anything,
             (false, Some(version)) => Precondition::At(version),
-            (false, None) => Precondition::At(version_of(asking, &place).await?),
+            (false, None) => Precondition::At(version_of(asking, place).await?),
         };
         let path = self.why.onto(asking, place.path.clone());
         let answer = send(asking, Method::DELETE, path, Some(&precondition), None).await;
-        let answer = answer.map_err(|failure| again(failure, retry, "delete"))?;
+        let answer = answer.map_err(|failure| again(failure, place, "delete"))?;
         report(asking, &place.key, &answer, |versions| match versions {
             (Some(previous), new) => format!("deleted, version {previous} -> {new}"),
             (None, new) => format!("did not exist at version {new}"),
@@ -175,17 +164,16 @@ impl DeleteCommand {
     }
 }
 
-/// Creates an object that must not exist. `retry` is the command that replaces it, as far as the key.
+/// Creates an object that must not exist.
 pub(crate) async fn create(
     asking: &Asking,
     place: &Place,
     value: &Value,
     why: &ReasonArgs,
-    retry: &str,
 ) -> Result<(), Failure> {
     put(asking, place, value, Precondition::Absent, why)
         .await
-        .map_err(|failure| again(failure, retry, "put"))
+        .map_err(|failure| again(failure, place, "put"))
 }
 
 /// Writes an object under a precondition, and prints the old and the new version.
@@ -218,7 +206,8 @@ pub(crate) async fn put(
 }
 
 fn change_of(place: &Place, value: &Value) -> Value {
-    let mut change = json!({"op": "put", "kind": place.kind, "key": place.key, "value": value});
+    let mut change =
+        json!({"op": "put", "kind": place.kind.as_str(), "key": place.key, "value": value});
     if let Some(environment) = &place.environment {
         change["environment"] = json!(environment);
     }
@@ -394,15 +383,16 @@ fn versions(result: &Value, answer: &Answer) -> (Option<u64>, u64) {
 }
 
 /// Adds to a conflict how to try again.
-fn again(failure: Failure, retry: &str, verb: &str) -> Failure {
+fn again(failure: Failure, place: &Place, verb: &str) -> Failure {
     if failure.exit() != Exit::Conflict {
         return failure;
     }
+    let retry = place.command(verb);
     match failure.problem()["current_version"].as_u64() {
         None | Some(0) if verb == "delete" => failure,
         None | Some(0) => failure.hint(format!("To create it:  {retry} --create …")),
         Some(version) => failure
-            .hint(format!("Review it:     {}", retry.replacen(verb, "get", 1)))
+            .hint(format!("Review it:     {}", place.command("get")))
             .hint(format!(
                 "Then, to {verb} that version:  {retry} --if-version {version} …"
             )),
@@ -474,9 +464,4 @@ impl ReasonArgs {
             false => format!("{path}?{}", query.join("&")),
         }
     }
-}
-
-/// Encodes a key as one segment of a path, or a text as one value of a query.
-pub(crate) fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }

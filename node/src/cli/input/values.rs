@@ -13,6 +13,13 @@ use crate::cli::input::document::{self, parse, read_file, without_envelope};
 use crate::cli::output::terminal::{Terminal, shown};
 
 #[derive(Args, Clone, Debug)]
+pub(crate) struct EnvArgs {
+    /// Environment
+    #[arg(short, long, env = "PENNON_ENV", value_name = "ENV")]
+    pub(crate) env: String,
+}
+
+#[derive(Args, Clone, Debug)]
 #[group(required = true, multiple = false)]
 pub(crate) struct InputArgs {
     /// JSON or YAML file with the value, or with the output of get; - for stdin

@@ -3,14 +3,18 @@
 //! What must hold: two values differ for people exactly when they do for programs; the order of
 //! the fields of an object is no difference.
 
-use serde_json::{Map, Value, json};
+use std::time::{Duration, Instant};
 
-use crate::cli::output::terminal::pretty;
+use serde_json::{Map, Value, json};
+use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
+
+use crate::cli::failure::Failure;
+use crate::cli::output::terminal::{Paint, Terminal, pretty, shown};
 
 /// Lines around a difference that are shown with it.
 const CONTEXT: usize = 3;
-/// Beyond so many pairs of lines, the differing middle is shown whole: removed, then added.
-const PAIRS_MAX: usize = 4_000_000;
+/// After this time the diff is still correct, but no longer minimal.
+const DIFF_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What became of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,59 +100,40 @@ fn in_order_of(value: &Value, model: &Value) -> Value {
 }
 
 fn compare(old: &[&str], new: &[&str]) -> Vec<(Fate, String)> {
-    let same = |pairs: &mut dyn Iterator<Item = (&&str, &&str)>| {
-        pairs.take_while(|(old, new)| old == new).count()
-    };
-    let head = same(&mut old.iter().zip(new));
-    let (old, new, kept) = (&old[head..], &new[head..], &old[..head]);
-    let tail = same(&mut old.iter().rev().zip(new.iter().rev()));
-    let (old, end) = old.split_at(old.len() - tail);
-    let new = &new[..new.len() - tail];
-    let of = |fate: Fate, lines: &[&str]| {
-        let lines = lines.iter().map(|line| (fate, (*line).to_owned()));
-        lines.collect::<Vec<_>>()
-    };
-    let mut all = of(Fate::Kept, kept);
-    match old.len() * new.len() > PAIRS_MAX {
-        true => {
-            all.extend(of(Fate::Removed, old));
-            all.extend(of(Fate::Added, new));
-        }
-        false => all.extend(longest_common(old, new)),
-    }
-    all.extend(of(Fate::Kept, end));
-    all
+    let deadline = Instant::now() + DIFF_TIMEOUT;
+    let ops = capture_diff_slices_deadline(Algorithm::Myers, old, new, Some(deadline));
+    let changes = ops.iter().flat_map(|op| op.iter_changes(old, new));
+    let lines = changes.map(|change| {
+        let fate = match change.tag() {
+            ChangeTag::Equal => Fate::Kept,
+            ChangeTag::Delete => Fate::Removed,
+            ChangeTag::Insert => Fate::Added,
+        };
+        (fate, change.value().to_owned())
+    });
+    lines.collect()
 }
 
-/// Keeps as many lines as can be kept.
-fn longest_common(old: &[&str], new: &[&str]) -> Vec<(Fate, String)> {
-    let width = new.len() + 1;
-    // How many lines the texts from (i, j) on have in common at most.
-    let mut common = vec![0_u32; (old.len() + 1) * width];
-    for i in (0..old.len()).rev() {
-        for j in (0..new.len()).rev() {
-            common[i * width + j] = match old[i] == new[j] {
-                true => common[(i + 1) * width + j + 1] + 1,
-                false => common[(i + 1) * width + j].max(common[i * width + j + 1]),
-            };
-        }
+/// Prints what became of lines.
+pub(crate) fn print_lines(
+    terminal: &Terminal,
+    indent: &str,
+    lines: &[(Fate, String)],
+) -> Result<(), Failure> {
+    for (fate, line) in lines {
+        let (mark, paint) = match fate {
+            Fate::Kept => (' ', None),
+            Fate::Removed => ('-', Some(Paint::Bad)),
+            Fate::Added => ('+', Some(Paint::Good)),
+            Fate::Skipped => (' ', Some(Paint::Dim)),
+        };
+        let line = format!("{indent}{mark} {}", shown(line));
+        terminal.line(match paint {
+            Some(paint) => terminal.paint(line, paint),
+            None => line,
+        })?;
     }
-    let (mut i, mut j, mut all) = (0, 0, Vec::new());
-    while i < old.len() || j < new.len() {
-        let remove = j == new.len()
-            || (i < old.len() && common[(i + 1) * width + j] >= common[i * width + j + 1]);
-        if i < old.len() && j < new.len() && old[i] == new[j] {
-            all.push((Fate::Kept, old[i].to_owned()));
-            (i, j) = (i + 1, j + 1);
-        } else if remove {
-            all.push((Fate::Removed, old[i].to_owned()));
-            i += 1;
-        } else {
-            all.push((Fate::Added, new[j].to_owned()));
-            j += 1;
-        }
-    }
-    all
+    Ok(())
 }
 
 fn with_context(all: Vec<(Fate, String)>) -> Vec<(Fate, String)> {

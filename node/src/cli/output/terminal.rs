@@ -431,6 +431,16 @@ pub(crate) fn may_colour() -> bool {
     !set("NO_COLOR") && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
 
+/// Formats an age in milliseconds.
+pub(crate) fn age(ms: u64) -> String {
+    match ms {
+        0..1_000 => format!("{ms}ms"),
+        1_000..60_000 => format!("{}.{}s", ms / 1_000, ms % 1_000 / 100),
+        60_000..86_400_000 => format!("{}m", ms / 60_000),
+        _ => "-".to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -511,5 +521,14 @@ mod tests {
     fn cutting_counts_characters() {
         assert_eq!(cut("äöü", 3), "äöü");
         assert_eq!(cut("äöüß", 3), "äö…");
+    }
+
+    #[test]
+    fn ages_are_short() {
+        assert_eq!(
+            [0, 999, 1_250, 61_000].map(age),
+            ["0ms", "999ms", "1.2s", "1m"]
+        );
+        assert_eq!(age(9_007_199_254_740_991), "-");
     }
 }

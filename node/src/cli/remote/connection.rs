@@ -18,9 +18,8 @@ use pennon_client::admin::{Admin, Answer};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::cli::commands::cluster;
 use crate::cli::failure::Failure;
-use crate::cli::output::terminal::{Format, Terminal};
+use crate::cli::output::terminal::{Format, Terminal, age};
 
 /// The URL of a node that was started without a word about it.
 pub(crate) const URL_DEFAULT: &str = "http://127.0.0.1:7400";
@@ -140,10 +139,7 @@ impl ConnectionArgs {
         };
         let said = match u64::try_from(staleness.as_millis()) {
             Ok(ms) if staleness < AGE_MAX => {
-                format!(
-                    "this result may lag behind the cluster by {}",
-                    cluster::age(ms)
-                )
+                format!("this result may lag behind the cluster by {}", age(ms))
             }
             _ => "this result may be stale; the node's lag is unknown".to_owned(),
         };

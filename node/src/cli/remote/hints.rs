@@ -3,10 +3,11 @@
 //! What must hold: a hint is extra. Whatever goes wrong while looking for one, the failure stays what
 //! it was.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use http::{HeaderMap, Method};
+use pennon_raft_store::command::ObjectKind;
+use strsim::osa_distance;
 
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::shown;
@@ -94,7 +95,9 @@ pub(crate) async fn with_place(asking: &Asking, place: &Place, failure: Failure)
         None => failure,
     };
     match place.kind {
-        "flag" | "policy" if missing => with_flag(asking, &place.key, failure).await,
+        ObjectKind::Flag | ObjectKind::Policy if missing => {
+            with_flag(asking, &place.key, failure).await
+        }
         _ => failure,
     }
 }
@@ -115,33 +118,10 @@ fn nearest<'a>(typed: &str, names: &'a [String]) -> Option<&'a str> {
     if typed.chars().count() > CHARS_MAX || names.iter().any(|name| name == typed) {
         return None;
     }
-    let steps = names.iter().map(|name| (distance(typed, name), name));
+    let steps = names.iter().map(|name| (osa_distance(typed, name), name));
     let (steps, name) = steps.min()?;
     let most = (typed.chars().count() / LETTERS_PER_SLIP).max(1);
     (steps <= most).then_some(name.as_str())
-}
-
-/// Counts the letters to insert, drop, replace or swap with their neighbour.
-fn distance(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().take(CHARS_MAX).collect();
-    // The rows of this letter and of the two before it; two letters before the first are none.
-    let mut rows: VecDeque<Vec<usize>> = VecDeque::from([Vec::new(), (0..=to.len()).collect()]);
-    let mut before = None;
-    for (n, letter) in from.chars().enumerate() {
-        let mut row = vec![n + 1];
-        for (m, other) in to.iter().enumerate() {
-            let replaced = rows[1][m] + usize::from(letter != *other);
-            let mut steps = replaced.min(rows[1][m + 1] + 1).min(row[m] + 1);
-            if m > 0 && before == Some(*other) && to[m - 1] == letter {
-                steps = steps.min(rows[0][m - 1] + 1);
-            }
-            row.push(steps);
-        }
-        rows.pop_front();
-        rows.push_back(row);
-        before = Some(letter);
-    }
-    rows[1][to.len()]
 }
 
 #[cfg(test)]
@@ -149,21 +129,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_costs_one_step() {
-        for (from, to, steps) in [
-            ("", "", 0),
-            ("", "abc", 3),
-            ("abc", "", 3),
-            ("prdo", "prod", 1),
-            ("checkout.newui", "checkout.new-ui", 1),
-            ("serach", "search", 1),
-            ("kitten", "sitting", 3),
-            ("ab", "ba", 1),
-            ("äöü", "aöü", 1),
-        ] {
-            assert_eq!(distance(from, to), steps, "{from} {to}");
-            assert_eq!(distance(to, from), steps, "{to} {from}");
-        }
+    fn swapped_letters_count_as_one_typo() {
+        let names = ["prod".to_owned()];
+        assert_eq!(nearest("prdo", &names), Some("prod"));
+        assert_eq!(nearest("rpdo", &names), None);
     }
 
     #[test]

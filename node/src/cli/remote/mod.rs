@@ -2,4 +2,5 @@
 
 pub(crate) mod connection;
 pub(crate) mod hints;
+pub(crate) mod pages;
 pub(crate) mod place;

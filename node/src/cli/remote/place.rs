@@ -1,20 +1,21 @@
-//! Which object of ground state a command is about, and where the nodes have it.
-//!
-//! What must hold: a kind has the same word in change sets, in paths and on the command line.
+//! The API paths of objects and collections.
 
-use pennon_client::admin::Resource;
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// The applications, as a path.
-pub(crate) const APPLICATIONS: &str = "/v1/applications";
+use crate::kinds::KindSpec;
 
-/// The settings of the cluster, as a path.
-pub(crate) const SETTINGS: &str = "/v1/settings";
+/// Everything except the unreserved characters of RFC 3986.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
-/// One object.
+/// One object as the user named it. The node validates the keys.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
-    /// The word in change sets.
-    pub(crate) kind: &'static str,
+    pub(crate) kind: ObjectKind,
     pub(crate) environment: Option<String>,
     pub(crate) key: String,
     /// Its path, encoded.
@@ -22,38 +23,41 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    pub(crate) fn flag(key: &str) -> Place {
-        Place::known("flag", None, &Resource::flag(key))
-    }
-
-    pub(crate) fn environment(key: &str) -> Place {
-        Place::known("environment", None, &Resource::environment(key))
-    }
-
-    pub(crate) fn policy(environment: &str, flag: &str) -> Place {
-        let resource = Resource::policy(environment, flag);
-        Place::known("policy", Some(environment), &resource)
-    }
-
-    pub(crate) fn segment(environment: &str, key: &str) -> Place {
-        let resource = Resource::segment(environment, key);
-        Place::known("segment", Some(environment), &resource)
-    }
-
-    pub(crate) fn application(key: &str) -> Place {
-        Place::known("application", None, &Resource::application(key))
-    }
-
-    pub(crate) fn setting(name: &str) -> Place {
-        Place::known("setting", None, &Resource::setting(name))
-    }
-
-    fn known(kind: &'static str, environment: Option<&str>, resource: &Resource) -> Place {
+    pub(crate) fn new(kind: ObjectKind, environment: Option<&str>, key: &str) -> Place {
         Place {
             kind,
             environment: environment.map(str::to_owned),
-            key: resource.key().to_owned(),
-            path: resource.path(),
+            key: key.to_owned(),
+            path: format!("{}/{}", collection(kind, environment), encoded(key)),
         }
     }
+
+    pub(crate) fn of(object: &ObjectId) -> Place {
+        let environment = object.environment().map(|key| key.as_str());
+        Place::new(object.kind(), environment, object.key())
+    }
+
+    pub(crate) fn policy(environment: &str, flag: &str) -> Place {
+        Place::new(ObjectKind::Policy, Some(environment), flag)
+    }
+
+    /// The command line that applies `verb` to this object, for hints.
+    pub(crate) fn command(&self, verb: &str) -> String {
+        let command = KindSpec::of(self.kind).command;
+        match &self.environment {
+            Some(env) => format!("pennon {command} {verb} {} --env {env}", self.key),
+            None => format!("pennon {command} {verb} {}", self.key),
+        }
+    }
+}
+
+/// The path that lists a kind. Unscoped kinds ignore the environment.
+pub(crate) fn collection(kind: ObjectKind, environment: Option<&str>) -> String {
+    let template = KindSpec::of(kind).collection_path();
+    template.replace("{environment}", &encoded(environment.unwrap_or_default()))
+}
+
+/// Encodes one path segment or query value.
+pub(crate) fn encoded(text: &str) -> String {
+    utf8_percent_encode(text, RESERVED).to_string()
 }

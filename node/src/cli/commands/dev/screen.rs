@@ -9,10 +9,11 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::cli::commands::objects::lists::{read_list, state, summary};
+use crate::cli::commands::objects::lists::{state, summary};
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, counted, cut, shown};
 use crate::cli::remote::connection::{Asking, URL_DEFAULT};
+use crate::cli::remote::pages::read_list;
 
 /// Flags in the table at most; `pennon flag list` shows them all.
 const FLAGS_MAX: usize = 20;
@@ -112,7 +113,7 @@ async fn table(asking: &Asking, flags: &[Value], environments: &[&str]) -> Resul
     for environment in &shown_environments {
         let path = format!(
             "/v1/environments/{}/policies",
-            crate::cli::commands::write::encoded(environment)
+            crate::cli::remote::place::encoded(environment)
         );
         let (items, _) = read_list(asking, &path).await?;
         let of_flag = items

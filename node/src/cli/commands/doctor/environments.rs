@@ -7,8 +7,7 @@ use pennon_client::admin::{EnvironmentStatus, Laggard, LaggardState};
 use super::finding::{Finding, State};
 use super::judge::unseen;
 use super::seen::{Access, EnvironmentSeen, Refusal, Seen};
-use crate::cli::commands::cluster::age;
-use crate::cli::output::terminal::{counted, cut};
+use crate::cli::output::terminal::{age, counted, cut};
 
 /// So many of those who lack a version are named.
 const NAMED_MAX: usize = 5;

@@ -24,9 +24,9 @@ use super::seen::{
     Access, Advertised, Clock, EnvironmentSeen, Given, Node, Numbers, Place, Reached, Ready,
     Refusal, Seen, Silence, TokenGiven,
 };
-use crate::cli::commands::write::encoded;
 use crate::cli::failure::Failure;
 use crate::cli::remote::connection::Asking;
+use crate::cli::remote::place::encoded;
 
 /// Rounds of questions, one after the other: the addresses; the members, the token and the list of
 /// environments; who has what.

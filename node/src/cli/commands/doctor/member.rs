@@ -12,7 +12,8 @@ use pennon_client::admin::{Cluster, Member, Role};
 use super::finding::{Finding, State};
 use super::judge::unreached;
 use super::seen::{Node, Numbers, Place, Ready, Seen, value};
-use crate::cli::commands::cluster::{LAG_USUAL, age};
+use crate::cli::commands::cluster::LAG_USUAL;
+use crate::cli::output::terminal::age;
 use crate::metrics::WRITE_MAX;
 use crate::settings::is_everywhere;
 

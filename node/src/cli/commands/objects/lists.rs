@@ -1,57 +1,36 @@
 //! Lists of objects, whole or as tables, and the words in which a table sums an object up.
-//!
-//! What must hold: a list is read to its last page, however long it is.
 
 use std::collections::BTreeMap;
 
-use http::{HeaderMap, Method};
-use pennon_client::admin::Collection;
 use pennon_evaluator::Setting;
+use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
-use crate::cli::commands::write::encoded;
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, cut};
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::place::{APPLICATIONS, Place, SETTINGS};
+use crate::cli::remote::pages::{read_list, read_pages};
+use crate::cli::remote::place::{Place, collection};
 
 /// The longest description or value shown in a table, in characters.
 const TEXT_CHARS_MAX: usize = 60;
 
-/// Pages that a list has at most; then something is wrong with the node.
-const PAGES_MAX: usize = 10_000;
-
-/// Reads a whole list, page by page, and the version of its last page.
-pub(crate) async fn read_list(asking: &Asking, path: &str) -> Result<(Vec<Value>, Value), Failure> {
-    read_pages(asking, path, "after").await
-}
-
-/// `cursor` is the parameter that takes the `next` of a page.
-async fn read_pages(
+/// Lists a kind. One without its own columns shows its values.
+pub(crate) async fn run(
     asking: &Asking,
-    path: &str,
-    cursor: &str,
-) -> Result<(Vec<Value>, Value), Failure> {
-    let mut items = Vec::new();
-    let mut page = path.to_owned();
-    for _ in 0..PAGES_MAX {
-        let mut body = asking
-            .admin
-            .request(Method::GET, &page, HeaderMap::new(), None)
-            .await?
-            .into_body();
-        if let Some(found) = body["items"].as_array_mut() {
-            items.append(found);
-        }
-        match body["next"].as_str() {
-            Some(next) => page = format!("{path}?{cursor}={}", encoded(next)),
-            None => return Ok((items, body["version"].take())),
-        }
+    kind: ObjectKind,
+    env: Option<&str>,
+) -> Result<(), Failure> {
+    let path = &collection(kind, env);
+    match kind {
+        ObjectKind::Flag => list_flags(asking, path, env).await,
+        ObjectKind::Policy => list_policies(asking, path).await,
+        ObjectKind::Segment => list_segments(asking, path).await,
+        ObjectKind::Environment => list_environments(asking, path).await,
+        ObjectKind::Application => list_applications(asking, path).await,
+        ObjectKind::Token => list_tokens(asking, path).await,
+        _ => list_values(asking, path, kind).await,
     }
-    Err(Failure::new(
-        Exit::Failure,
-        format!("{path} has more than {PAGES_MAX} pages"),
-    ))
 }
 
 /// Prints a list: as the node answered it, all pages together, or as a table.
@@ -93,17 +72,16 @@ pub(crate) fn print_rows(
 }
 
 /// Lists the flags; with an environment also what they do there.
-pub(crate) async fn list_flags(asking: &Asking, env: Option<&str>) -> Result<(), Failure> {
+async fn list_flags(asking: &Asking, path: &str, env: Option<&str>) -> Result<(), Failure> {
     let Some(env) = env else {
         let header = ["FLAG", "TYPE", "VERSION", "DESCRIPTION"];
-        return list(asking, &Collection::Flags.path(), &header, |item, key| {
+        return list(asking, path, &header, |item, key| {
             vec![key.into(), kind(item), number(item), description(item)]
         })
         .await;
     };
-    let (mut flags, version) = read_list(asking, &Collection::Flags.path()).await?;
-    let environment = env.to_owned();
-    let (policies, _) = read_list(asking, &Collection::Policies { environment }.path()).await?;
+    let (mut flags, version) = read_list(asking, path).await?;
+    let (policies, _) = read_list(asking, &collection(ObjectKind::Policy, Some(env))).await?;
     let policies = policies
         .iter()
         .filter_map(|policy| Some((policy["key"].as_str()?, &policy["value"])));
@@ -136,13 +114,10 @@ pub(crate) async fn list_flags(asking: &Asking, env: Option<&str>) -> Result<(),
 }
 
 /// Lists what the flags do in an environment.
-pub(crate) async fn list_policies(asking: &Asking, env: &str) -> Result<(), Failure> {
-    let collection = Collection::Policies {
-        environment: env.to_owned(),
-    };
+async fn list_policies(asking: &Asking, path: &str) -> Result<(), Failure> {
     list(
         asking,
-        &collection.path(),
+        path,
         &["FLAG", "STATE", "VERSION", "UPDATED", "SERVES"],
         |item, key| {
             let policy = Some(&item["value"]);
@@ -159,10 +134,7 @@ pub(crate) async fn list_policies(asking: &Asking, env: &str) -> Result<(), Fail
 }
 
 /// Lists the segments of an environment.
-pub(crate) async fn list_segments(asking: &Asking, env: &str) -> Result<(), Failure> {
-    let collection = Collection::Segments {
-        environment: env.to_owned(),
-    };
+async fn list_segments(asking: &Asking, path: &str) -> Result<(), Failure> {
     let count = |item: &Value, name: &str| {
         item["value"][name]
             .as_array()
@@ -171,7 +143,7 @@ pub(crate) async fn list_segments(asking: &Asking, env: &str) -> Result<(), Fail
     };
     list(
         asking,
-        &collection.path(),
+        path,
         &[
             "SEGMENT", "INCLUDED", "EXCLUDED", "RULES", "VERSION", "UPDATED",
         ],
@@ -192,10 +164,10 @@ pub(crate) async fn list_segments(asking: &Asking, env: &str) -> Result<(), Fail
 }
 
 /// Lists the environments.
-pub(crate) async fn list_environments(asking: &Asking) -> Result<(), Failure> {
+async fn list_environments(asking: &Asking, path: &str) -> Result<(), Failure> {
     list(
         asking,
-        &Collection::Environments.path(),
+        path,
         &["ENVIRONMENT", "NAME", "PROTECTED", "VERSION", "UPDATED"],
         |item, key| {
             let protected = match item["value"]["protected"].as_bool() {
@@ -216,9 +188,9 @@ pub(crate) async fn list_environments(asking: &Asking) -> Result<(), Failure> {
 }
 
 /// Lists the applications.
-pub(crate) async fn list_applications(asking: &Asking) -> Result<(), Failure> {
+async fn list_applications(asking: &Asking, path: &str) -> Result<(), Failure> {
     let header = ["APPLICATION", "TAGS", "VERSION", "UPDATED", "DESCRIPTION"];
-    list(asking, APPLICATIONS, &header, |item, key| {
+    list(asking, path, &header, |item, key| {
         let tags = item["value"]["tags"].as_array().into_iter().flatten();
         let tags: Vec<&str> = tags.filter_map(Value::as_str).collect();
         vec![
@@ -232,9 +204,9 @@ pub(crate) async fn list_applications(asking: &Asking) -> Result<(), Failure> {
     .await
 }
 
-/// Lists the settings; those that nobody stored too.
-pub(crate) async fn list_settings(asking: &Asking) -> Result<(), Failure> {
-    let (items, version) = read_list(asking, SETTINGS).await?;
+/// Lists keys and values. Settings that are not stored are listed too.
+async fn list_values(asking: &Asking, path: &str, kind: ObjectKind) -> Result<(), Failure> {
+    let (items, version) = read_list(asking, path).await?;
     if !asking.terminal.is_table() {
         return asking
             .terminal
@@ -247,18 +219,20 @@ pub(crate) async fn list_settings(asking: &Asking) -> Result<(), Failure> {
     });
     let unset = Setting::ALL
         .into_iter()
+        .filter(|_| kind == ObjectKind::Setting)
         .filter(|setting| !items.iter().any(|item| item["key"] == setting.as_str()));
     let unset = unset.map(|setting| {
         let dim = |text: &str| Cell::painted(text, Paint::Dim);
         let see = format!("defaults; see pennon setting get {setting}");
         vec![setting.as_str().into(), dim("-"), dim("-"), dim(&see)]
     });
-    let header = ["SETTING", "VERSION", "UPDATED", "VALUE"];
+    let name = kind.as_str().to_uppercase();
+    let header = [name.as_str(), "VERSION", "UPDATED", "VALUE"];
     print_rows(asking, &header, stored.chain(unset))
 }
 
 /// Lists the tokens.
-pub(crate) async fn list_tokens(asking: &Asking) -> Result<(), Failure> {
+async fn list_tokens(asking: &Asking, path: &str) -> Result<(), Failure> {
     let header = [
         "TOKEN",
         "KIND",
@@ -267,7 +241,7 @@ pub(crate) async fn list_tokens(asking: &Asking) -> Result<(), Failure> {
         "BY",
         "DESCRIPTION",
     ];
-    list(asking, &Collection::Tokens.path(), &header, |item, key| {
+    list(asking, path, &header, |item, key| {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let environments = item["value"]["environments"].as_array();
         let environments: Vec<String> = environments.into_iter().flatten().map(text).collect();

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 
 use crate::cli::commands::write::{self, Precondition, ReasonArgs};
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::output::differ::{self, Fate};
-use crate::cli::output::terminal::{Paint, Terminal, shown};
+use crate::cli::output::differ::{self, print_lines};
+use crate::cli::output::terminal::{Paint, shown};
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::place::Place;
 
@@ -79,15 +79,15 @@ impl Side {
 
 impl DiffCommand {
     /// Shows what differs.
-    pub(crate) async fn run(&self, asking: &Asking, place: Place) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, asking: &Asking, place: &Place) -> Result<(), Failure> {
         let after = match self.to {
-            Some(version) => as_of(asking, &place, version).await,
-            None => now(asking, &place).await,
+            Some(version) => as_of(asking, place, version).await,
+            None => now(asking, place).await,
         };
         let (after, missing) = Side::or_missing(after)?;
         let before = match self.from {
-            Some(version) => Side::or_missing(as_of(asking, &place, version).await)?.0,
-            None => match replaced(asking, &place, self.to).await {
+            Some(version) => Side::or_missing(as_of(asking, place, version).await)?.0,
+            None => match replaced(asking, place, self.to).await {
                 Err(failure) if missing.is_some() && failure.exit() == Exit::NotFound => {
                     Side::default()
                 }
@@ -96,35 +96,30 @@ impl DiffCommand {
         };
         match missing {
             Some(failure) if before.value.is_none() => Err(failure),
-            _ => print(asking, &place, &before, &after),
+            _ => print(asking, place, &before, &after),
         }
     }
 }
 
 impl RevertCommand {
-    /// Writes the object as it was. `retry` is the command as far as the key.
-    pub(crate) async fn run(
-        &self,
-        asking: &Asking,
-        place: Place,
-        retry: &str,
-    ) -> Result<(), Failure> {
-        let then = as_of(asking, &place, self.to).await;
+    /// Writes the object as it was.
+    pub(crate) async fn run(&self, asking: &Asking, place: &Place) -> Result<(), Failure> {
+        let then = as_of(asking, place, self.to).await;
         let then = then.map_err(|failure| match is_missing(&failure) {
             true => failure.hint(format!(
                 "The object did not exist at that version. To delete it:  {}",
-                retry.replacen("revert", "delete", 1)
+                place.command("delete")
             )),
             false => failure,
         })?;
         let precondition = match self.if_version {
             Some(version) => Precondition::At(version),
-            None => write::current(asking, &place).await?,
+            None => write::current(asking, place).await?,
         };
         let value = then.value.unwrap_or_default();
         let why = self.why.or(format!("revert to version {}", self.to));
-        let retry = format!("{retry} --to {}", self.to);
-        write::put(asking, &place, &value, precondition, &why)
+        let retry = format!("{} --to {}", place.command("revert"), self.to);
+        write::put(asking, place, &value, precondition, &why)
             .await
             .map_err(|failure| match failure.exit() {
                 Exit::Conflict => conflict(failure, &retry),
@@ -209,26 +204,4 @@ fn print(asking: &Asking, place: &Place, before: &Side, after: &Side) -> Result<
         true => terminal.line("no differences"),
         false => print_lines(terminal, "", &lines),
     }
-}
-
-/// Prints what became of lines.
-pub(crate) fn print_lines(
-    terminal: &Terminal,
-    indent: &str,
-    lines: &[(Fate, String)],
-) -> Result<(), Failure> {
-    for (fate, line) in lines {
-        let (mark, paint) = match fate {
-            Fate::Kept => (' ', None),
-            Fate::Removed => ('-', Some(Paint::Bad)),
-            Fate::Added => ('+', Some(Paint::Good)),
-            Fate::Skipped => (' ', Some(Paint::Dim)),
-        };
-        let line = format!("{indent}{mark} {}", shown(line));
-        terminal.line(match paint {
-            Some(paint) => terminal.paint(line, paint),
-            None => line,
-        })?;
-    }
-    Ok(())
 }

@@ -5,19 +5,19 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::admin::Collection;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use serde_json::{Map, Value};
 
-use super::files::object_of;
+use super::files::{exported_kinds, object_of};
 use super::is_applied;
 use super::plan::differing;
-use crate::cli::commands::objects::lists::{moment, read_list};
+use crate::cli::commands::objects::lists::moment;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::warnings::Configuration;
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::place::Place;
+use crate::cli::remote::pages::read_list;
+use crate::cli::remote::place::{Place, collection};
 
 /// Changes read at a time.
 const PAGE: usize = 50;
@@ -54,29 +54,16 @@ impl Cluster {
             id: id.as_str().unwrap_or_default().to_owned(),
             objects: BTreeMap::new(),
         };
-        for (kind, path) in [
-            (ObjectKind::Application, Collection::Applications),
-            (ObjectKind::Setting, Collection::Settings),
-            (ObjectKind::Flag, Collection::Flags),
-            (ObjectKind::Environment, Collection::Environments),
-        ] {
-            cluster.add(asking, &path, kind, None).await?;
+        for spec in exported_kinds(false) {
+            cluster.add(asking, spec.kind, None).await?;
         }
         let environments = cluster.objects.keys();
         let environments = environments.filter(|object| object.kind() == ObjectKind::Environment);
         // They came from a node, which has no other ones.
         let environments = environments.filter_map(|one| EnvironmentKey::try_from(one.key()).ok());
         for within in environments.collect::<Vec<_>>() {
-            let environment = within.as_str().to_owned();
-            let policies = Collection::Policies {
-                environment: environment.clone(),
-            };
-            let segments = Collection::Segments { environment };
-            for (kind, path) in [
-                (ObjectKind::Policy, policies),
-                (ObjectKind::Segment, segments),
-            ] {
-                cluster.add(asking, &path, kind, Some(&within)).await?;
+            for spec in exported_kinds(true) {
+                cluster.add(asking, spec.kind, Some(&within)).await?;
             }
         }
         Ok(cluster)
@@ -95,11 +82,12 @@ impl Cluster {
     async fn add(
         &mut self,
         asking: &Asking,
-        collection: &Collection,
+
         kind: ObjectKind,
         environment: Option<&EnvironmentKey>,
     ) -> Result<(), Failure> {
-        let (items, _) = read_list(asking, &collection.path()).await?;
+        let path = collection(kind, environment.map(EnvironmentKey::as_str));
+        let (items, _) = read_list(asking, &path).await?;
         for mut item in items {
             let key = item["key"].as_str().unwrap_or_default();
             let Some(object) = object_of(kind, environment, key) else {
@@ -142,7 +130,7 @@ impl Past {
         object: &ObjectId,
         since: u64,
     ) -> Result<Past, Failure> {
-        let path = format!("{}/history", place_of(object).path);
+        let path = format!("{}/history", Place::of(object).path);
         let mut past = Past::default();
         let mut page = format!("{path}?limit={PAGE}");
         loop {
@@ -180,7 +168,7 @@ async fn was_missing(asking: &Asking, object: &ObjectId, at: u64) -> Result<bool
     if at == 0 {
         return Ok(true);
     }
-    let path = format!("{}/history?at={at}&wait=1ms", place_of(object).path);
+    let path = format!("{}/history?at={at}&wait=1ms", Place::of(object).path);
     match asking.read(&path).await {
         Ok(_) => Ok(false),
         Err(failure) if failure.problem()["type"] == "/problems/not-retained" => Ok(false),
@@ -201,19 +189,5 @@ pub(super) fn who(change: &Value) -> String {
     match text("reason") {
         "" => format!("{what} by {by}, {at}"),
         reason => format!("{what} by {by}, {at}: {reason}"),
-    }
-}
-
-fn place_of(object: &ObjectId) -> Place {
-    let (key, environment) = (object.key(), object.environment());
-    let environment = environment.map_or("", EnvironmentKey::as_str);
-    match object.kind() {
-        ObjectKind::Policy => Place::policy(environment, key),
-        ObjectKind::Segment => Place::segment(environment, key),
-        ObjectKind::Environment => Place::environment(key),
-        ObjectKind::Application => Place::application(key),
-        ObjectKind::Setting => Place::setting(key),
-        // Tokens have no files.
-        ObjectKind::Flag | ObjectKind::Token => Place::flag(key),
     }
 }

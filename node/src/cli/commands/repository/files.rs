@@ -22,6 +22,7 @@ use std::path::{Path, PathBuf};
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use percent_encoding::percent_decode_str;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::cli::failure::{Exit, Failure};
@@ -29,6 +30,7 @@ use crate::cli::input::document::{
     EXPORTED_VERSION as VERSION, is_yaml, read_file, without_envelope,
 };
 use crate::cli::output::terminal::pretty;
+use crate::kinds::{KINDS, KindSpec};
 
 const EXPORTED: &str = "pennon.json";
 const ENVIRONMENTS: &str = "environments";
@@ -36,17 +38,6 @@ const ENVIRONMENT: &str = "environment.json";
 
 /// Ends the name of a folder that holds the rest of a name too long for one file.
 const CONTINUED: char = '+';
-
-/// The folders of objects that belong to no environment, and of those in one.
-const SHARED: [(ObjectKind, &str); 3] = [
-    (ObjectKind::Flag, "flags"),
-    (ObjectKind::Application, "applications"),
-    (ObjectKind::Setting, "settings"),
-];
-const SCOPED: [(ObjectKind, &str); 2] = [
-    (ObjectKind::Policy, "policies"),
-    (ObjectKind::Segment, "segments"),
-];
 
 /// The longest name of a file, in bytes, on most systems.
 const NAME_LEN_MAX: usize = 255;
@@ -127,8 +118,8 @@ impl Files {
             exported: Exported::read(root)?,
             ..Files::default()
         };
-        for (kind, folder) in SHARED {
-            files.read_folder(root, Path::new(folder), kind, None)?;
+        for spec in exported_kinds(false).filter(|spec| spec.kind != ObjectKind::Environment) {
+            files.read_folder(root, Path::new(spec.plural), spec.kind, None)?;
         }
         for name in names(root, Path::new(ENVIRONMENTS))?.unwrap_or_default() {
             let within = Path::new(ENVIRONMENTS).join(&name);
@@ -147,8 +138,7 @@ impl Files {
 
     /// Reads what an export finds: perhaps nothing, and never files of somebody else.
     pub(crate) fn before_export(root: &Path) -> Result<Files, Failure> {
-        let folders = SHARED.map(|(_, folder)| folder);
-        let mut taken = folders.into_iter().chain([ENVIRONMENTS]);
+        let mut taken = exported_kinds(false).map(|spec| spec.plural);
         if !root.join(EXPORTED).exists()
             && let Some(folder) = taken.find(|folder| root.join(folder).exists())
         {
@@ -177,18 +167,18 @@ impl Files {
         environment: &EnvironmentKey,
     ) -> Result<(), Failure> {
         for name in names(root, within)?.unwrap_or_default() {
-            let folder = SCOPED.into_iter().find(|(_, folder)| *folder == name);
-            match folder {
+            match exported_kinds(true).find(|spec| spec.plural == name) {
                 _ if stem(&name) == stem(ENVIRONMENT) => {
                     let object = ObjectId::environment_object(environment.as_str());
                     self.add(root, object, within.join(name))?;
                 }
-                Some((kind, folder)) => {
-                    self.read_folder(root, &within.join(folder), kind, Some(environment))?;
+                Some(spec) => {
+                    self.read_folder(root, &within.join(name), spec.kind, Some(environment))?;
                 }
                 None => {
-                    let known = "environment.json, policies or segments";
-                    return Err(stranger(root, &within.join(name), known));
+                    let folders: Vec<_> = exported_kinds(true).map(|spec| spec.plural).collect();
+                    let known = format!("{ENVIRONMENT}, {}", folders.join(" or "));
+                    return Err(stranger(root, &within.join(name), &known));
                 }
             }
         }
@@ -328,13 +318,10 @@ impl Names {
 
     fn path(&self, object: &ObjectId) -> PathBuf {
         let name = self.name(object.kind(), object.environment(), object.key());
-        let folder = |all: &[(ObjectKind, &'static str)]| {
-            let found = all.iter().find(|(kind, _)| *kind == object.kind());
-            found.map(|(_, folder)| *folder)
-        };
+        let folder = KindSpec::of(object.kind()).plural;
         let file = fitted(&name, NAME_LEN_MAX - ASIDE.len() - ".json".len()) + ".json";
-        match (object.environment(), folder(&SHARED), folder(&SCOPED)) {
-            (Some(environment), _, Some(folder)) => {
+        match object.environment() {
+            Some(environment) => {
                 let environment = self.name(ObjectKind::Environment, None, environment.as_str());
                 [
                     ENVIRONMENTS,
@@ -345,8 +332,8 @@ impl Names {
                 .iter()
                 .collect()
             }
-            (None, Some(folder), _) => [folder, &file].iter().collect(),
-            _ => [ENVIRONMENTS, &fitted(&name, NAME_LEN_MAX), ENVIRONMENT]
+            None if object.kind() != ObjectKind::Environment => [folder, &file].iter().collect(),
+            None => [ENVIRONMENTS, &fitted(&name, NAME_LEN_MAX), ENVIRONMENT]
                 .iter()
                 .collect(),
         }
@@ -399,21 +386,21 @@ fn key_of(name: &str) -> Option<String> {
     (!key.is_empty()).then(|| key.into_owned())
 }
 
-/// Names an object. `None`: the kind needs an environment, or has none, or has no files.
+/// The exported kinds that are, or are not, scoped to an environment.
+pub(super) fn exported_kinds(scoped: bool) -> impl Iterator<Item = &'static KindSpec> {
+    KINDS
+        .iter()
+        .filter(move |spec| spec.exported && spec.kind.is_scoped() == scoped)
+}
+
+/// Names an object without validating its key, unlike `ObjectId::new`. That is left to the node,
+/// which may be newer than this CLI and know more settings.
 pub(crate) fn object_of(
     kind: ObjectKind,
     environment: Option<&EnvironmentKey>,
     key: &str,
 ) -> Option<ObjectId> {
-    Some(match (kind, environment) {
-        (ObjectKind::Flag, None) => ObjectId::flag(key),
-        (ObjectKind::Environment, None) => ObjectId::environment_object(key),
-        (ObjectKind::Application, None) => ObjectId::application(key),
-        (ObjectKind::Setting, None) => ObjectId::setting(key),
-        (ObjectKind::Policy, Some(environment)) => ObjectId::policy(environment.clone(), key),
-        (ObjectKind::Segment, Some(environment)) => ObjectId::segment(environment.clone(), key),
-        _ => return None,
-    })
+    ObjectId::deserialize(&json!({"kind": kind, "environment": environment, "key": key})).ok()
 }
 
 /// What is in a folder, sorted, but for what is there for people and their editors. `None`: there is no such folder.

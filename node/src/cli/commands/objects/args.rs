@@ -1,0 +1,217 @@
+//! Builds one command per row of [`KINDS`].
+//!
+//! Every kind gets the generic verbs. A kind is named here only to add verbs or examples; tokens
+//! have their own verbs, because the CLI generates their secret.
+
+use clap::error::ErrorKind;
+use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, Subcommand};
+use pennon_raft_store::command::ObjectKind;
+
+use super::flag::FlagVerb;
+use super::past::{DiffCommand, RevertCommand};
+use crate::cli::commands::token::TokenCommand;
+use crate::cli::commands::write::{DeleteCommand, PutCommand, ReasonArgs};
+use crate::cli::input::values::EnvArgs;
+use crate::kinds::{KINDS, KindSpec};
+
+const POLICY_HELP: &str = r#"Example: serve "on" to one email domain and to 10% of all other subjects.
+  pennon policy put checkout.new-ui --env production --value '{
+    "enabled": true,
+    "rules": [{
+      "id": "staff",
+      "when": [{"attribute": "email", "op": "ends_with", "values": ["@example.com"]}],
+      "serve": {"variant": "on"}
+    }],
+    "default": {"rollout": {"weights": [
+      {"variant": "on", "weight": 10},
+      {"variant": "off", "weight": 90}
+    ]}}
+  }'
+
+Rules are evaluated in order, and the first one whose clauses all match is served.
+All fields and operators: pennon schema policy"#;
+
+const APPLICATION_HELP: &str = r#"Example:
+  pennon app put shop --value '{"tags": ["checkout", "search"]}'
+
+An application receives the flags with any of its tags, plus their segments and prerequisites."#;
+
+const SETTING_HELP: &str = r#"Examples:
+  pennon setting get limits       effective values, defaults and maximums
+  pennon setting put limits --value '{"flags": 200000, "rules": 2000}'
+  pennon setting put history --value '{"per_object": 500, "days": 90}'
+
+Omitted fields and deleted settings use their defaults. A new limit applies only to later writes."#;
+
+#[derive(Debug)]
+pub(crate) enum ObjectCommand {
+    Generic {
+        kind: ObjectKind,
+        env: Option<String>,
+        verb: Verb,
+    },
+    Flag(FlagVerb),
+    Environment(EnvironmentVerb),
+    Token(TokenCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// List {objects}
+    List,
+    /// Show {object}
+    Get(KeyArgs),
+    /// Create or replace {object}
+    Put(PutCommand),
+    /// Delete {object}
+    Delete(DeleteCommand),
+    /// Show the change history of {object}
+    History(KeyArgs),
+    /// Compare two versions of {object}
+    Diff(DiffCommand),
+    /// Revert {object} to an earlier version, even after deletion
+    Revert(RevertCommand),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct KeyArgs {
+    /// Key of the object
+    pub(super) key: String,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum EnvironmentVerb {
+    /// Create an empty environment
+    Create {
+        /// Key of the environment, for example production
+        key: String,
+
+        #[command(flatten)]
+        why: ReasonArgs,
+    },
+}
+
+fn kind_command(spec: &KindSpec) -> Command {
+    let empty = || Command::new(spec.command);
+    let generic = Verb::augment_subcommands(empty()).mut_subcommands(|verb| specialize(verb, spec));
+    let command = match spec.kind {
+        ObjectKind::Flag => {
+            FlagVerb::augment_subcommands(generic.mut_subcommands(with_optional_env))
+        }
+        ObjectKind::Environment => EnvironmentVerb::augment_subcommands(generic),
+        ObjectKind::Policy => generic.mut_subcommand("put", |put| put.after_help(POLICY_HELP)),
+        ObjectKind::Application => generic.after_help(APPLICATION_HELP),
+        ObjectKind::Setting => generic.after_help(SETTING_HELP),
+        ObjectKind::Token => TokenCommand::augment_subcommands(empty()),
+        _ => generic,
+    };
+    command
+        .about(spec.about)
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+}
+
+/// Names the kind in a verb's help, and adds `--env` if the kind is scoped.
+fn specialize(verb: Command, spec: &KindSpec) -> Command {
+    let about = verb
+        .get_about()
+        .map(ToString::to_string)
+        .unwrap_or_default()
+        .replace("{objects}", spec.plural)
+        .replace("{object}", &spec.with_article());
+    let verb = verb
+        .about(about)
+        .mut_args(|arg| match arg.get_id() == "key" {
+            true => arg.help(format!("Key of the {}", spec.key_parameter)),
+            false => arg,
+        });
+    match spec.kind.is_scoped() {
+        true => EnvArgs::augment_args(verb),
+        false => verb,
+    }
+}
+
+fn with_optional_env(verb: Command) -> Command {
+    let env = Arg::new("env").short('e').long("env").value_name("ENV");
+    match verb.get_name() {
+        "list" => verb.arg(
+            env.env("PENNON_ENV")
+                .help("Also show each flag's state in this environment"),
+        ),
+        "history" | "diff" | "revert" => verb
+            .arg(env.help("Use the flag's policy in this environment instead of its definition")),
+        _ => verb,
+    }
+}
+
+fn find(command: &str) -> Option<ObjectKind> {
+    KINDS
+        .iter()
+        .find(|spec| spec.command == command)
+        .map(|spec| spec.kind)
+}
+
+impl Subcommand for ObjectCommand {
+    fn augment_subcommands(command: Command) -> Command {
+        command.subcommands(KINDS.iter().map(kind_command))
+    }
+
+    fn augment_subcommands_for_update(command: Command) -> Command {
+        Self::augment_subcommands(command)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        find(name).is_some()
+    }
+}
+
+impl FromArgMatches for ObjectCommand {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
+        let missing = || Error::new(ErrorKind::MissingSubcommand);
+        let (name, matches) = matches.subcommand().ok_or_else(missing)?;
+        let (verb, args) = matches.subcommand().ok_or_else(missing)?;
+        Ok(match find(name).ok_or_else(missing)? {
+            ObjectKind::Token => Self::Token(TokenCommand::from_arg_matches(matches)?),
+            ObjectKind::Flag if FlagVerb::has_subcommand(verb) => {
+                Self::Flag(FlagVerb::from_arg_matches(matches)?)
+            }
+            ObjectKind::Environment if EnvironmentVerb::has_subcommand(verb) => {
+                Self::Environment(EnvironmentVerb::from_arg_matches(matches)?)
+            }
+            kind => Self::Generic {
+                kind,
+                env: args.try_get_one("env").ok().flatten().cloned(),
+                verb: Verb::from_arg_matches(matches)?,
+            },
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_except_tokens_has_the_generic_verbs() {
+        let verbs = "list,get k,put k --value {},delete k,history k,diff k,revert k --to 1";
+        for spec in KINDS.iter().filter(|spec| spec.kind != ObjectKind::Token) {
+            for verb in verbs.split(',') {
+                let scoped = spec.kind.is_scoped();
+                let scope = if scoped { " -e prod" } else { "" };
+                let line = format!("pennon {} {verb}{scope}", spec.command);
+                let matches = crate::cli::command().try_get_matches_from(line.split(' '));
+                let parsed = ObjectCommand::from_arg_matches(&matches.unwrap()).unwrap();
+                let ObjectCommand::Generic { kind, env, .. } = parsed else {
+                    panic!("{line}: {parsed:?}")
+                };
+                assert_eq!(kind, spec.kind, "{line}");
+                assert!(!scoped || env.as_deref() == Some("prod"), "{line}");
+            }
+        }
+    }
+}

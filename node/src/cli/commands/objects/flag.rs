@@ -1,0 +1,183 @@
+//! `pennon flag create`, `enable` and `disable`.
+
+use clap::{Args, Subcommand};
+use pennon_client::ValueType;
+use pennon_raft_store::command::ObjectKind;
+use serde_json::{Map, Value, json};
+
+use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::failure::Failure;
+use crate::cli::input::document;
+use crate::cli::input::values::{EnvArgs, split};
+use crate::cli::remote::connection::Asking;
+use crate::cli::remote::place::Place;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum FlagVerb {
+    /// Create a flag from options
+    Create(CreateCommand),
+    /// Enable a flag in an environment
+    Enable(SwitchCommand),
+    /// Disable a flag in an environment, so that it serves its off variant
+    Disable(SwitchCommand),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct SwitchCommand {
+    /// Key of the flag
+    flag: String,
+
+    #[command(flatten)]
+    scope: EnvArgs,
+
+    #[command(flatten)]
+    why: ReasonArgs,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  pennon flag create checkout.new-ui --tag checkout
+  pennon flag create search.ranking --type string --variant control=bm25 --variant new=hybrid
+
+A new flag is not served until it has a policy: pennon flag enable KEY --env ENV, or
+pennon policy put KEY --env ENV.")]
+pub(crate) struct CreateCommand {
+    /// Key of the flag
+    key: String,
+
+    /// Value type: boolean, string, number or object
+    #[arg(long = "type", value_name = "TYPE", value_parser = parse_type, default_value = "boolean")]
+    value_type: ValueType,
+
+    /// Variant and its value; may be repeated. Boolean flags default to on=true and off=false
+    #[arg(long = "variant", value_name = "NAME=VALUE")]
+    variants: Vec<String>,
+
+    /// Variant served while the flag is off [default: off if there is one, else the first]
+    #[arg(long, value_name = "NAME")]
+    off_variant: Option<String>,
+
+    /// Description of the flag
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+
+    /// Tag; may be repeated
+    #[arg(long = "tag", value_name = "TAG")]
+    tags: Vec<String>,
+
+    #[command(flatten)]
+    why: ReasonArgs,
+}
+
+impl FlagVerb {
+    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        let on = matches!(self, Self::Enable(_));
+        match self {
+            Self::Create(command) => {
+                let place = Place::new(ObjectKind::Flag, None, &command.key);
+                write::create(asking, &place, &command.value()?, &command.why).await
+            }
+            Self::Enable(args) | Self::Disable(args) => {
+                write::switch(asking, &args.scope.env, &args.flag, on, &args.why).await
+            }
+        }
+    }
+}
+
+fn parse_type(word: &str) -> Result<ValueType, String> {
+    let types = [
+        ValueType::Boolean,
+        ValueType::String,
+        ValueType::Number,
+        ValueType::Object,
+    ];
+    let found = types.into_iter().find(|known| known.as_str() == word);
+    found
+        .ok_or_else(|| format!("unknown type {word:?}; expected boolean, string, number or object"))
+}
+
+impl CreateCommand {
+    /// Makes the FlagConfig that the options describe.
+    fn value(&self) -> Result<Value, Failure> {
+        let mut variants = Map::new();
+        for pair in &self.variants {
+            let (name, text) = split("--variant", pair)?;
+            let value = match self.value_type {
+                ValueType::String => text.into(),
+                _ => document::json(text).map_err(|why| {
+                    Failure::usage(format!("--variant {pair:?}: the value is not JSON: {why}"))
+                        .hint("For string values, use --type string.")
+                })?,
+            };
+            variants.insert(name.to_owned(), value);
+        }
+        if variants.is_empty() && self.value_type == ValueType::Boolean {
+            variants = Map::from_iter([
+                ("on".to_owned(), true.into()),
+                ("off".to_owned(), false.into()),
+            ]);
+        }
+        let first = if variants.contains_key("off") {
+            Some("off")
+        } else {
+            variants.keys().next().map(String::as_str)
+        };
+        let Some(first) = first else {
+            return Err(Failure::usage(format!(
+                "a {} flag requires at least one --variant NAME=VALUE",
+                self.value_type
+            )));
+        };
+        let off = self.off_variant.as_deref().unwrap_or(first).to_owned();
+        let mut value = json!({"key": self.key, "type": self.value_type.as_str(), "variants": variants,
+            "off_variant": off});
+        if let Some(description) = &self.description {
+            value["description"] = json!(description);
+        }
+        if !self.tags.is_empty() {
+            value["tags"] = json!(self.tags);
+        }
+        Ok(value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flag_from_options_is_a_flag_config() {
+        let create = |value_type, variants: &[&str]| CreateCommand {
+            key: "f".into(),
+            value_type,
+            variants: variants.iter().map(|pair| (*pair).to_owned()).collect(),
+            off_variant: None,
+            description: None,
+            tags: vec!["t".into()],
+            why: ReasonArgs::default(),
+        };
+        let key = "f".parse().unwrap();
+        for (value_type, variants, off) in [
+            (ValueType::Boolean, &[][..], "off"),
+            (ValueType::String, &["a=1", "b=x=y"], "a"),
+            (ValueType::Number, &["a=1", "off=2.5"], "off"),
+            (ValueType::Object, &["a={}"], "a"),
+        ] {
+            let value = create(value_type, variants).value().unwrap();
+            let config = pennon_evaluator::FlagConfig::parse(&key, &value.to_string()).unwrap();
+            assert_eq!(config.off_variant, off);
+        }
+        assert_eq!(
+            create(ValueType::Number, &[]).value().unwrap_err().code(),
+            2
+        );
+        assert_eq!(
+            create(ValueType::Number, &["a=x"])
+                .value()
+                .unwrap_err()
+                .code(),
+            2
+        );
+    }
+}

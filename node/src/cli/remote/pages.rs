@@ -1,0 +1,44 @@
+//! Reads paginated lists to the end.
+
+use http::{HeaderMap, Method};
+use serde_json::Value;
+
+use super::connection::Asking;
+use super::place::encoded;
+use crate::cli::failure::{Exit, Failure};
+
+/// Pages that a list has at most; then something is wrong with the node.
+const PAGES_MAX: usize = 10_000;
+
+/// Reads a whole list, page by page, and the version of its last page.
+pub(crate) async fn read_list(asking: &Asking, path: &str) -> Result<(Vec<Value>, Value), Failure> {
+    read_pages(asking, path, "after").await
+}
+
+/// `cursor` is the parameter that takes the `next` of a page.
+pub(crate) async fn read_pages(
+    asking: &Asking,
+    path: &str,
+    cursor: &str,
+) -> Result<(Vec<Value>, Value), Failure> {
+    let mut items = Vec::new();
+    let mut page = path.to_owned();
+    for _ in 0..PAGES_MAX {
+        let mut body = asking
+            .admin
+            .request(Method::GET, &page, HeaderMap::new(), None)
+            .await?
+            .into_body();
+        if let Some(found) = body["items"].as_array_mut() {
+            items.append(found);
+        }
+        match body["next"].as_str() {
+            Some(next) => page = format!("{path}?{cursor}={}", encoded(next)),
+            None => return Ok((items, body["version"].take())),
+        }
+    }
+    Err(Failure::new(
+        Exit::Failure,
+        format!("{path} has more than {PAGES_MAX} pages"),
+    ))
+}

@@ -1,0 +1,52 @@
+//! Completions, schemas and the examples in the help.
+
+use std::process::Command;
+
+use crate::support::{Single, run};
+
+fn policy_example() -> String {
+    let help = run(&["policy", "put", "--help"], &[]).exits(0).out;
+    let (_, rest) = help.split_once("--value '").unwrap();
+    rest.split_once('\'').unwrap().0.to_owned()
+}
+
+#[test]
+fn the_policy_in_the_help_targets_an_email_domain() {
+    let node = Single::with_flag();
+    node.run_with(
+        "policy put web/new:ui --env prod --value",
+        &[&policy_example()],
+    )
+    .exits(0);
+    let explain = "explain web/new:ui --env prod --subject u --attr";
+    node.run_with(explain, &["email=a@example.com"])
+        .exits(0)
+        .prints("staff: serves on");
+    node.run_with(explain, &["email=a@example.org"])
+        .exits(0)
+        .prints("10%");
+}
+
+#[test]
+fn completions_exist_for_every_shell() {
+    for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
+        run(&["completions", shell], &[])
+            .exits(0)
+            .prints("segment")
+            .prints("if-version");
+    }
+    run(&["completions", "csh"], &[]).exits(2).complains("bash");
+}
+
+#[test]
+fn bash_completes_a_verb() {
+    let script = r#"eval "$("$0" completions bash)"
+        COMP_WORDS=(pennon policy rev) COMP_CWORD=2
+        _pennon pennon rev policy
+        echo "${COMPREPLY[@]}""#;
+    let output = Command::new("bash")
+        .args(["-c", script, env!("CARGO_BIN_EXE_pennon")])
+        .output()
+        .unwrap();
+    assert_eq!(output.stdout, b"revert\n", "{output:?}");
+}
