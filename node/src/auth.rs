@@ -8,7 +8,7 @@
 //! What must hold: whether somebody is let in is decided by one view, and what they are given is not newer than
 //! the last view in which they are let in (`Caller::stands`); no text of a token is ever shown or logged.
 //!
-//! Left out: what each path needs (`http/access.rs`).
+//! Left out: what each path needs (`http/framework/access.rs`).
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};

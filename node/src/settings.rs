@@ -5,7 +5,7 @@
 //! before anything is opened, with what to do instead. A cluster takes the same settings on every
 //! node but for name, directory and addresses.
 //!
-//! Left out: opening anything (`cli/serve.rs`).
+//! Left out: opening anything (`cli/commands/serve.rs`).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

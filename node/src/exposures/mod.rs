@@ -6,7 +6,7 @@
 //!   bounded, beyond that callers are told to come later, and the store rests as long as it worked.
 //! - A node serves before its exposures are open, and without them.
 //!
-//! Left out: what the events are (`http/exposures.rs`), and how they are kept (`pennon_raft_store::exposures`).
+//! Left out: what the events are (`http/handlers/exposures.rs`), and how they are kept (`pennon_raft_store::exposures`).
 
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};

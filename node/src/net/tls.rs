@@ -7,7 +7,7 @@
 //!
 //! Whoever accepts a connection does not wait for its handshake: that comes with the first read.
 //!
-//! Left out: making certificates (`cli/tls.rs`), how clients trust a node (`client/src/tls.rs`).
+//! Left out: making certificates (`cli/commands/tls.rs`), how clients trust a node (`client/src/net/tls.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
@@ -476,7 +476,7 @@ pub fn host_of(address: &str) -> &str {
 const PLAIN: &str = "the peer does not use TLS";
 
 /// What somebody hears who speaks HTTP to an encrypted port.
-const SPEAK_HTTPS: &str = r#"{"type":"/problems/validation","title":"the request is not valid","status":400,"detail":"this port speaks https: write https:// in the URL"}"#;
+const SPEAK_HTTPS: &str = r#"{"type":"/problems/validation","title":"the request is not valid","status":400,"detail":"this port requires TLS: use https:// in the URL"}"#;
 
 /// Has the handshake of a connection that was accepted.
 async fn greet(

@@ -211,5 +211,5 @@ fn nothing_is_written_where_something_was() {
     assert!(refused.to_string().contains("notes.txt"), "{refused}");
     let to: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
     let refused = recover(&Source::Node(&empty), &to, &first()).unwrap_err();
-    assert!(refused.to_string().contains("no node's data"), "{refused}");
+    assert!(refused.to_string().contains("no node data"), "{refused}");
 }
