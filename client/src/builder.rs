@@ -16,22 +16,22 @@ use rand::{RngExt, SeedableRng};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use crate::bare::Offers;
 use crate::broken::Broken;
 use crate::cache::{self, Cache, Identity, Restored};
-use crate::clock::{BootClock, Clock};
-use crate::endpoint::{Connector, Endpoint, TcpConnector};
 use crate::error::Error;
-use crate::evaluation::StalePolicy;
+use crate::eval::evaluation::StalePolicy;
+use crate::eval::flags::{Client, Shared, TaskGuard};
+use crate::eval::status::{Counters, Report};
 use crate::exposures::{self, Exposures};
-use crate::flags::{Client, Shared, TaskGuard};
-use crate::held::Source;
-use crate::http1;
-use crate::process::Instance;
-use crate::readable;
-use crate::receipts::Receipts;
+use crate::net::endpoint::{Connector, Endpoint, TcpConnector};
+use crate::net::http1;
+use crate::platform::clock::{BootClock, Clock};
+use crate::platform::process::Instance;
 use crate::session::{Polling, Session, Settings};
-use crate::status::{Counters, Report};
+use crate::snapshot::held::Source;
+use crate::snapshot::readable;
+use crate::transport::bare::Offers;
+use crate::transport::receipts::Receipts;
 use crate::transport::{Driver, Link, OnVersion};
 
 /// How long [`ClientBuilder::connect`] waits for the first snapshot unless told otherwise.
@@ -358,7 +358,7 @@ impl ClientBuilder {
         let endpoints = Endpoint::parse_all(&self.urls)?;
         #[cfg(feature = "tls")]
         if !self.root_certificates.is_empty() {
-            let tls = crate::tls::Tls::trusting(&self.root_certificates)?;
+            let tls = crate::net::tls::Tls::trusting(&self.root_certificates)?;
             let trusting = endpoints.iter().map(|at| at.clone().trusting(&tls));
             return Ok(trusting.collect());
         }

@@ -28,7 +28,7 @@ use pennon_evaluator::wire::{
 };
 use pennon_evaluator::{EnvironmentKey, Snapshot};
 
-use crate::held::{Held, Source};
+use crate::snapshot::held::{Held, Source};
 
 pub(crate) use self::file::Cache;
 pub use self::file::CacheStatus;

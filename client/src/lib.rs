@@ -44,59 +44,48 @@
 //! ```
 //!
 //! Where things are: `session.rs` decides everything about streams and knows no socket or clock;
-//! `transport.rs` is the shell around it; `flags.rs` and `evaluation.rs` are what applications
+//! `transport.rs` is the shell around it; `eval/flags.rs` and `eval/evaluation.rs` are what applications
 //! call; [`testing`] is for their tests, [`admin`] for those who write. With the feature `openfeature` the module of that
 //! name answers OpenFeature's SDK.
 
 pub mod admin;
-mod alarm;
 pub mod api;
-mod bare;
 #[doc(hidden)]
 pub mod broken;
 mod builder;
 mod cache;
-mod changes;
-mod clock;
-mod current;
-mod endpoint;
 mod error;
-mod evaluation;
+mod eval;
 mod exposures;
-mod flags;
-mod held;
-mod http1;
+mod net;
 #[cfg(feature = "openfeature")]
 pub mod openfeature;
-mod polling;
-mod process;
-mod readable;
-mod receipts;
+mod platform;
 mod session;
-mod socket;
+mod snapshot;
 #[cfg(test)]
 #[path = "../tests/client/common/states.rs"]
 mod states;
-mod status;
 pub mod testing;
-mod text_file;
-mod tls;
 mod transport;
 
 pub use builder::{CONNECT_DEADLINE_DEFAULT, ClientBuilder};
 pub use cache::{CacheFault, CacheStatus, CacheWarning};
-pub use changes::{Change, Changes};
-pub use clock::{BootClock, CLOCK_ERROR_MAX, Clock};
-pub use endpoint::{Connecting, Connector, ENDPOINTS_MAX, Endpoint, Io, TcpConnector};
 pub use error::{Error, Problem};
-pub use evaluation::{Evaluation, Page, Reason, StalePolicy};
+pub use eval::evaluation::{Evaluation, Page, Reason, StalePolicy};
+pub use eval::flags::{Client, Pinned};
+pub use eval::status::{Counters, Status, StatusWatch};
 pub use exposures::{EXPOSURE_WINDOW, ExposureCounters, ExposureEvent, Exposures};
-pub use flags::{Client, Pinned};
-pub use held::Source;
+pub use net::endpoint::{Connecting, Connector, ENDPOINTS_MAX, Endpoint, Io, TcpConnector};
 pub use pennon_evaluator::{
     Attribute, Detail, FlagKey, Freshness, Reason as DecidedReason, Scalar, Subject, TokenKind,
     ValueRef, ValueType, Version,
 };
+pub use platform::clock::{BootClock, CLOCK_ERROR_MAX, Clock};
+pub use platform::text_file::read_text;
 pub use session::Polling;
-pub use status::{Counters, Status, StatusWatch};
-pub use text_file::read_text;
+pub use snapshot::changes::{Change, Changes};
+pub use snapshot::held::Source;
+
+use net::{endpoint, http1, tls};
+use snapshot::readable;

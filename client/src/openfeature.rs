@@ -63,8 +63,8 @@ use pennon_evaluator::{
 };
 
 use crate::builder::CONNECT_DEADLINE_DEFAULT;
-use crate::evaluation::{Evaluation, Reason};
-use crate::flags::Client;
+use crate::eval::evaluation::{Evaluation, Reason};
+use crate::eval::flags::Client;
 
 static METADATA: LazyLock<ProviderMetadata> = LazyLock::new(|| ProviderMetadata::new("Pennon"));
 

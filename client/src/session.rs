@@ -18,7 +18,7 @@
 //!
 //! Its parts: what messages do (`messages.rs`), deadlines and proofs of one stream (`stream.rs`), which
 //! endpoint comes next (`endpoints.rs`), when to poll instead (`polls.rs`), when a receipt (`receipts.rs`) or a write to the disk cache
-//! (`saves.rs`) is due. Left out: connections (`transport.rs`), who reads the state (`flags.rs`).
+//! (`saves.rs`) is due. Left out: connections (`transport.rs`), who reads the state (`eval/flags.rs`).
 
 mod endpoints;
 mod messages;
@@ -46,10 +46,10 @@ use self::saves::Saves;
 use self::stream::{HELLO_TIME_MAX, Hello, Late, Stream};
 use crate::broken::Broken;
 use crate::cache::Restored;
-use crate::endpoint::Endpoint;
 use crate::error::Error;
-use crate::held::Held;
-use crate::status::Counters;
+use crate::eval::status::Counters;
+use crate::net::endpoint::Endpoint;
+use crate::snapshot::held::Held;
 
 /// The longest time to reach an endpoint.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);

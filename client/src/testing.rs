@@ -17,13 +17,13 @@ use pennon_evaluator::{
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::clock::Clock;
-use crate::endpoint::Endpoint;
-use crate::evaluation::StalePolicy;
+use crate::eval::evaluation::StalePolicy;
+use crate::eval::flags::{Client, Shared};
+use crate::eval::status::{Counters, Report};
 use crate::exposures::{ExposureEvent, Exposures, Recorder};
-use crate::flags::{Client, Shared};
-use crate::held::{Held, Source};
-use crate::status::{Counters, Report};
+use crate::net::endpoint::Endpoint;
+use crate::platform::clock::Clock;
+use crate::snapshot::held::{Held, Source};
 
 /// The staleness bound, and an age beyond it.
 const BOUND: Duration = Duration::from_secs(10);

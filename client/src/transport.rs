@@ -12,6 +12,11 @@
 //!
 //! Left out: every decision. They are the session's.
 
+mod alarm;
+pub(crate) mod bare;
+mod polling;
+pub(crate) mod receipts;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
@@ -31,18 +36,18 @@ use pennon_evaluator::wire::{
 };
 use tokio::sync::oneshot;
 
-use crate::alarm::Alarm;
-use crate::bare::{Bare, News, Offered, Offers};
 use crate::cache::{Cache, Restored};
-use crate::endpoint::{Connector, Endpoint};
 use crate::error::Error;
+use crate::eval::flags::{Shared, TaskGuard};
 use crate::exposures;
-use crate::flags::{Shared, TaskGuard};
-use crate::http1::{self, Connection, Outgoing, PROBLEM_LEN_MAX};
-use crate::polling::Poll;
-use crate::process::Instance;
-use crate::receipts::Receipts;
+use crate::net::endpoint::{Connector, Endpoint};
+use crate::net::http1::{self, Connection, Outgoing, PROBLEM_LEN_MAX};
+use crate::platform::process::Instance;
 use crate::session::{Attempt, Effect, Event, Polled, ReceiptId, Session};
+use crate::transport::alarm::Alarm;
+use crate::transport::bare::{Bare, News, Offered, Offers};
+use crate::transport::polling::Poll;
+use crate::transport::receipts::Receipts;
 
 /// What the application wants called with every version.
 pub(crate) type OnVersion = Box<dyn FnMut(Version) + Send>;

@@ -3,28 +3,30 @@
 //! What must hold: a pure function of its arguments, byte for byte (I4): no clock, no chance, no
 //! hash-map order. It gives a state or every fault it can find, each with a pointer into the
 //! document it was found in: the policy, or for a fault of the FlagConfig alone the FlagConfig.
-//! What it gives passes the checks of `encoding.rs`.
+//! What it gives passes the checks of `snapshot/encoding.rs`.
 //!
 //! Left out: cycles and depth (`graph.rs`), because they concern more than one state.
 
 mod clauses;
+pub(crate) mod experiments;
+pub(crate) mod graph;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bincode::Options;
 use smol_str::SmolStr;
 
-use crate::config::{FlagConfig, check_name};
-use crate::encoding::{STATE_LEN_MAX, positional};
-use crate::experiments;
-use crate::fault::{self, At, Fault, Faults, check_count};
-use crate::ids::{FlagKey, SegmentKey, Version};
-use crate::limits::{CLOSURE_MAX, Limits};
-use crate::policy::{
+use crate::compile::experiments;
+use crate::model::config::{FlagConfig, check_name};
+use crate::model::fault::{self, At, Fault, Faults, check_count};
+use crate::model::ids::{FlagKey, SegmentKey, Version};
+use crate::model::limits::{CLOSURE_MAX, Limits};
+use crate::model::policy::{
     Clause, Experiment, Op, Prerequisite, Rollout, Rule, SegmentPolicy, Serve, Target,
     TargetingPolicy, WEIGHT_SUM_MAX,
 };
-use crate::state::{
+use crate::snapshot::encoding::{STATE_LEN_MAX, positional};
+use crate::snapshot::state::{
     EvaluationState, ExperimentState, FlagState, LayerState, PrerequisiteState, RolloutState,
     RuleState, SegmentState, ServeState, TargetState, VariantState, WeightState,
 };

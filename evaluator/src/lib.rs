@@ -88,72 +88,47 @@
 //! - **Changing weights** moves the subjects whose buckets a boundary passes. With two variants the
 //!   growing one loses nobody. With more, a range can shift; [`lint`] reports it.
 
-mod bucket;
 mod compile;
-mod config;
-mod decide;
-mod encoding;
-mod evaluate;
-mod experiments;
-mod explain;
-mod fault;
-mod freshness;
-mod graph;
-mod ids;
-mod instant;
-mod json;
-mod key_table;
-mod limits;
+mod eval;
 pub mod lint;
-mod loaded;
-mod network;
-mod pattern;
-mod policy;
-mod program;
-mod readable;
-mod retention;
-mod semver;
+mod model;
+mod operators;
+mod protocol;
 mod snapshot;
-mod sse;
-pub mod state;
-mod subject;
-mod table;
-mod text;
-mod token;
-mod value;
-pub mod wire;
 
-pub use bucket::bucket;
+pub use compile::experiments::clashes as experiment_clashes;
+pub use compile::graph::{GraphFault, check_graph};
 pub use compile::{NoReferences, References, compile_flag, compile_segment};
-pub use config::{
-    Application, Environment, FlagConfig, OnStale, Setting, UnknownSetting, ValueType,
-};
-pub use encoding::{DecodeError, EncodedState, STATE_FORMAT, STATE_LEN_MAX};
-pub use evaluate::{Decision, Detail, Evaluation, Reason};
-pub use experiments::clashes as experiment_clashes;
-pub use explain::{
+pub use eval::evaluate::{Decision, Detail, Evaluation, Reason};
+pub use eval::explain::{
     BucketStep, ClauseStep, ExperimentStep, Explanation, HoldoutStep, LayerStep, Outcome, RuleStep,
     STEPS_MAX, SegmentBy, SegmentStep, ShareStep, Step, VALUES_SHOWN_MAX,
 };
-pub use fault::{FAULTS_MAX, Fault, compact as compact_json, parse as parse_json};
-pub use freshness::{AgeBound, Freshness, age_max, judge};
-pub use graph::{GraphFault, check_graph};
-pub use ids::{
+pub use eval::loaded::{LoadError, Snapshot};
+pub use eval::subject::{Attribute, Scalar, Subject};
+pub use model::config::{
+    Application, Environment, FlagConfig, OnStale, Setting, UnknownSetting, ValueType,
+};
+pub use model::fault::{FAULTS_MAX, Fault, compact as compact_json, parse as parse_json};
+pub use model::ids::{
     ApplicationKey, EnvironmentKey, ExperimentKey, FlagKey, KEY_LEN_MAX, KeyError, LayerKey,
     SegmentKey, StateKey, StateKind, Version, VersionError,
 };
-pub use json::{CompactJson, StrictJson, json_kind};
-pub use limits::{CLOSURE_MAX, DEPTH_MAX, Limit, Limits};
-pub use loaded::{LoadError, Snapshot};
-pub use policy::{
+pub use model::json::{CompactJson, StrictJson, json_kind};
+pub use model::limits::{CLOSURE_MAX, DEPTH_MAX, Limit, Limits};
+pub use model::policy::{
     Algorithm, Clause, Experiment, LAYER_SLOTS, Layer, Op, Prerequisite, Rollout, Rule,
     SUBJECT_KEY, SegmentPolicy, SegmentRule, Serve, Share, TARGETING_KEY, Target, TargetingPolicy,
     WEIGHT_SUM_MAX, Weight,
 };
-pub use retention::Retention;
+pub use model::retention::Retention;
+pub use model::text::{EncodingError, decode_text};
+pub use model::token::{SecretHash, Token, TokenId, TokenIdError, TokenKind};
+pub use operators::bucket::bucket;
+pub use protocol::freshness::{AgeBound, Freshness, age_max, judge};
+pub use protocol::wire;
+pub use snapshot::encoding::{DecodeError, EncodedState, STATE_FORMAT, STATE_LEN_MAX};
+pub use snapshot::state;
+pub use snapshot::state::EvaluationState;
+pub use snapshot::value::ValueRef;
 pub use snapshot::{ConfigSnapshot, Delta, DeltaRefused, Digest, DigestError, SnapshotRefused};
-pub use state::EvaluationState;
-pub use subject::{Attribute, Scalar, Subject};
-pub use text::{EncodingError, decode_text};
-pub use token::{SecretHash, Token, TokenId, TokenIdError, TokenKind};
-pub use value::ValueRef;

@@ -6,7 +6,12 @@
 //! I8); the digest is the sum of the states' hashes modulo 2^128, so it does not depend on order
 //! and costs one addition per change (I4).
 //!
-//! Left out: the form that is ready for evaluation (`loaded.rs`), and how these travel (`wire.rs`).
+//! Left out: the form that is ready for evaluation (`eval/loaded.rs`), and how these travel (`protocol/wire.rs`).
+
+pub(crate) mod encoding;
+pub(crate) mod readable;
+pub mod state;
+pub(crate) mod value;
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,8 +20,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::json;
 
-use crate::encoding::{DecodeError, EncodedState};
-use crate::ids::{EnvironmentKey, StateKey, Version};
+use crate::model::ids::{EnvironmentKey, StateKey, Version};
+use crate::snapshot::encoding::{DecodeError, EncodedState};
 
 /// The sum of the hashes of a set of states, modulo 2^128. Shown as 32 hexadecimal digits.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]

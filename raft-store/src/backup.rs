@@ -20,21 +20,23 @@ use std::sync::Arc;
 use openraft::Membership;
 use pennon_evaluator::Version;
 
-use crate::command::{ClusterId, Expected, ObjectId, ObjectKind};
-use crate::directory;
-use crate::disk::{Disk, Space};
+use crate::consensus::raft::Member;
+use crate::consensus::state_machine::{
+    apply_to, head_of, header_of, load_machine, refill, write_records,
+};
+use crate::consensus::types::{StoredMembership, from_log, raft_log_id};
 use crate::history::{History, HistoryOptions, Keep, MemoryHistory};
-use crate::identity::Identity;
-use crate::level::Features;
-use crate::log::{Flushing, LogOptions, LogStore};
 use crate::machine::Machine;
+use crate::model::command::{ClusterId, Expected, ObjectId, ObjectKind};
+use crate::model::level::Features;
 use crate::plan::{Ask, AskedWrite};
-use crate::raft::Member;
-use crate::snapshot_file::{SnapshotError, SnapshotReader, SnapshotStore};
-use crate::state_machine::{apply_to, head_of, header_of, load_machine, refill, write_records};
-use crate::types::{StoredMembership, from_log, raft_log_id};
+use crate::storage::directory;
+use crate::storage::disk::{Disk, Space};
+use crate::storage::identity::Identity;
+use crate::storage::log::{Flushing, LogOptions, LogStore};
+use crate::storage::snapshot_file::{SnapshotError, SnapshotReader, SnapshotStore};
 
-pub use crate::snapshot_file::MAGIC;
+pub use crate::storage::snapshot_file::MAGIC;
 
 /// How far the first version of a recovered cluster is beyond the last one that is known of the old
 /// one: more writes than a lost majority can have been ahead.
@@ -201,7 +203,10 @@ pub fn recover(
 ) -> io::Result<Recovered> {
     let left: Vec<String> = to.list("")?;
     // Whoever asks has locked it.
-    if let Some(name) = left.iter().find(|name| *name != crate::identity::LOCK) {
+    if let Some(name) = left
+        .iter()
+        .find(|name| *name != crate::storage::identity::LOCK)
+    {
         let text = format!("the new data directory is not empty: there is {name} in it");
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
     }

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use pennon_evaluator::Version;
 
-use crate::command::{Change, ObjectId};
+use crate::consensus::state_machine::parse_change;
 use crate::history::{Extent, History, HistoryRecord};
-use crate::state_machine::parse_change;
+use crate::model::command::{Change, ObjectId};
 
 /// Reads the history of a node. All calls may block.
 #[derive(Clone)]

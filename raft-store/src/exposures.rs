@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::disk::{Disk, Space};
+use crate::storage::disk::{Disk, Space};
 
 mod book;
 mod records;

@@ -26,10 +26,10 @@ use std::io;
 use bytes::Bytes;
 use pennon_evaluator::Retention;
 
-use crate::command::ClusterId;
-use crate::disk::Space;
+use crate::consensus::state_machine::parse_change;
 use crate::machine::Machine;
-use crate::state_machine::parse_change;
+use crate::model::command::ClusterId;
+use crate::storage::disk::Space;
 
 mod files;
 mod groups;

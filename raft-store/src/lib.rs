@@ -16,25 +16,16 @@
 //! - [`directory`]: what the parts of a data directory must be to each other.
 //! - [`raft`]: the one facade over openraft. No openraft type is visible outside this crate.
 
-mod adapter;
 pub mod backup;
 pub mod changes;
-pub mod codec;
-pub mod command;
-pub mod dice;
-pub mod directory;
-pub mod disk;
+mod consensus;
 pub mod exposures;
 pub mod history;
-pub mod identity;
-pub mod level;
-pub mod log;
 pub mod machine;
+mod model;
 pub mod plan;
-pub mod raft;
-mod rpc;
-pub mod snapshot_file;
-mod state_machine;
-mod types;
-pub mod vote;
-pub mod window;
+mod storage;
+
+pub use consensus::{dice, raft};
+pub use model::{command, level, window};
+pub use storage::{codec, directory, disk, identity, log, snapshot_file, vote};

@@ -27,14 +27,14 @@ use pennon_evaluator::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::codec;
-use crate::command::{
+use crate::model::command::{
     Batch, Change, ClusterId, Command, CompiledChange, Item, ObjectId, ObjectKind, Origin, Outcome,
     Refusal, Verdict, Write, WriteResult,
 };
-use crate::level::{FIRST_LEVEL, Features};
-use crate::log::LogId;
-use crate::window::{Known, Window};
+use crate::model::level::{FIRST_LEVEL, Features};
+use crate::model::window::{Known, Window};
+use crate::storage::codec;
+use crate::storage::log::LogId;
 
 pub use self::records::SnapshotRecord;
 

@@ -29,13 +29,13 @@ use pennon_evaluator::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::command::{
+use crate::machine::{Machine, Object};
+use crate::model::command::{
     CompiledChange, Expected, Item, ObjectId, ObjectKind, Origin, Outcome, Refusal, Verdict, Write,
     WriteResult,
 };
-use crate::level::EXPLICIT_FALLBACKS;
-use crate::machine::{Machine, Object};
-use crate::window::Known;
+use crate::model::level::EXPLICIT_FALLBACKS;
+use crate::model::window::Known;
 
 pub use self::derive::compile_one;
 use self::derive::{
@@ -45,7 +45,7 @@ use self::derive::{
 
 /// Bytes of one batch at most: values as written and compiled states. Half of the longest entry
 /// that the log takes, so that what is wrapped around them always fits.
-pub const BATCH_BYTES_MAX: usize = crate::log::PAYLOAD_LEN_MAX / 2;
+pub const BATCH_BYTES_MAX: usize = crate::storage::log::PAYLOAD_LEN_MAX / 2;
 
 /// Writes in one change set at most.
 pub const WRITES_MAX: usize = 10_000;

@@ -21,8 +21,8 @@ use pennon_evaluator::Version;
 use tokio::task::JoinHandle;
 
 use super::{CACHE_LEN_MAX, CacheFault, CacheWarning, Identity, Restored, decode, encode};
-use crate::held::Held;
 use crate::session::Event;
+use crate::snapshot::held::Held;
 
 /// How long reading the file may hold up the first connection.
 const READ_TIME_MAX: Duration = Duration::from_secs(5);

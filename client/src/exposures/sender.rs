@@ -22,10 +22,10 @@ use tokio::sync::mpsc;
 
 use super::uploads::{Answer, Outcome, Upload, UploadId, Uploads};
 use super::{ExposureEvent, Exposures, Recorder};
-use crate::clock::Clock;
-use crate::endpoint::{Connector, Endpoint};
 use crate::error::Error;
-use crate::http1::{self, Connection, NoAnswer, Outgoing};
+use crate::net::endpoint::{Connector, Endpoint};
+use crate::net::http1::{self, Connection, NoAnswer, Outgoing};
+use crate::platform::clock::Clock;
 use crate::transport::{Refusal, refusal};
 
 /// The longest answer that is read: a line for each of a thousand events.
@@ -335,7 +335,7 @@ mod tests {
     use rand::SeedableRng;
 
     use super::*;
-    use crate::endpoint::TcpConnector;
+    use crate::net::endpoint::TcpConnector;
 
     #[tokio::test]
     async fn the_queue_is_looked_at_once_a_second_though_messages_come_all_the_time() {

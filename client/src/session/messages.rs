@@ -16,7 +16,7 @@ use super::stream::{Hello, Stream};
 use super::{Phase, Session, stream_hello};
 use crate::broken::Broken;
 use crate::error::Error;
-use crate::held::{Held, Source};
+use crate::snapshot::held::{Held, Source};
 
 /// Why a connection is given up.
 pub(super) enum Trouble {

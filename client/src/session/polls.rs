@@ -7,7 +7,7 @@
 //! A poll is taken like a very short stream: a hello, one message, the end. So it is bound by the
 //! same rules.
 //!
-//! Left out: the requests (`polling.rs`).
+//! Left out: the requests (`transport/polling.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,17 +10,19 @@ use serde_json::Value;
 use smol_str::SmolStr;
 
 use super::{References, check_count};
-use crate::config::check_name;
-use crate::fault::{self, At, Faults, wrong};
-use crate::ids::SegmentKey;
-use crate::instant::Instant;
-use crate::json::json_kind;
-use crate::limits::Limits;
-use crate::network::Network;
-use crate::pattern::{Pattern, PatternFault};
-use crate::policy::{Clause, Op, SegmentRule, Share, WEIGHT_SUM_MAX};
-use crate::semver::SemVer;
-use crate::state::{ClauseState, Comparison, Number, SegmentRuleState, ShareState, TestState};
+use crate::model::config::check_name;
+use crate::model::fault::{self, At, Faults, wrong};
+use crate::model::ids::SegmentKey;
+use crate::model::json::json_kind;
+use crate::model::limits::Limits;
+use crate::model::policy::{Clause, Op, SegmentRule, Share, WEIGHT_SUM_MAX};
+use crate::operators::instant::Instant;
+use crate::operators::network::Network;
+use crate::operators::pattern::{Pattern, PatternFault};
+use crate::operators::semver::SemVer;
+use crate::snapshot::state::{
+    ClauseState, Comparison, Number, SegmentRuleState, ShareState, TestState,
+};
 
 /// What flags and segments have in common.
 pub(super) struct Compiler<'a> {

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use serde_json::Value;
 
 use super::Warnings;
-use crate::instant::Instant;
+use crate::operators::instant::Instant;
 use crate::{Clause, Op, SUBJECT_KEY, TARGETING_KEY};
 
 /// Checks the clauses of the rule at index `rule`.

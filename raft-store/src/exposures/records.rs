@@ -1,4 +1,4 @@
-//! How exposures are written. Every value is `format u8, length u32, crc32 u32, bincode body` (`codec.rs`).
+//! How exposures are written. Every value is `format u8, length u32, crc32 u32, bincode body` (`storage/codec.rs`).
 //! ```text
 //! "b" hash u128 BE        what is counted, and its count in periods that are not held any more
 //! "e" first u64 BE        a chunk: events in the order in which they came, all of one period
@@ -11,7 +11,7 @@ use std::io;
 
 use serde::{Deserialize, Serialize};
 
-use crate::codec;
+use crate::storage::codec;
 
 use super::book::{Book, CHUNK_LEN_MAX, Counted};
 use super::shelf::{Change, Shelf, Visit};

@@ -23,7 +23,7 @@ use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::disk::{Disk, DiskFile, Open, read_fully, read_whole};
+use crate::storage::disk::{Disk, DiskFile, Open, read_fully, read_whole};
 
 /// A key with its new value; none removes it.
 pub(super) type Change = (Vec<u8>, Option<Vec<u8>>);

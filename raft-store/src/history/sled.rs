@@ -16,7 +16,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::disk::is_out_of_files;
+use crate::storage::disk::is_out_of_files;
 
 use super::files::{
     DirLock, closed, discard, discard_before, disk_bytes, generations, guarded, is_environment,

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::disk::{Disk, Space, is_full, is_out_of_files};
-use crate::log::give_up_reserve;
+use crate::storage::disk::{Disk, Space, is_full, is_out_of_files};
+use crate::storage::log::give_up_reserve;
 
 use super::files::is_environment;
 use super::{Hindrance, History, HistoryOptions, LateHistory, Opened, SledHistory};

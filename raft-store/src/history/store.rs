@@ -19,7 +19,7 @@ use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::command::ClusterId;
+use crate::model::command::ClusterId;
 
 use super::files::{closed, damaged, guarded, trouble};
 use super::groups::decode_group;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::disk::is_out_of_files;
+use crate::storage::disk::is_out_of_files;
 
 use super::files::{
     damaged, discard, disk_bytes, generation_path, generations, guarded, open_aside,

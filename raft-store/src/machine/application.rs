@@ -14,7 +14,7 @@ use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, StateKey};
 
 use super::Machine;
 use super::derived::tags;
-use crate::command::ObjectId;
+use crate::model::command::ObjectId;
 
 impl Machine {
     /// The states in an environment that an application needs: of the flags with any of its tags,

@@ -14,7 +14,7 @@ use pennon_evaluator::{
 use serde::Deserialize;
 
 use super::Machine;
-use crate::command::{ObjectId, ObjectKind};
+use crate::model::command::{ObjectId, ObjectKind};
 
 impl Machine {
     /// The limits in force: the defaults until the setting `limits` says something else.

@@ -7,9 +7,9 @@ use pennon_evaluator::{EnvironmentKey, StateKey, Version};
 use serde::{Deserialize, Serialize};
 
 use super::{Compiled, Machine, MachineHead, Object, object_hash};
-use crate::command::{ClusterId, CompiledChange, ObjectId, ObjectKind};
-use crate::level::FIRST_LEVEL;
-use crate::log::LogId;
+use crate::model::command::{ClusterId, CompiledChange, ObjectId, ObjectKind};
+use crate::model::level::FIRST_LEVEL;
+use crate::storage::log::LogId;
 
 /// One record of a snapshot, in the order it must be loaded: environments come before what lives
 /// in them because objects are written in their order. Grows at the end only.
@@ -22,7 +22,7 @@ pub enum SnapshotRecord {
     /// When an environment last changed.
     ChangedAt(EnvironmentKey, Version),
     /// A remembered request.
-    Request(crate::window::Remembered),
+    Request(crate::model::window::Remembered),
     /// One line of history, not part of the machine: `(object key, version, body)`.
     History(Vec<u8>, u64, Bytes),
     /// The feature level, when it was ever raised. Comes first, so that a release that knows less

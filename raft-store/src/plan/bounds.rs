@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::Decided;
 use super::derive::object_of;
-use crate::command::Refusal;
 use crate::machine::Machine;
+use crate::model::command::Refusal;
 
 /// JSON readers stop at 128 levels, and responses wrap a variant in a few more.
 const NESTING_MAX: usize = 120;

@@ -11,8 +11,8 @@ use pennon_evaluator::{
     compile_segment,
 };
 
-use crate::command::{CompiledChange, ObjectId, ObjectKind, Write};
 use crate::machine::Machine;
+use crate::model::command::{CompiledChange, ObjectId, ObjectKind, Write};
 
 /// A compile fault and the object it is in.
 pub(super) enum StateFault {

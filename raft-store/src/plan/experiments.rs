@@ -24,8 +24,8 @@ use pennon_evaluator::{
 };
 
 use super::{Decided, Refused};
-use crate::command::{ObjectId, Refusal};
 use crate::machine::Machine;
+use crate::model::command::{ObjectId, Refusal};
 
 /// Flags that are read to judge one change set, besides those that it writes, at most.
 const FLAGS_MAX: usize = 1_000;

@@ -7,8 +7,8 @@
 use pennon_evaluator::{Fault, Token, TokenId, TokenKind, Version};
 
 use super::{Decided, Refused};
-use crate::command::{ObjectId, ObjectKind, Refusal, Write};
 use crate::machine::Machine;
+use crate::model::command::{ObjectId, ObjectKind, Refusal, Write};
 
 /// Tokens in one cluster at most.
 pub(super) const COUNT_MAX: usize = 10_000;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cache::Restored;
-use crate::held::Source;
+use crate::snapshot::held::Source;
 
 /// Cluster 0, unless it is not known which cluster it is.
 fn restored(at: u64, known: bool) -> Event {

@@ -1,0 +1,6 @@
+//! Connections to nodes: endpoints, TCP, TLS and HTTP/1.1.
+
+pub(crate) mod endpoint;
+pub(crate) mod http1;
+mod socket;
+pub(crate) mod tls;

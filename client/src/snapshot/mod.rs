@@ -1,0 +1,6 @@
+//! The current snapshot: its age, its publication to readers, and its JSON form.
+
+pub(crate) mod changes;
+pub(crate) mod current;
+pub(crate) mod held;
+pub(crate) mod readable;

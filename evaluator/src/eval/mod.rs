@@ -1,0 +1,9 @@
+//! Loads a snapshot and evaluates its flags for a subject.
+
+mod decide;
+pub(crate) mod evaluate;
+pub(crate) mod explain;
+pub(crate) mod loaded;
+mod program;
+pub(crate) mod subject;
+mod table;

@@ -1,0 +1,11 @@
+//! Source configuration as users write it: keys, documents, limits and validation errors.
+
+pub(crate) mod config;
+pub(crate) mod fault;
+pub(crate) mod ids;
+pub(crate) mod json;
+pub(crate) mod limits;
+pub(crate) mod policy;
+pub(crate) mod retention;
+pub(crate) mod text;
+pub(crate) mod token;

@@ -1,0 +1,416 @@
+//! Tokens: who may do what in a cluster (I12). Ground state, shared by node and client.
+//!
+//! A token is a text, `pn_<kind>_<id>_<secret>`, that only its holder has. The cluster stores what it allows
+//! and its SHA-256, so nothing that is stored, copied or logged opens anything.
+//!
+//! What must hold: the secret has far more chance in it than anybody can try, so its plain hash is enough; two
+//! hashes are compared in a time that says nothing about where they differ.
+//!
+//! Left out: which request needs what (the node), where randomness comes from (the client).
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::model::config::check_same_key;
+use crate::model::fault::{self, At, Fault, Faults, Fields};
+use crate::model::ids::EnvironmentKey;
+
+/// What a token begins with.
+const BEGIN: &str = "pn";
+
+/// Stands for every environment, those to come included.
+const EVERYWHERE: &str = "*";
+
+/// What a token is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum TokenKind {
+    /// Everything.
+    Admin,
+    /// People and programs that change flags: reads and writes in the environments named.
+    Writer,
+    /// Applications: streams, snapshots, evaluations and exposures of one environment.
+    Server,
+    /// What everybody can look into: evaluated values of one environment, never rules.
+    Browser,
+}
+
+impl TokenKind {
+    /// All there are.
+    pub const ALL: [TokenKind; 4] = [
+        TokenKind::Admin,
+        TokenKind::Writer,
+        TokenKind::Server,
+        TokenKind::Browser,
+    ];
+
+    /// Returns the word for it: `admin`, `writer`, `server` or `browser`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            TokenKind::Admin => "admin",
+            TokenKind::Writer => "writer",
+            TokenKind::Server => "server",
+            TokenKind::Browser => "browser",
+        }
+    }
+
+    /// Returns the kind of a word.
+    pub fn from_word(word: &str) -> Option<TokenKind> {
+        let mut all = TokenKind::ALL.into_iter();
+        all.find(|kind| kind.as_str() == word)
+    }
+}
+
+impl fmt::Display for TokenKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// The public part of a token, by which it is listed and revoked: 8 to 64 of `a-z` and `0-9`.
+///
+/// ```
+/// use pennon_evaluator::TokenId;
+/// let text = "pn_server_k3v9x0q2_5ecre7";
+/// assert_eq!(TokenId::of(text).map(|id| id.to_string()), Some("k3v9x0q2".to_owned()));
+/// assert!(TokenId::try_from("K3V9").is_err());
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TokenId(Arc<str>);
+
+/// A text that is no [`TokenId`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the id of a token has 8 to 64 characters, a to z and 0 to 9")]
+pub struct TokenIdError;
+
+impl TokenId {
+    /// The length of those that are made.
+    pub const LEN: usize = 12;
+
+    /// Returns the text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the text, shared.
+    pub fn shared(&self) -> Arc<str> {
+        self.0.clone()
+    }
+
+    /// Finds the id in the text of a token, whatever its secret is.
+    pub fn of(token: &str) -> Option<TokenId> {
+        let mut parts = token.splitn(4, '_');
+        let (begin, kind, id) = (parts.next()?, parts.next()?, parts.next()?);
+        parts.next().filter(|secret| !secret.is_empty())?;
+        TokenKind::from_word(kind).filter(|_| begin == BEGIN)?;
+        TokenId::try_from(id).ok()
+    }
+}
+
+impl TryFrom<&str> for TokenId {
+    type Error = TokenIdError;
+
+    fn try_from(text: &str) -> Result<TokenId, TokenIdError> {
+        let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+        match (8..=64).contains(&text.len()) && text.bytes().all(plain) {
+            true => Ok(TokenId(text.into())),
+            false => Err(TokenIdError),
+        }
+    }
+}
+
+impl fmt::Display for TokenId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// The SHA-256 of a secret text. Compared in a time that does not depend on where two differ.
+#[derive(Clone, Copy, Eq)]
+pub struct SecretHash([u8; 32]);
+
+impl SecretHash {
+    /// Hashes a text.
+    ///
+    /// ```
+    /// use pennon_evaluator::SecretHash;
+    /// let hash = SecretHash::of("abc");
+    /// assert!(hash.to_string().starts_with("ba7816bf"));
+    /// assert_eq!(SecretHash::parse(&hash.to_string()), Some(hash));
+    /// ```
+    pub fn of(text: &str) -> SecretHash {
+        SecretHash(hmac_sha256::Hash::hash(text.as_bytes()))
+    }
+
+    /// Reads 64 hex digits, small letters.
+    pub fn parse(hex: &str) -> Option<SecretHash> {
+        let digit = |byte: u8| match byte {
+            b'0'..=b'9' => Some(byte - b'0'),
+            b'a'..=b'f' => Some(byte - b'a' + 10),
+            _ => None,
+        };
+        let (pairs, rest) = hex.as_bytes().as_chunks::<2>();
+        let mut hash = [0; 32];
+        if pairs.len() != hash.len() || !rest.is_empty() {
+            return None;
+        }
+        for (byte, [high, low]) in hash.iter_mut().zip(pairs) {
+            *byte = digit(*high)? << 4 | digit(*low)?;
+        }
+        Some(SecretHash(hash))
+    }
+}
+
+impl PartialEq for SecretHash {
+    fn eq(&self, other: &SecretHash) -> bool {
+        let pairs = self.0.iter().zip(other.0);
+        pairs.fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
+    }
+}
+
+impl fmt::Display for SecretHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl fmt::Debug for SecretHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretHash(…)")
+    }
+}
+
+/// What a token allows, as people write it. Ground state.
+///
+/// ```
+/// use pennon_evaluator::{SecretHash, Token, TokenId, TokenKind};
+/// let id = TokenId::try_from("k3v9x0q2")?;
+/// let hash = SecretHash::of("pn_server_k3v9x0q2_5ecre7");
+/// let text = format!(r#"{{"kind":"server","environments":["production"],"sha256":"{hash}"}}"#);
+/// let token = Token::parse(&id, &text).unwrap();
+/// assert!(token.covers("production") && !token.covers("staging"));
+///
+/// let faults = Token::parse(&id, &text.replace("server", "admin")).unwrap_err();
+/// assert_eq!(faults[0].pointer, "/environments");
+/// # Ok::<(), pennon_evaluator::TokenIdError>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Token {
+    /// Its id.
+    pub id: TokenId,
+    /// What it is for.
+    pub kind: TokenKind,
+    /// The SHA-256 of its whole text.
+    pub hash: SecretHash,
+    /// For people.
+    pub description: String,
+    environments: Environments,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Environments {
+    Every,
+    These(Vec<EnvironmentKey>),
+}
+
+impl Token {
+    const FIELDS: [&'static str; 5] = ["key", "kind", "environments", "sha256", "description"];
+    /// The most environments that a token names.
+    pub const ENVIRONMENTS_MAX: usize = 100;
+
+    /// Reads a token from JSON. `key` may be left out of the text; when given it must be the id.
+    ///
+    /// # Errors
+    /// Every fault found, each with its JSON pointer.
+    pub fn parse(id: &TokenId, json: &str) -> Result<Token, Vec<Fault>> {
+        let value = fault::parse(json)?;
+        let mut faults = Faults::default();
+        let token = Self::read(id, &value, &mut faults);
+        faults.finish(token)
+    }
+
+    /// Whether it is about an environment. An `admin` token is about all.
+    pub fn covers(&self, environment: &str) -> bool {
+        match &self.environments {
+            Environments::Every => true,
+            Environments::These(these) => these.iter().any(|key| key.as_str() == environment),
+        }
+    }
+
+    /// Whether it is about all environments, and so about what belongs to none.
+    pub fn covers_all(&self) -> bool {
+        self.environments == Environments::Every
+    }
+
+    /// The environments that it names; none when it is about all.
+    pub fn environments(&self) -> &[EnvironmentKey] {
+        match &self.environments {
+            Environments::Every => &[],
+            Environments::These(these) => these,
+        }
+    }
+
+    /// Whether both allow the same to the same holder.
+    pub fn is_same(&self, other: &Token) -> bool {
+        let what = |token: &Token| (token.kind, token.hash);
+        what(self) == what(other) && self.environments == other.environments
+    }
+
+    fn read(id: &TokenId, value: &Value, faults: &mut Faults) -> Option<Token> {
+        let root = At::ROOT;
+        let fields = Fields::open(value, &root, &Self::FIELDS, faults)?;
+        check_same_key(&fields, id.as_str(), faults);
+        let kind = fields.required_string("kind", faults).and_then(|word| {
+            let kind = TokenKind::from_word(&word);
+            if kind.is_none() {
+                let offer = fault::offer(&word, &TokenKind::ALL.map(TokenKind::as_str));
+                let message = format!("there is no kind of token {word:?}; {offer}");
+                faults.push(&root.key("kind"), message);
+            }
+            kind
+        });
+        let hash = fields.required_string("sha256", faults).and_then(|hex| {
+            let hash = SecretHash::parse(&hex);
+            if hash.is_none() {
+                let message =
+                    "must be the SHA-256 of the whole token: 64 hex digits, small letters";
+                faults.push(&root.key("sha256"), message);
+            }
+            hash
+        });
+        let names = fields.strings("environments", faults);
+        let environments = read_environments(kind?, &names, &root.key("environments"), faults);
+        Some(Token {
+            id: id.clone(),
+            kind: kind?,
+            hash: hash?,
+            description: fields.string("description", faults).unwrap_or_default(),
+            environments: environments?,
+        })
+    }
+}
+
+fn read_environments(
+    kind: TokenKind,
+    names: &[String],
+    at: &At<'_>,
+    faults: &mut Faults,
+) -> Option<Environments> {
+    let every = names == [EVERYWHERE];
+    let wrong = match (kind, names.len()) {
+        (TokenKind::Admin, 0) => return Some(Environments::Every),
+        (TokenKind::Admin, _) => "an admin token is for everything; leave this out",
+        (TokenKind::Writer, _) if every => return Some(Environments::Every),
+        (TokenKind::Writer, 0) => "name the environments that it writes in, or \"*\" for all",
+        (TokenKind::Server | TokenKind::Browser, count) if count != 1 || every => {
+            "name the one environment that it is for"
+        }
+        _ => "",
+    };
+    if !wrong.is_empty() {
+        faults.push(at, wrong);
+        return None;
+    }
+    fault::check_count(
+        names.len(),
+        Token::ENVIRONMENTS_MAX,
+        "environments",
+        at,
+        faults,
+    );
+    let mut these = Vec::new();
+    for (n, name) in names.iter().enumerate().take(Token::ENVIRONMENTS_MAX) {
+        match EnvironmentKey::try_from(name.as_str()) {
+            Ok(key) if these.contains(&key) => {
+                faults.push(&at.index(n), format!("{name:?} is given twice"));
+            }
+            Ok(key) => these.push(key),
+            Err(why) => faults.push(&at.index(n), why.to_string()),
+        }
+    }
+    Some(Environments::These(these))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn pointers(value: Value) -> Vec<String> {
+        let id = TokenId::try_from("abcd1234").unwrap();
+        let faults = Token::parse(&id, &value.to_string());
+        let faults = faults.err().unwrap_or_default().into_iter();
+        faults.map(|fault| fault.pointer).collect()
+    }
+
+    #[test]
+    fn each_kind_has_the_environments_that_it_can_have() {
+        let hash = SecretHash::of("x").to_string();
+        let token = |kind: &str, environments: &[&str]| {
+            pointers(json!({"kind": kind, "environments": environments, "sha256": hash}))
+        };
+        let (none, one, two, every): (&[&str], &[&str], &[&str], &[&str]) =
+            (&[], &["a"], &["a", "b"], &["*"]);
+        for (kind, right, wrong) in [
+            ("admin", vec![none], vec![one, every]),
+            ("writer", vec![one, two, every], vec![none]),
+            ("server", vec![one], vec![none, two, every]),
+            ("browser", vec![one], vec![none, two, every]),
+        ] {
+            for these in right {
+                assert!(token(kind, these).is_empty(), "{kind} {these:?}");
+            }
+            for these in wrong {
+                assert_eq!(token(kind, these), ["/environments"], "{kind} {these:?}");
+            }
+        }
+        let twice = ["/environments/1", "/environments/2", "/environments/3"];
+        assert_eq!(token("writer", &["a", "a", "*", "b c"]), twice);
+    }
+
+    #[test]
+    fn what_is_no_token_is_refused_with_every_fault() {
+        let expected = ["/color", "/key", "/kind", "/sha256"];
+        let wrong = json!({"key": "other", "kind": "root", "sha256": "AB", "color": 1});
+        assert_eq!(pointers(wrong), expected);
+        assert_eq!(pointers(json!({})), ["/kind", "/sha256"]);
+    }
+
+    #[test]
+    fn hashes_are_equal_only_as_a_whole_and_do_not_show() {
+        let (one, other) = (SecretHash::of("one"), SecretHash::of("other"));
+        assert!(one == SecretHash::of("one") && one != other);
+        let mut near = one;
+        near.0[31] ^= 1;
+        assert!(near != one);
+        assert!(!format!("{one:?}").contains(&one.to_string()[..4]));
+        for wrong in [
+            "",
+            "ab",
+            &"g".repeat(64),
+            &"AB".repeat(32),
+            &"ab".repeat(33),
+        ] {
+            assert_eq!(SecretHash::parse(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn the_id_of_a_token_is_found_in_its_text_and_nowhere_else() {
+        let id = |text: &str| TokenId::of(text).map(|id| id.to_string());
+        assert_eq!(id("pn_admin_abcd1234_a_b").as_deref(), Some("abcd1234"));
+        for wrong in [
+            "",
+            "abcd1234",
+            "pn_admin_abcd1234",
+            "pn_admin_abcd1234_",
+            "pn_root_abcd1234_x",
+            "xx_admin_abcd1234_x",
+            "pn_admin_ABCD1234_x",
+            "pn_admin__x",
+        ] {
+            assert_eq!(id(wrong), None, "{wrong}");
+        }
+    }
+}

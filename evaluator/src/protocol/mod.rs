@@ -1,0 +1,5 @@
+//! The stream from nodes to clients: messages, their two framings, and staleness bounds.
+
+pub(crate) mod freshness;
+mod sse;
+pub mod wire;

@@ -1,0 +1,8 @@
+//! Connects openraft to storage, the state machine and the peer transport.
+
+mod adapter;
+pub mod dice;
+pub mod raft;
+mod rpc;
+pub(crate) mod state_machine;
+pub(crate) mod types;

@@ -1,0 +1,81 @@
+//! A real follower that receives hand-made consensus messages.
+
+use super::*;
+use crate::consensus::raft::{Raft, RaftOptions, RaftParts};
+use crate::consensus::types::{RaftEntry, raft_log_id};
+use crate::history::{HistoryOptions, MemoryHistory};
+use crate::model::level::Features;
+use crate::storage::disk::{MemoryDisk, Space};
+use crate::storage::log::{LogId, LogIdentity, LogOptions, SegmentLog};
+use crate::storage::snapshot_file::SnapshotStore;
+
+struct NoPeers;
+
+impl PeerTransport for NoPeers {
+    fn call(
+        &self,
+        _: &Member,
+        _: Rpc,
+        _: Bytes,
+        _: Duration,
+    ) -> BoxFuture<Result<Bytes, CallError>> {
+        Box::pin(std::future::pending())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_from_a_later_term_does_not_apply_entries_of_an_old_leader() {
+    let cluster = ClusterId::new(1);
+    let disk = Arc::new(MemoryDisk::new());
+    let raft = Raft::start(RaftParts {
+        node: 2,
+        cluster,
+        options: RaftOptions::default(),
+        log: Arc::new(
+            SegmentLog::open(
+                disk.clone(),
+                LogOptions::default(),
+                LogIdentity {
+                    cluster: 1,
+                    node: 2,
+                },
+            )
+            .unwrap(),
+        ),
+        snapshots: SnapshotStore::open(disk).unwrap(),
+        history: Arc::new(MemoryHistory::new(HistoryOptions::default())),
+        transport: Arc::new(NoPeers),
+        blocking: Blocking::Inline,
+        space: Space::unbounded(),
+        features: Features::THIS,
+    })
+    .await
+    .unwrap();
+    let id = |term, index| raft_log_id(LogId { term, index });
+    let applied_after = async |commit| {
+        let entry = |index| RaftEntry {
+            log_id: id(1, index),
+            payload: EntryPayload::Blank,
+        };
+        let request = wire::AppendRequest {
+            vote: RaftVote::new_committed(1, 1),
+            prev_log_id: None,
+            entries: (0..=9).map(entry).collect(),
+            leader_commit: Some(commit),
+        };
+        let envelope = Envelope {
+            cluster,
+            from: 1,
+            to: 2,
+        };
+        raft.serve(Rpc::Append, &encode(&(envelope, request)).unwrap())
+            .await
+            .unwrap();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        raft.view().applied().map(|id| id.index)
+    };
+    assert_eq!(applied_after(id(1, 8)).await, Some(8));
+    assert_eq!(applied_after(id(3, 13)).await, Some(8));
+    assert_eq!(applied_after(id(1, 9)).await, Some(9));
+    raft.shutdown().await;
+}

@@ -1,0 +1,5 @@
+//! The replicated data model: object kinds, requests, commands, feature levels and deduplication.
+
+pub mod command;
+pub mod level;
+pub mod window;
