@@ -17,18 +17,18 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use crate::broken::Broken;
-use crate::cache::{self, Cache, Identity, Restored};
+use crate::cache::{self, Cache, Identity};
 use crate::error::Error;
 use crate::eval::evaluation::StalePolicy;
 use crate::eval::flags::{Client, Shared, TaskGuard};
-use crate::eval::status::{Counters, Report};
+use crate::eval::status::Report;
 use crate::exposures::{self, Exposures};
 use crate::net::endpoint::{Connector, Endpoint, TcpConnector};
 use crate::net::http1;
 use crate::platform::clock::{BootClock, Clock};
 use crate::platform::process::Instance;
-use crate::session::{Polling, Session, Settings};
-use crate::snapshot::held::Source;
+use crate::session::{Counters, Polling, Session, Settings};
+use crate::snapshot::held::{Restored, Source};
 use crate::snapshot::readable;
 use crate::transport::bare::Offers;
 use crate::transport::receipts::Receipts;
@@ -63,6 +63,18 @@ pub struct ClientBuilder {
     broken: Option<Broken>,
     #[cfg(feature = "tls")]
     root_certificates: Vec<Vec<u8>>,
+}
+
+impl Client {
+    /// Begins to describe a client of these nodes. Any of them will do; several let the client go
+    /// elsewhere when one fails.
+    pub fn builder<I>(urls: I) -> ClientBuilder
+    where
+        I: IntoIterator,
+        I::Item: Into<String>,
+    {
+        ClientBuilder::new(urls)
+    }
 }
 
 impl ClientBuilder {

@@ -28,7 +28,7 @@ use pennon_evaluator::wire::{
 };
 use pennon_evaluator::{EnvironmentKey, Snapshot};
 
-use crate::snapshot::held::{Held, Source};
+use crate::snapshot::held::{Held, Restored, Source};
 
 pub(crate) use self::file::Cache;
 pub use self::file::CacheStatus;
@@ -47,18 +47,6 @@ const NO_APPLICATION: u32 = u32::MAX;
 pub(crate) struct Identity {
     pub(crate) environment: EnvironmentKey,
     pub(crate) application: Option<String>,
-}
-
-/// A state that comes from somewhere else than a node.
-#[derive(Clone, Debug)]
-pub(crate) struct Restored {
-    pub(crate) snapshot: Snapshot,
-    /// None when that is not known.
-    pub(crate) cluster_id: Option<Arc<str>>,
-    pub(crate) bound: Duration,
-    pub(crate) source: Source,
-    /// For people: no clock of the wall decides anything here.
-    pub(crate) written: Option<SystemTime>,
 }
 
 /// What is wrong with a cache.

@@ -43,10 +43,11 @@
 //! # Ok::<(), pennon_client::Error>(()) }).unwrap();
 //! ```
 //!
-//! Where things are: `session.rs` decides everything about streams and knows no socket or clock;
-//! `transport.rs` is the shell around it; `eval/flags.rs` and `eval/evaluation.rs` are what applications
-//! call; [`testing`] is for their tests, [`admin`] for those who write. With the feature `openfeature` the module of that
-//! name answers OpenFeature's SDK.
+//! [`testing`] is for application tests and [`admin`] for writes. The feature `openfeature` adds an
+//! OpenFeature provider.
+//!
+//! Source layers, lowest first: `platform`, `net`, `snapshot`, `session` (stream logic without IO),
+//! `cache` and `exposures`, `eval` (what applications call), `transport` (the background task), `builder`.
 
 pub mod admin;
 pub mod api;
@@ -74,7 +75,7 @@ pub use cache::{CacheFault, CacheStatus, CacheWarning};
 pub use error::{Error, Problem};
 pub use eval::evaluation::{Evaluation, Page, Reason, StalePolicy};
 pub use eval::flags::{Client, Pinned};
-pub use eval::status::{Counters, Status, StatusWatch};
+pub use eval::status::{Status, StatusWatch};
 pub use exposures::{EXPOSURE_WINDOW, ExposureCounters, ExposureEvent, Exposures};
 pub use net::endpoint::{Connecting, Connector, ENDPOINTS_MAX, Endpoint, Io, TcpConnector};
 pub use pennon_evaluator::{
@@ -83,7 +84,7 @@ pub use pennon_evaluator::{
 };
 pub use platform::clock::{BootClock, CLOCK_ERROR_MAX, Clock};
 pub use platform::text_file::read_text;
-pub use session::Polling;
+pub use session::{Counters, Polling};
 pub use snapshot::changes::{Change, Changes};
 pub use snapshot::held::Source;
 

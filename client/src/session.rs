@@ -20,6 +20,7 @@
 //! endpoint comes next (`endpoints.rs`), when to poll instead (`polls.rs`), when a receipt (`receipts.rs`) or a write to the disk cache
 //! (`saves.rs`) is due. Left out: connections (`transport.rs`), who reads the state (`eval/flags.rs`).
 
+mod counters;
 mod endpoints;
 mod messages;
 mod polls;
@@ -35,6 +36,7 @@ use pennon_evaluator::{EnvironmentKey, Freshness, Version};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+pub use self::counters::Counters;
 use self::endpoints::{Endpoints, Failure};
 use self::messages::Trouble;
 pub(crate) use self::polls::Meta;
@@ -45,11 +47,9 @@ use self::receipts::Receipts;
 use self::saves::Saves;
 use self::stream::{HELLO_TIME_MAX, Hello, Late, Stream};
 use crate::broken::Broken;
-use crate::cache::Restored;
 use crate::error::Error;
-use crate::eval::status::Counters;
 use crate::net::endpoint::Endpoint;
-use crate::snapshot::held::Held;
+use crate::snapshot::held::{Held, Restored};
 
 /// The longest time to reach an endpoint.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);

@@ -19,10 +19,11 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::eval::evaluation::StalePolicy;
 use crate::eval::flags::{Client, Shared};
-use crate::eval::status::{Counters, Report};
+use crate::eval::status::Report;
 use crate::exposures::{ExposureEvent, Exposures, Recorder};
 use crate::net::endpoint::Endpoint;
 use crate::platform::clock::Clock;
+use crate::session::Counters;
 use crate::snapshot::held::{Held, Source};
 
 /// The staleness bound, and an age beyond it.

@@ -26,8 +26,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, RETRY_AFTER, UPGRADE};
-use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
+use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, UPGRADE};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
 use pennon_evaluator::Version;
@@ -36,14 +36,16 @@ use pennon_evaluator::wire::{
 };
 use tokio::sync::oneshot;
 
-use crate::cache::{Cache, Restored};
+use crate::cache::Cache;
 use crate::error::Error;
 use crate::eval::flags::{Shared, TaskGuard};
 use crate::exposures;
 use crate::net::endpoint::{Connector, Endpoint};
-use crate::net::http1::{self, Connection, Outgoing, PROBLEM_LEN_MAX};
+use crate::net::http1::{self, Connection, Outgoing};
+use crate::net::refusal::{Refusal, refusal};
 use crate::platform::process::Instance;
 use crate::session::{Attempt, Effect, Event, Polled, ReceiptId, Session};
+use crate::snapshot::held::Restored;
 use crate::transport::alarm::Alarm;
 use crate::transport::bare::{Bare, News, Offered, Offers};
 use crate::transport::polling::Poll;
@@ -367,20 +369,7 @@ pub(crate) enum Source {
     Bare(Bare),
 }
 
-/// A stream that was not granted.
-pub(crate) struct Refusal {
-    pub(crate) error: Error,
-    pub(crate) retry_after: Option<Duration>,
-}
-
 impl Refusal {
-    pub(crate) fn no_answer(error: Error) -> Refusal {
-        Refusal {
-            error,
-            retry_after: None,
-        }
-    }
-
     fn of(self, attempt: Attempt) -> Event {
         Event::Failed {
             attempt,
@@ -674,23 +663,4 @@ async fn ask(
     }
     let source = Source::Body(connection, response.into_body());
     Ok((source, FrameDecoder::default()))
-}
-
-pub(crate) async fn refusal(
-    response: Response<Incoming>,
-    outgoing: &Outgoing,
-    endpoint: &Endpoint,
-) -> Refusal {
-    let (head, body) = response.into_parts();
-    let retry_after = head.headers.get(RETRY_AFTER);
-    let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
-    // Without its document a refusal still has its status.
-    let body = http1::read_body(body, PROBLEM_LEN_MAX).await;
-    let version = http1::version_of(&head.headers);
-    let error = Error::refused(head.status, version, &body.unwrap_or_default());
-    let path = outgoing.path.split('?').next().unwrap_or_default();
-    Refusal {
-        error: error.during(path).at(endpoint),
-        retry_after: seconds.map(Duration::from_secs),
-    }
 }

@@ -18,6 +18,8 @@
 //! - [`Snapshot`], [`Subject`], [`Evaluation`]: deciding.
 //! - [`AgeBound`], [`judge`]: how old an answer can be. [`wire`]: the messages of a stream.
 //!
+//! Source layers, lowest first: `operators` and `model`; `snapshot`; `compile`, `eval`, `protocol` and `lint`.
+//!
 //! ```
 //! use pennon_evaluator::*;
 //!

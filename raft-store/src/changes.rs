@@ -10,9 +10,8 @@ use std::sync::Arc;
 
 use pennon_evaluator::Version;
 
-use crate::consensus::state_machine::parse_change;
 use crate::history::{Extent, History, HistoryRecord};
-use crate::model::command::{Change, ObjectId};
+use crate::model::command::{Change, ObjectId, parse_change};
 
 /// Reads the history of a node. All calls may block.
 #[derive(Clone)]

@@ -26,9 +26,8 @@ use std::io;
 use bytes::Bytes;
 use pennon_evaluator::Retention;
 
-use crate::consensus::state_machine::parse_change;
 use crate::machine::Machine;
-use crate::model::command::ClusterId;
+use crate::model::command::{ClusterId, parse_change};
 use crate::storage::disk::Space;
 
 mod files;

@@ -15,6 +15,9 @@
 //! - [`exposures`]: who saw which variant, counted once; beside the log, never in it.
 //! - [`directory`]: what the parts of a data directory must be to each other.
 //! - [`raft`]: the one facade over openraft. No openraft type is visible outside this crate.
+//!
+//! Source layers, lowest first: `storage`; `model` and `exposures`; `machine`; `plan`, `history` and
+//! `changes`; `consensus`; `backup`.
 
 pub mod backup;
 pub mod changes;

@@ -22,17 +22,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pennon_evaluator::{
-    Application, ApplicationKey, DEPTH_MAX, Digest, EncodedState, Environment, EnvironmentKey,
+    Application, ApplicationKey, DEPTH_MAX, EncodedState, Environment, EnvironmentKey,
     EvaluationState, Fault, Limits, SegmentPolicy, Setting, StateKey, TargetingPolicy, Token,
     TokenId, Version, check_graph, compact_json,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::machine::{Machine, Object};
 use crate::model::command::{
-    CompiledChange, Expected, Item, ObjectId, ObjectKind, Origin, Outcome, Refusal, Verdict, Write,
-    WriteResult,
+    CompiledChange, Item, ObjectId, ObjectKind, Outcome, Refusal, Verdict, Write, WriteResult,
 };
 use crate::model::level::EXPLICIT_FALLBACKS;
 use crate::model::window::Known;
@@ -42,6 +41,7 @@ use self::derive::{
     StateFault, affected, compile_state, depth_below, name_of, object_of, parse_flag,
     user_too_far_above, users_left, whole,
 };
+pub use crate::model::request::{Ask, AskedWrite, ChangeRequest};
 
 /// Bytes of one batch at most: values as written and compiled states. Half of the longest entry
 /// that the log takes, so that what is wrapped around them always fits.
@@ -49,43 +49,6 @@ pub const BATCH_BYTES_MAX: usize = crate::storage::log::PAYLOAD_LEN_MAX / 2;
 
 /// Writes in one change set at most.
 pub const WRITES_MAX: usize = 10_000;
-
-/// What people ask of one object.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ask {
-    /// Make it this JSON text.
-    Put(Arc<str>),
-    /// Remove it.
-    Delete,
-    /// Of a policy: switch it on or off, making one that serves the off variant if there is none.
-    Enable(bool),
-    /// Of a token: nothing, but the change set depends on the precondition. So a write and the end of what
-    /// allowed it have an order (I12). Without an id it is about all tokens: `Absent` when there are none.
-    Rely,
-}
-
-/// One write as it was asked for.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskedWrite {
-    /// The object.
-    pub object: ObjectId,
-    /// What to do with it.
-    pub ask: Ask,
-    /// The precondition.
-    pub expected: Expected,
-}
-
-/// One change set as it was asked for: all of it or nothing.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ChangeRequest {
-    /// The writes, at most one per object.
-    pub writes: Vec<AskedWrite>,
-    /// A restore: only onto the ground state that has this digest. It may write any number of
-    /// objects, and change salts, as the subjects were where it takes them back to.
-    pub onto: Option<Digest>,
-    /// Who, which request, why.
-    pub origin: Origin,
-}
 
 /// What to do about a change set.
 #[derive(Clone, Debug, PartialEq, Eq)]

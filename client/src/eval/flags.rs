@@ -15,7 +15,6 @@ use pennon_evaluator::{Freshness, Subject, Version};
 use serde::de::DeserializeOwned;
 use tokio::sync::{oneshot, watch};
 
-use crate::builder::ClientBuilder;
 use crate::cache::CacheStatus;
 use crate::error::Error;
 use crate::eval::evaluation::{Evaluation, Page, StalePolicy, Terms};
@@ -176,22 +175,12 @@ pub struct Client {
 }
 
 impl Client {
-    /// Begins to describe a client of these nodes. Any of them will do; several let the client go
-    /// elsewhere when one fails.
-    pub fn builder<I>(urls: I) -> ClientBuilder
-    where
-        I: IntoIterator,
-        I::Item: Into<String>,
-    {
-        ClientBuilder::new(urls)
-    }
-
     /// Connects as the environment variables say: `PENNON_URL` (URLs with commas between them),
     /// `PENNON_ENV`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
     /// `PENNON_CA_FILE`, whom to trust in the place of those that the system trusts.
     ///
     /// # Errors
-    /// When `PENNON_URL` or `PENNON_ENV` is missing, or as [`ClientBuilder::connect`].
+    /// When `PENNON_URL` or `PENNON_ENV` is missing, or as [`ClientBuilder::connect`](crate::ClientBuilder::connect).
     pub async fn from_env() -> Result<Client, Error> {
         ClientBuilder::from_env()?.connect().await
     }

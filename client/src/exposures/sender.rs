@@ -25,8 +25,8 @@ use super::{ExposureEvent, Exposures, Recorder};
 use crate::error::Error;
 use crate::net::endpoint::{Connector, Endpoint};
 use crate::net::http1::{self, Connection, NoAnswer, Outgoing};
+use crate::net::refusal::{Refusal, refusal};
 use crate::platform::clock::Clock;
-use crate::transport::{Refusal, refusal};
 
 /// The longest answer that is read: a line for each of a thousand events.
 const ANSWER_LEN_MAX: usize = 1 << 20;

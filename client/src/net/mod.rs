@@ -2,5 +2,6 @@
 
 pub(crate) mod endpoint;
 pub(crate) mod http1;
+pub(crate) mod refusal;
 mod socket;
 pub(crate) mod tls;

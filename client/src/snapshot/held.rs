@@ -4,11 +4,10 @@
 //! value, whichever of them changed last (I5).
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use pennon_evaluator::{AgeBound, Freshness, Snapshot, judge};
 
-use crate::cache::Restored;
 use crate::platform::clock::Clock;
 use crate::platform::process::Process;
 
@@ -27,6 +26,18 @@ pub enum Source {
     Bootstrap,
     /// Code: a [`TestClient`](crate::testing::TestClient).
     Code,
+}
+
+/// A state that comes from somewhere else than a node.
+#[derive(Clone, Debug)]
+pub(crate) struct Restored {
+    pub(crate) snapshot: Snapshot,
+    /// None when that is not known.
+    pub(crate) cluster_id: Option<Arc<str>>,
+    pub(crate) bound: Duration,
+    pub(crate) source: Source,
+    /// For people: no clock of the wall decides anything here.
+    pub(crate) written: Option<SystemTime>,
 }
 
 /// A state, where it comes from, and how old it can be.

@@ -23,9 +23,9 @@ use pennon_evaluator::{EnvironmentKey, Version};
 use crate::error::Error;
 use crate::net::endpoint::Endpoint;
 use crate::net::http1::{self, Connection, Outgoing};
+use crate::net::refusal::{Refusal, refusal};
 use crate::session::{Meta, Polled};
 use crate::snapshot::readable::{self, Answer};
-use crate::transport::{Refusal, refusal};
 
 /// What to ask for.
 pub(crate) struct Poll {

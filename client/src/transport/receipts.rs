@@ -13,8 +13,8 @@ use std::sync::Arc;
 use crate::error::Error;
 use crate::net::endpoint::{Connector, Endpoint};
 use crate::net::http1::{self, Connection, Outgoing, PROBLEM_LEN_MAX};
+use crate::net::refusal::refusal;
 use crate::session::{Event, ReceiptId};
-use crate::transport::refusal;
 
 type Sending = Pin<Box<dyn Future<Output = Result<Connection, Error>> + Send>>;
 

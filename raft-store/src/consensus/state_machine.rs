@@ -24,7 +24,7 @@ use crate::consensus::types::{
 };
 use crate::history::{History, HistoryRecord, Keep};
 use crate::machine::{Applied, Entry, Machine, MachineHead, SnapshotRecord, View};
-use crate::model::command::{Change, ClusterId};
+use crate::model::command::{CHANGE_FORMAT, Change, ClusterId};
 use crate::model::level::{Features, TooOld};
 use crate::storage::codec;
 use crate::storage::directory::{check_reach, newest_snapshot, not_loaded};
@@ -33,7 +33,6 @@ use crate::storage::log::LogId;
 use crate::storage::snapshot_file::{SnapshotEncoder, SnapshotReader, SnapshotStore};
 
 const HEADER_FORMAT: u8 = 1;
-const CHANGE_FORMAT: u8 = 1;
 
 /// Between two looks whether there is space for a snapshot.
 const SPACE_PAUSE: Duration = Duration::from_secs(1);
@@ -593,11 +592,6 @@ fn history_record(change: &Change) -> Option<HistoryRecord> {
         version: change.version.get(),
         body,
     })
-}
-
-/// Reads one line of history back.
-pub(crate) fn parse_change(body: &[u8]) -> Result<Change, codec::Unreadable> {
-    codec::decode(CHANGE_FORMAT, body)
 }
 
 #[cfg(test)]

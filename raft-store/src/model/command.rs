@@ -13,6 +13,8 @@ use bytes::Bytes;
 use pennon_evaluator::{EnvironmentKey, Fault, StateKey, Version};
 use serde::{Deserialize, Serialize};
 
+use crate::storage::codec;
+
 /// Names one cluster for as long as its data lives. Shown as 32 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId(u128);
@@ -457,4 +459,12 @@ pub struct Change {
     pub origin: Origin,
     /// The value from then on; `None` means deleted.
     pub value: Option<Arc<str>>,
+}
+
+/// Format of an encoded [`Change`].
+pub(crate) const CHANGE_FORMAT: u8 = 1;
+
+/// Reads one line of history back.
+pub(crate) fn parse_change(body: &[u8]) -> Result<Change, codec::Unreadable> {
+    codec::decode(CHANGE_FORMAT, body)
 }

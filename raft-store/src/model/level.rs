@@ -24,7 +24,7 @@
 use pennon_evaluator::StateKind;
 
 use crate::model::command::{CompiledChange, Item, ObjectKind, Verdict, Write};
-use crate::plan::ChangeRequest;
+use crate::model::request::ChangeRequest;
 
 /// The level of a cluster that never raised it.
 pub const FIRST_LEVEL: u32 = 1;

@@ -2,4 +2,5 @@
 
 pub mod command;
 pub mod level;
+pub(crate) mod request;
 pub mod window;

@@ -1,8 +1,7 @@
 //! States that come from elsewhere than a node, and writing states down.
 
 use super::*;
-use crate::cache::Restored;
-use crate::snapshot::held::Source;
+use crate::snapshot::held::{Restored, Source};
 
 /// Cluster 0, unless it is not known which cluster it is.
 fn restored(at: u64, known: bool) -> Event {

@@ -1,0 +1,45 @@
+//! Change sets as clients request them, before the leader validates and compiles them.
+
+use std::sync::Arc;
+
+use pennon_evaluator::Digest;
+use serde::{Deserialize, Serialize};
+
+use super::command::{Expected, ObjectId, Origin};
+
+/// What people ask of one object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ask {
+    /// Make it this JSON text.
+    Put(Arc<str>),
+    /// Remove it.
+    Delete,
+    /// Of a policy: switch it on or off, making one that serves the off variant if there is none.
+    Enable(bool),
+    /// Of a token: nothing, but the change set depends on the precondition. So a write and the end of what
+    /// allowed it have an order (I12). Without an id it is about all tokens: `Absent` when there are none.
+    Rely,
+}
+
+/// One write as it was asked for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskedWrite {
+    /// The object.
+    pub object: ObjectId,
+    /// What to do with it.
+    pub ask: Ask,
+    /// The precondition.
+    pub expected: Expected,
+}
+
+/// One change set as it was asked for: all of it or nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeRequest {
+    /// The writes, at most one per object.
+    pub writes: Vec<AskedWrite>,
+    /// A restore: only onto the ground state that has this digest. It may write any number of
+    /// objects, and change salts, as the subjects were where it takes them back to.
+    pub onto: Option<Digest>,
+    /// Who, which request, why.
+    pub origin: Origin,
+}
