@@ -586,7 +586,7 @@ impl Machine {
         environment: Option<&'a EnvironmentKey>,
         after: Option<&str>,
     ) -> impl Iterator<Item = (&'a ObjectId, &'a Arc<Object>)> {
-        let start = first_id(kind, environment, after.unwrap_or(""));
+        let start = ObjectId::unchecked(kind, environment.cloned(), after.unwrap_or(""));
         let skip = after.is_some();
         let begin = start.clone();
         self.objects
@@ -718,18 +718,6 @@ impl Compiled {
     /// Changes after this version are known; who has an earlier one starts over.
     pub fn floor(&self) -> Version {
         self.floor
-    }
-}
-
-fn first_id(kind: ObjectKind, environment: Option<&EnvironmentKey>, key: &str) -> ObjectId {
-    match (kind, environment) {
-        (ObjectKind::Policy, Some(environment)) => ObjectId::policy(environment.clone(), key),
-        (ObjectKind::Segment, Some(environment)) => ObjectId::segment(environment.clone(), key),
-        (ObjectKind::Environment, _) => ObjectId::environment_object(key),
-        (ObjectKind::Setting, _) => ObjectId::setting(key),
-        (ObjectKind::Application, _) => ObjectId::application(key),
-        (ObjectKind::Token, _) => ObjectId::token(key),
-        (ObjectKind::Flag | ObjectKind::Policy | ObjectKind::Segment, _) => ObjectId::flag(key),
     }
 }
 

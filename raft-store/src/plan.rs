@@ -22,9 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pennon_evaluator::{
-    Application, ApplicationKey, DEPTH_MAX, EncodedState, Environment, EnvironmentKey,
-    EvaluationState, Fault, Limits, SegmentPolicy, Setting, StateKey, TargetingPolicy, Token,
-    TokenId, Version, check_graph, compact_json,
+    DEPTH_MAX, EncodedState, EnvironmentKey, EvaluationState, Fault, Limits, Setting, StateKey,
+    Version, check_graph, compact_json,
 };
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -33,13 +32,14 @@ use crate::machine::{Machine, Object};
 use crate::model::command::{
     CompiledChange, Item, ObjectId, ObjectKind, Outcome, Refusal, Verdict, Write, WriteResult,
 };
+use crate::model::kind::parse_flag;
 use crate::model::level::EXPLICIT_FALLBACKS;
 use crate::model::window::Known;
 
 pub use self::derive::compile_one;
 use self::derive::{
-    StateFault, affected, compile_state, depth_below, name_of, object_of, parse_flag,
-    user_too_far_above, users_left, whole,
+    StateFault, affected, compile_state, depth_below, name_of, object_of, user_too_far_above,
+    users_left,
 };
 pub use crate::model::request::{Ask, AskedWrite, ChangeRequest};
 
@@ -437,12 +437,9 @@ impl Draft {
             write: decided.at(object),
             faults,
         };
+        let check_value =
+            || (object.kind().spec().check_value)(object.key(), value).map_err(invalid);
         match object.kind() {
-            ObjectKind::Environment => {
-                let key =
-                    EnvironmentKey::try_from(object.key()).map_err(|why| invalid(whole(&why)))?;
-                Environment::parse(&key, value).map(drop).map_err(invalid)
-            }
             ObjectKind::Flag => {
                 let config = parse_flag(object.key(), value).map_err(invalid)?;
                 config.check_within(limits).map_err(invalid)?;
@@ -454,30 +451,16 @@ impl Draft {
                     _ => Ok(()),
                 }
             }
-            ObjectKind::Segment => SegmentPolicy::parse(value).map(drop).map_err(invalid),
             ObjectKind::Policy => {
                 let flag = ObjectId::flag(object.key_arc());
                 match next.object(&flag) {
                     None => Err(Refusal::NotFound { object: flag }),
                     // It is parsed when it is compiled, and nobody wrote it.
                     Some(_) if decided.switched.contains(object) => Ok(()),
-                    Some(_) => TargetingPolicy::parse(value).map(drop).map_err(invalid),
+                    Some(_) => check_value(),
                 }
             }
-            ObjectKind::Setting => {
-                let setting: Setting =
-                    (object.key().parse()).map_err(|why| invalid(whole(&why)))?;
-                setting.check(value).map_err(invalid)
-            }
-            ObjectKind::Application => {
-                let key =
-                    ApplicationKey::try_from(object.key()).map_err(|why| invalid(whole(&why)))?;
-                Application::parse(&key, value).map(drop).map_err(invalid)
-            }
-            ObjectKind::Token => {
-                let id = TokenId::try_from(object.key()).map_err(|why| invalid(whole(&why)))?;
-                Token::parse(&id, value).map(drop).map_err(invalid)
-            }
+            _ => check_value(),
         }
     }
 

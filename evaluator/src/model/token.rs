@@ -108,6 +108,14 @@ impl TokenId {
     }
 }
 
+impl std::str::FromStr for TokenId {
+    type Err = TokenIdError;
+
+    fn from_str(text: &str) -> Result<TokenId, TokenIdError> {
+        TokenId::try_from(text)
+    }
+}
+
 impl TryFrom<&str> for TokenId {
     type Error = TokenIdError;
 

@@ -58,11 +58,7 @@ impl Machine {
             }
             ObjectKind::Flag => self.tag(id.key(), before, now),
             ObjectKind::Token => self.admit(id, now),
-            ObjectKind::Environment
-            | ObjectKind::Segment
-            | ObjectKind::Policy
-            | ObjectKind::Setting
-            | ObjectKind::Application => {}
+            _ => {}
         }
     }
 

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use pennon_evaluator::{EnvironmentKey, Fault, StateKey, Version};
 use serde::{Deserialize, Serialize};
 
+pub use super::kind::ObjectKind;
 use crate::storage::codec;
 
 /// Names one cluster for as long as its data lives. Shown as 32 hex digits.
@@ -51,67 +52,6 @@ impl FromStr for ClusterId {
     }
 }
 
-/// The kinds of ground state. Stored by position: grows at the end only.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum ObjectKind {
-    /// An environment: name, protection, staleness bound.
-    Environment,
-    /// A FlagConfig.
-    Flag,
-    /// The TargetingPolicy of a segment in one environment.
-    Segment,
-    /// The TargetingPolicy of a flag in one environment.
-    Policy,
-    /// Something that is set once for the whole cluster, such as its limits.
-    Setting,
-    /// What one application needs.
-    Application,
-    /// What a token allows.
-    Token,
-}
-
-impl ObjectKind {
-    /// All of them.
-    pub const ALL: [Self; 7] = [
-        Self::Environment,
-        Self::Flag,
-        Self::Segment,
-        Self::Policy,
-        Self::Setting,
-        Self::Application,
-        Self::Token,
-    ];
-
-    /// The word used in paths, answers and logs.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Environment => "environment",
-            Self::Flag => "flag",
-            Self::Segment => "segment",
-            Self::Policy => "policy",
-            Self::Setting => "setting",
-            Self::Application => "application",
-            Self::Token => "token",
-        }
-    }
-
-    /// True for the kinds that live inside an environment.
-    pub fn is_scoped(self) -> bool {
-        matches!(self, Self::Segment | Self::Policy)
-    }
-}
-
-impl FromStr for ObjectKind {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        Self::ALL
-            .into_iter()
-            .find(|kind| kind.as_str() == text)
-            .ok_or(())
-    }
-}
-
 /// Names one object of ground state. Ordered by kind, environment, key, so that a list is a range.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ObjectId {
@@ -120,68 +60,91 @@ pub struct ObjectId {
     key: Arc<str>,
 }
 
+/// Why a kind, environment and key do not identify an object.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ObjectIdError {
+    /// The kind belongs to an environment, but none was given.
+    #[error("kind {:?} requires an environment", .0.as_str())]
+    MissingEnvironment(ObjectKind),
+    /// The kind is cluster-wide, but an environment was given.
+    #[error("kind {:?} does not take an environment", .0.as_str())]
+    UnexpectedEnvironment(ObjectKind),
+    /// The key is invalid for the kind, for this reason.
+    #[error("{0}")]
+    InvalidKey(String),
+}
+
 impl ObjectId {
-    /// Names a FlagConfig.
-    pub fn flag(key: impl Into<Arc<str>>) -> Self {
+    /// Names an object of any kind.
+    ///
+    /// ```
+    /// use pennon_raft_store::command::{ObjectId, ObjectKind};
+    /// assert_eq!(ObjectId::new(ObjectKind::Flag, None, "dark"), Ok(ObjectId::flag("dark")));
+    /// assert!(ObjectId::new(ObjectKind::Policy, None, "dark").is_err());
+    /// ```
+    ///
+    /// # Errors
+    /// The environment does not match the scope of the kind, or the key is invalid for it.
+    pub fn new(
+        kind: ObjectKind,
+        environment: Option<EnvironmentKey>,
+        key: &str,
+    ) -> Result<Self, ObjectIdError> {
+        match (kind.is_scoped(), &environment) {
+            (true, None) => return Err(ObjectIdError::MissingEnvironment(kind)),
+            (false, Some(_)) => return Err(ObjectIdError::UnexpectedEnvironment(kind)),
+            _ => {}
+        }
+        (kind.spec().check_key)(key).map_err(ObjectIdError::InvalidKey)?;
+        Ok(Self::unchecked(kind, environment, key))
+    }
+
+    pub(crate) fn unchecked(
+        kind: ObjectKind,
+        environment: Option<EnvironmentKey>,
+        key: impl Into<Arc<str>>,
+    ) -> Self {
         Self {
-            kind: ObjectKind::Flag,
-            environment: None,
+            kind,
+            environment,
             key: key.into(),
         }
+    }
+
+    /// Names a FlagConfig.
+    pub fn flag(key: impl Into<Arc<str>>) -> Self {
+        Self::unchecked(ObjectKind::Flag, None, key)
     }
 
     /// Names an environment.
     pub fn environment_object(key: impl Into<Arc<str>>) -> Self {
-        Self {
-            kind: ObjectKind::Environment,
-            environment: None,
-            key: key.into(),
-        }
+        Self::unchecked(ObjectKind::Environment, None, key)
     }
 
     /// Names the policy of a flag in an environment.
     pub fn policy(environment: EnvironmentKey, flag: impl Into<Arc<str>>) -> Self {
-        Self {
-            kind: ObjectKind::Policy,
-            environment: Some(environment),
-            key: flag.into(),
-        }
+        Self::unchecked(ObjectKind::Policy, Some(environment), flag)
     }
 
     /// Names a segment in an environment.
     pub fn segment(environment: EnvironmentKey, key: impl Into<Arc<str>>) -> Self {
-        Self {
-            kind: ObjectKind::Segment,
-            environment: Some(environment),
-            key: key.into(),
-        }
+        Self::unchecked(ObjectKind::Segment, Some(environment), key)
     }
 
     /// Names a setting of the cluster.
     pub fn setting(name: impl Into<Arc<str>>) -> Self {
-        Self {
-            kind: ObjectKind::Setting,
-            environment: None,
-            key: name.into(),
-        }
+        Self::unchecked(ObjectKind::Setting, None, name)
     }
 
     /// Names an application.
     pub fn application(key: impl Into<Arc<str>>) -> Self {
-        Self {
-            kind: ObjectKind::Application,
-            environment: None,
-            key: key.into(),
-        }
+        Self::unchecked(ObjectKind::Application, None, key)
     }
 
     /// Names a token by its id.
     pub fn token(id: impl Into<Arc<str>>) -> Self {
-        Self {
-            kind: ObjectKind::Token,
-            environment: None,
-            key: id.into(),
-        }
+        Self::unchecked(ObjectKind::Token, None, id)
     }
 
     /// The kind.
@@ -209,15 +172,7 @@ impl ObjectId {
     pub fn history_key(&self) -> Vec<u8> {
         let environment = self.environment.as_ref().map_or("", |e| e.as_str());
         let mut out = Vec::with_capacity(5 + environment.len() + self.key.len());
-        out.push(match self.kind {
-            ObjectKind::Environment => 0,
-            ObjectKind::Flag => 1,
-            ObjectKind::Segment => 2,
-            ObjectKind::Policy => 3,
-            ObjectKind::Setting => 4,
-            ObjectKind::Application => 5,
-            ObjectKind::Token => 6,
-        });
+        out.push(self.kind as u8);
         for part in [environment, &*self.key] {
             out.extend_from_slice(&(part.len() as u16).to_be_bytes());
             out.extend_from_slice(part.as_bytes());

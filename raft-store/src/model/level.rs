@@ -29,15 +29,33 @@ use crate::model::request::ChangeRequest;
 /// The level of a cluster that never raised it.
 pub const FIRST_LEVEL: u32 = 1;
 
-/// The level of this release. Whoever adds something that an older release cannot read adds a row
-/// to the list below and to the table above, and raises this.
-pub const FEATURE_LEVEL: u32 = 3;
+/// The level of this release: the highest that any of its features needs. Anything that an older
+/// release cannot read needs a new level.
+pub const FEATURE_LEVEL: u32 = {
+    let (mut highest, mut row) = (EXPLICIT_FALLBACKS, 0);
+    while row < BROUGHT.len() {
+        if BROUGHT[row].1 > highest {
+            highest = BROUGHT[row].1;
+        }
+        row += 1;
+    }
+    highest
+};
 
 /// The level from which the leader writes explicit fallbacks into rollouts.
 pub(crate) const EXPLICIT_FALLBACKS: u32 = 3;
 
-/// What came after the first level, and with which.
-const BROUGHT: &[(Part, u32)] = &[(Part::Object(ObjectKind::Token), 2)];
+/// The level that introduced each part. Parts that are not listed have the first level.
+const BROUGHT: &[(Part, u32)] = &{
+    let mut parts = [(Part::State(1), FIRST_LEVEL); ObjectKind::ALL.len()];
+    let mut row = 0;
+    while row < parts.len() {
+        let kind = ObjectKind::ALL[row];
+        parts[row] = (Part::Object(kind), kind.spec().level);
+        row += 1;
+    }
+    parts
+};
 
 /// Something in an entry that an older release cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -220,11 +238,20 @@ mod tests {
         let kinds = ObjectKind::ALL.into_iter().map(Part::Object);
         let names = NAMES.into_iter().map(Part::Name);
         for part in kinds.chain(names).chain([Part::State(STATE_FORMAT)]) {
-            let brought = BROUGHT.iter().any(|(brought, _)| *brought == part);
+            let brought = Features::THIS.highest([part].into_iter()) > FIRST_LEVEL;
             assert!(brought != FIRST.contains(&part), "{part:?} needs a level");
         }
         let levels = BROUGHT.iter().map(|(_, level)| *level);
         assert_eq!(levels.fold(EXPLICIT_FALLBACKS, u32::max), FEATURE_LEVEL);
-        assert!(BROUGHT.iter().all(|(_, level)| *level > FIRST_LEVEL));
+        // Levels up to 3 are released, so a new kind cannot join one of them.
+        for kind in ObjectKind::ALL
+            .into_iter()
+            .filter(|kind| *kind > ObjectKind::Token)
+        {
+            assert!(
+                Features::THIS.of_kind(kind) > 3,
+                "{kind:?} needs a new level"
+            );
+        }
     }
 }

@@ -235,12 +235,9 @@ fn broken_users(
 
 fn state_key(object: &ObjectId) -> Option<StateKey> {
     match object.kind() {
-        ObjectKind::Environment
-        | ObjectKind::Setting
-        | ObjectKind::Application
-        | ObjectKind::Token => None,
         ObjectKind::Flag | ObjectKind::Policy => StateKey::new(StateKind::Flag, object.key()).ok(),
         ObjectKind::Segment => StateKey::new(StateKind::Segment, object.key()).ok(),
+        _ => None,
     }
 }
 
@@ -289,13 +286,4 @@ pub(super) fn user_too_far_above(
         }
     }
     level.pop_first()
-}
-
-pub(super) fn parse_flag(key: &str, text: &str) -> Result<FlagConfig, Vec<Fault>> {
-    let key = FlagKey::try_from(key).map_err(|why| whole(&why))?;
-    FlagConfig::parse(&key, text)
-}
-
-pub(super) fn whole(why: &dyn std::fmt::Display) -> Vec<Fault> {
-    vec![Fault::new("", why.to_string())]
 }

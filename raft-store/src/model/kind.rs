@@ -1,0 +1,176 @@
+//! The table of stored object kinds.
+//!
+//! A kind whose values can be validated on their own needs one row here and nothing else in this
+//! crate. Rules that involve other objects belong to `plan`.
+
+use std::fmt::Display;
+use std::str::FromStr;
+
+use pennon_evaluator::{
+    Application, ApplicationKey, Environment, EnvironmentKey, Fault, FlagConfig, FlagKey,
+    SegmentKey, SegmentPolicy, Setting, TargetingPolicy, Token, TokenId,
+};
+use serde::{Deserialize, Serialize};
+
+/// One row of the table.
+pub(crate) struct KindSpec {
+    name: &'static str,
+    /// Whether objects belong to an environment.
+    scoped: bool,
+    /// The feature level that introduced the kind. A new kind takes a level above all released ones.
+    pub(crate) level: u32,
+    pub(crate) check_key: fn(&str) -> Result<(), String>,
+    pub(crate) check_value: fn(key: &str, json: &str) -> Result<(), Vec<Fault>>,
+}
+
+/// Declares the enum, its list and its rows together, so that none can omit a kind.
+macro_rules! object_kinds {
+    ($($(#[$doc:meta])* $kind:ident => $spec:expr,)*) => {
+        /// The kinds of source configuration. Stored by position: grows at the end only.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        pub enum ObjectKind {
+            $($(#[$doc])* $kind,)*
+        }
+
+        impl ObjectKind {
+            /// All kinds, in stored order.
+            pub const ALL: [Self; [$(ObjectKind::$kind),*].len()] = [$(Self::$kind),*];
+
+            pub(crate) const fn spec(self) -> KindSpec {
+                match self {
+                    $(Self::$kind => $spec,)*
+                }
+            }
+        }
+    };
+}
+
+object_kinds! {
+    /// An environment: name, protection, staleness bound.
+    Environment => KindSpec {
+        name: "environment",
+        scoped: false,
+        level: 1,
+        check_key: check_key::<EnvironmentKey>,
+        check_value: |key, json| Environment::parse(&parse_key(key)?, json).map(drop),
+    },
+    /// A FlagConfig.
+    Flag => KindSpec {
+        name: "flag",
+        scoped: false,
+        level: 1,
+        check_key: check_key::<FlagKey>,
+        check_value: |key, json| parse_flag(key, json).map(drop),
+    },
+    /// The TargetingPolicy of a segment in one environment.
+    Segment => KindSpec {
+        name: "segment",
+        scoped: true,
+        level: 1,
+        check_key: check_key::<SegmentKey>,
+        check_value: |_, json| SegmentPolicy::parse(json).map(drop),
+    },
+    /// The TargetingPolicy of a flag in one environment.
+    Policy => KindSpec {
+        name: "policy",
+        scoped: true,
+        level: 1,
+        check_key: check_key::<FlagKey>,
+        check_value: |_, json| TargetingPolicy::parse(json).map(drop),
+    },
+    /// A cluster-wide setting, such as the limits.
+    Setting => KindSpec {
+        name: "setting",
+        scoped: false,
+        level: 1,
+        check_key: check_key::<Setting>,
+        check_value: |key, json| parse_key::<Setting>(key)?.check(json),
+    },
+    /// The flags that one application needs.
+    Application => KindSpec {
+        name: "application",
+        scoped: false,
+        level: 1,
+        check_key: check_key::<ApplicationKey>,
+        check_value: |key, json| Application::parse(&parse_key(key)?, json).map(drop),
+    },
+    /// The permissions of a token.
+    Token => KindSpec {
+        name: "token",
+        scoped: false,
+        level: 2,
+        check_key: check_key::<TokenId>,
+        check_value: |key, json| Token::parse(&parse_key(key)?, json).map(drop),
+    },
+}
+
+impl ObjectKind {
+    /// The name used in paths, responses and logs.
+    pub const fn as_str(self) -> &'static str {
+        self.spec().name
+    }
+
+    /// True for the kinds that live inside an environment.
+    pub const fn is_scoped(self) -> bool {
+        self.spec().scoped
+    }
+}
+
+impl FromStr for ObjectKind {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        Self::ALL
+            .into_iter()
+            .find(|kind| kind.as_str() == text)
+            .ok_or(())
+    }
+}
+
+fn check_key<K: FromStr<Err: Display>>(key: &str) -> Result<(), String> {
+    K::from_str(key)
+        .map(drop)
+        .map_err(|error| error.to_string())
+}
+
+fn parse_key<K: FromStr<Err: Display>>(key: &str) -> Result<K, Vec<Fault>> {
+    K::from_str(key).map_err(|error| vec![Fault::new("", error.to_string())])
+}
+
+pub(crate) fn parse_flag(key: &str, json: &str) -> Result<FlagConfig, Vec<Fault>> {
+    FlagConfig::parse(&parse_key(key)?, json)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::command::{ObjectId, ObjectIdError};
+
+    #[test]
+    fn released_kinds_keep_their_stored_positions() {
+        let released = "environment flag segment policy setting application token";
+        for (position, name) in released.split(' ').enumerate() {
+            let id = ObjectId::unchecked(name.parse().unwrap(), None, "key");
+            assert_eq!(usize::from(id.history_key()[0]), position);
+        }
+    }
+
+    #[test]
+    fn every_kind_rejects_a_wrong_scope_key_or_value() {
+        let environment = |given: bool| given.then(|| "production".parse().unwrap());
+        for kind in ObjectKind::ALL {
+            let id = ObjectId::new(kind, environment(kind.is_scoped()), "");
+            assert!(matches!(id, Err(ObjectIdError::InvalidKey(_))), "{kind:?}");
+            let expected = match kind.is_scoped() {
+                true => ObjectIdError::MissingEnvironment(kind),
+                false => ObjectIdError::UnexpectedEnvironment(kind),
+            };
+            let id = ObjectId::new(kind, environment(!kind.is_scoped()), "limits");
+            assert_eq!(id, Err(expected));
+            assert!(
+                (kind.spec().check_value)("limits", "[]").is_err(),
+                "{kind:?}"
+            );
+        }
+    }
+}
