@@ -350,18 +350,7 @@ fn distance(from: &str, to: &str) -> usize {
     if from.len() > LEN_MAX {
         return from.len();
     }
-    let to: Vec<char> = to.chars().collect();
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (n, letter) in from.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = n + 1;
-        for (m, other) in to.iter().enumerate() {
-            let replaced = diagonal + usize::from(letter != *other);
-            diagonal = row[m + 1];
-            row[m + 1] = replaced.min(diagonal + 1).min(row[m] + 1);
-        }
-    }
-    row[to.len()]
+    strsim::levenshtein(from, to)
 }
 
 #[cfg(test)]
