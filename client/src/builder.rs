@@ -26,7 +26,7 @@ use crate::exposures::{self, Exposures};
 use crate::net::endpoint::{Connector, Endpoint, TcpConnector};
 use crate::net::http1;
 use crate::platform::clock::{BootClock, Clock};
-use crate::platform::process::Instance;
+use crate::platform::process::{Instance, host_name};
 use crate::session::{Counters, Polling, Session, Settings};
 use crate::snapshot::held::{Restored, Source};
 use crate::snapshot::readable;
@@ -488,9 +488,8 @@ fn default_id(real: bool, seed: u64) -> String {
     if !real {
         return format!("rust-{seed:016x}");
     }
-    let host = rustix::system::uname();
-    // A name of 256 bytes or more is none that a system has; it would make the id too long.
-    let host: String = host.nodename().to_string_lossy().chars().take(48).collect();
+    // Truncated so that the id stays within its length limit.
+    let host: String = host_name().chars().take(48).collect();
     format!("{host}-{}-{:08x}", std::process::id(), seed >> 32)
 }
 

@@ -191,6 +191,10 @@ impl CacheFile {
         file.write_all(bytes)?;
         file.sync_all()?;
         std::fs::rename(&aside, &self.path)?;
+        if cfg!(windows) {
+            // `File::open` cannot open a directory there. A power cut may restore the previous cache.
+            return Ok(());
+        }
         match self.path.parent() {
             Some(parent) if !parent.as_os_str().is_empty() => File::open(parent)?.sync_all(),
             _ => File::open(".")?.sync_all(),
@@ -205,6 +209,7 @@ impl CacheFile {
 }
 
 /// Opens a file for writing that nobody else may read: rules name people.
+/// On Windows the file inherits the permissions of its directory.
 fn private(path: &Path, truncate: bool) -> std::io::Result<File> {
     let mut options = OpenOptions::new();
     options.create(true).write(true).truncate(truncate);

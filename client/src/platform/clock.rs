@@ -14,7 +14,6 @@
 //!
 //! Left out: waiting. That is `tokio::time`, so that a simulated runtime can jump.
 
-use std::cell::Cell;
 use std::fmt;
 use std::time::Duration;
 
@@ -36,6 +35,10 @@ pub const CLOCK_ERROR_MAX: Duration = Duration::from_millis(100);
 
 /// The clock of the operating system that runs during suspend (`CLOCK_BOOTTIME` on Linux).
 ///
+/// Other Unix systems use `CLOCK_MONOTONIC`, which counts sleep on macOS. Windows uses
+/// [`std::time::Instant`], which Rust does not guarantee to count suspend. Where the clock pauses, a
+/// client can report FRESH for up to one staleness bound after resuming; supply a [`Clock`] to avoid that.
+///
 /// ```
 /// use pennon_client::{BootClock, Clock};
 /// let (earlier, later) = (BootClock.now(), BootClock.now());
@@ -47,9 +50,18 @@ pub struct BootClock;
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const CLOCK: rustix::time::ClockId = rustix::time::ClockId::Boottime; // I5
 // Elsewhere (macOS, the BSDs) the monotonic clock is what there is; on macOS it runs during sleep.
-#[cfg(not(any(target_os = "linux", target_os = "android")))]
+#[cfg(all(unix, not(any(target_os = "linux", target_os = "android"))))]
 const CLOCK: rustix::time::ClockId = rustix::time::ClockId::Monotonic;
 
+#[cfg(not(unix))]
+impl Clock for BootClock {
+    fn now(&self) -> Duration {
+        static START: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
+        START.get_or_init(std::time::Instant::now).elapsed()
+    }
+}
+
+#[cfg(unix)]
 impl Clock for BootClock {
     fn now(&self) -> Duration {
         read(CLOCK)
@@ -57,6 +69,8 @@ impl Clock for BootClock {
 
     #[cfg(any(target_os = "linux", target_os = "android"))]
     fn now_at_latest(&self) -> Duration {
+        use std::cell::Cell;
+
         thread_local! {
             /// A tick, and the latest that it can be within it.
             static SEEN: Cell<(Duration, Duration)> = const { Cell::new((Duration::MAX, Duration::ZERO)) };
@@ -73,6 +87,7 @@ impl Clock for BootClock {
     }
 }
 
+#[cfg(unix)]
 fn read(clock: rustix::time::ClockId) -> Duration {
     let time = rustix::time::clock_gettime(clock);
     // The kernel keeps both parts non-negative and the second below 10^9.

@@ -5,6 +5,19 @@
 
 use http::HeaderValue;
 
+#[cfg(unix)]
+pub(crate) fn host_name() -> String {
+    rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned()
+}
+
+#[cfg(not(unix))]
+pub(crate) fn host_name() -> String {
+    std::env::var("COMPUTERNAME").unwrap_or_else(|_| "unknown".to_owned())
+}
+
 /// The process in which this value was created.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Process(forkguard::Guard);

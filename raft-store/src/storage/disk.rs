@@ -330,11 +330,13 @@ impl DiskFile for RealFile {
 
     fn allocate(&self, len: u64) -> io::Result<()> {
         use rustix::io::Errno;
+        // NOTSUP and OPNOTSUPP are equal on Linux but differ on macOS.
+        let unsupported = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOSYS, Errno::INVAL];
         let flags = rustix::fs::FallocateFlags::empty();
         match rustix::fs::fallocate(&self.file, flags, 0, len) {
             Ok(()) => Ok(()),
             // A file system without it; what is not taken now is taken by the writes.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => self.file.set_len(len),
+            Err(error) if unsupported.contains(&error) => self.file.set_len(len),
             Err(error) => Err(error.into()),
         }
     }
