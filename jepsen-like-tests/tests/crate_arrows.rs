@@ -11,6 +11,8 @@
     reason = "helpers of tests fail by panicking"
 )]
 
+mod module_cycles;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -21,7 +23,7 @@ use serde_json::Value;
 const CLIENT_TREE_MAX: usize = 75;
 
 /// Each crate of the workspace with those it may depend on.
-const ARROWS: [(&str, &[&str]); 6] = [
+const ARROWS: [(&str, &[&str]); 9] = [
     ("pennon-evaluator", &[]),
     ("pennon-raft-store", &["pennon-evaluator"]),
     ("pennon-client", &["pennon-evaluator"]),
@@ -39,6 +41,19 @@ const ARROWS: [(&str, &[&str]); 6] = [
         ],
     ),
     ("pennon-between", &[]),
+    ("pennon-bench", TOOL_DEPENDENCIES),
+    ("pennon-browser-tests", TOOL_DEPENDENCIES),
+    ("pennon-fuzz", TOOL_DEPENDENCIES),
+];
+
+/// What benchmarks, browser tests and fuzzers may depend on.
+const TOOL_DEPENDENCIES: &[&str] = &[
+    "pennon-evaluator",
+    "pennon-raft-store",
+    "pennon-client",
+    "pennon-node",
+    "jepsen-like-tests",
+    "pennon-between",
 ];
 
 /// Libraries that these crates alone may name. The client has an example with axum; that it does not
