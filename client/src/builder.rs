@@ -297,7 +297,7 @@ impl ClientBuilder {
     /// let builder = Client::builder(["http://127.0.0.1:1"]).environment("production");
     /// let refusal = builder.bootstrap(shipped).start().unwrap_err();
     /// assert!(refusal.is_settings());
-    /// assert!(refusal.to_string().contains("it is of environment staging, not of production"));
+    /// assert!(refusal.to_string().contains("it is for environment staging, not production"));
     /// ```
     pub fn bootstrap(mut self, bytes: impl Into<Vec<u8>>) -> ClientBuilder {
         self.bootstrap = Some(bytes.into());
@@ -327,7 +327,8 @@ impl ClientBuilder {
     pub fn start(self) -> Result<Client, Error> {
         let endpoints = self.endpoints()?;
         let environment = self.environment.as_deref();
-        let environment = environment.ok_or_else(|| Error::settings("no environment is given"))?;
+        let environment =
+            environment.ok_or_else(|| Error::settings("no environment is configured"))?;
         let environment = EnvironmentKey::try_from(environment)
             .map_err(|e| Error::settings(format!("environment {environment:?}: {e}")))?;
         let application = self.application.clone();
@@ -345,7 +346,7 @@ impl ClientBuilder {
             .clone()
             .unwrap_or_else(|| default_id(self.seed.is_none(), seed));
         if client_id.is_empty() || client_id.len() > CLIENT_ID_LEN_MAX {
-            let why = format!("a client id has 1 to {CLIENT_ID_LEN_MAX} bytes");
+            let why = format!("a client id must be 1 to {CLIENT_ID_LEN_MAX} bytes");
             return Err(Error::settings(why));
         }
         let identity = Identity {
@@ -356,7 +357,7 @@ impl ClientBuilder {
         let bootstrap = bootstrap.map(|bytes| bootstrap_of(bytes, &identity));
         let bootstrap = bootstrap.transpose()?;
         let runtime = Handle::try_current()
-            .map_err(|_| Error::settings("a client is started inside a tokio runtime"))?;
+            .map_err(|_| Error::settings("a client must be started inside a tokio runtime"))?;
         let mut driver = self.driver(endpoints, identity, token, client_id, seed);
         driver.bootstrap = bootstrap;
         let shared = Arc::clone(&driver.shared);
@@ -449,7 +450,7 @@ fn dice(seed: Option<u64>) -> StdRng {
 /// Reads the bytes given to begin with, of either form.
 fn bootstrap_of(bytes: &[u8], identity: &Identity) -> Result<Restored, Error> {
     let refused =
-        |why: &dyn std::fmt::Display| Error::settings(format!("the bootstrap bytes: {why}"));
+        |why: &dyn std::fmt::Display| Error::settings(format!("invalid bootstrap bytes: {why}"));
     if cache::is_cache(bytes) {
         let read = cache::decode(bytes, identity).map_err(|e| refused(&e))?;
         let source = Source::Bootstrap;
@@ -462,14 +463,14 @@ fn bootstrap_of(bytes: &[u8], identity: &Identity) -> Result<Restored, Error> {
         readable::Answer::Full(config) => config,
         readable::Answer::Changes(delta) => {
             let why = format!(
-                "they hold what changed after {}, not everything",
+                "expected a full snapshot, found changes after version {}",
                 delta.from
             );
             return Err(refused(&why));
         }
         readable::Answer::Nothing { version } => {
             return Err(refused(&format!(
-                "they say that nothing changed up to {version}"
+                "expected a full snapshot, found a not-modified response for version {version}"
             )));
         }
     };

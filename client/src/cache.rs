@@ -166,23 +166,23 @@ pub(crate) fn is_cache(bytes: &[u8]) -> bool {
 pub(crate) fn decode(bytes: &[u8], identity: &Identity) -> Result<Restored, CacheWarning> {
     let damaged = |why: &dyn fmt::Display| CacheWarning::new(CacheFault::Damaged, why);
     let Some((header, body)) = bytes.split_first_chunk::<HEADER_LEN>() else {
-        return Err(damaged(&"it is cut short"));
+        return Err(damaged(&"the file is truncated"));
     };
     if !is_cache(header) {
-        return Err(damaged(&"it does not begin as a cache does"));
+        return Err(damaged(&"not a cache file"));
     }
     let field = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|n| header[at + n]));
     if crc(bytes) != field(12) {
-        return Err(damaged(&"its checksum is not that of its content"));
+        return Err(damaged(&"checksum mismatch"));
     }
     match field(8) {
         FORMAT => read(body, identity).map_err(|why| match why {
             Unfit::Damaged(why) => damaged(&why),
             Unfit::Other(warning) => warning,
         }),
-        0 => Err(damaged(&"it has no format")),
+        0 => Err(damaged(&"invalid format number")),
         newer => {
-            let why = format!("it has format {newer}, this release reads up to {FORMAT}");
+            let why = format!("the file has format {newer}, this release reads up to {FORMAT}");
             Err(CacheWarning::new(CacheFault::NewerFormat, why))
         }
     }
@@ -195,7 +195,7 @@ enum Unfit {
 }
 
 fn read(body: &[u8], identity: &Identity) -> Result<Restored, Unfit> {
-    let cut = || Unfit::Damaged("it ends too early".to_owned());
+    let cut = || Unfit::Damaged("unexpected end of file".to_owned());
     let (written, rest) = body.split_first_chunk::<8>().ok_or_else(cut)?;
     let (len, mut rest) = rest.split_first_chunk::<4>().ok_or_else(cut)?;
     let len = u32::from_le_bytes(*len);
@@ -207,7 +207,7 @@ fn read(body: &[u8], identity: &Identity) -> Result<Restored, Unfit> {
     }
     let second = rest.get(frame_len(rest)..).ok_or_else(cut)?;
     if frame_len(second) != second.len() {
-        return Err(Unfit::Damaged("its length is not right".to_owned()));
+        return Err(Unfit::Damaged("length mismatch".to_owned()));
     }
     let mut frames = FrameDecoder::default();
     frames.push(rest);
@@ -224,10 +224,10 @@ fn read(body: &[u8], identity: &Identity) -> Result<Restored, Unfit> {
         ..
     } = hello
     else {
-        return Err(Unfit::Damaged("it does not say what it is of".to_owned()));
+        return Err(Unfit::Damaged("invalid cache metadata".to_owned()));
     };
     let other = |fault, found: &str, wanted: &str| {
-        let why = format!("it is of {found}, not of {wanted}");
+        let why = format!("the cache is for {found}, not {wanted}");
         Err(Unfit::Other(CacheWarning::new(fault, why)))
     };
     if environment != identity.environment {
@@ -240,7 +240,8 @@ fn read(body: &[u8], identity: &Identity) -> Result<Restored, Unfit> {
     }
     let wrong = |error: &dyn fmt::Display| Unfit::Damaged(error.to_string());
     let config = message.into_snapshot(&environment).map_err(|e| wrong(&e))?;
-    let config = config.ok_or_else(|| Unfit::Damaged("it holds no snapshot".to_owned()))?;
+    let config =
+        config.ok_or_else(|| Unfit::Damaged("the file contains no snapshot".to_owned()))?;
     Ok(Restored {
         snapshot: Snapshot::load(&config).map_err(|e| wrong(&e))?,
         cluster_id: Some(cluster_id.into()),

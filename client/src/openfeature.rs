@@ -95,7 +95,7 @@ impl Provider {
         };
         let found = value.value_type().as_str();
         let value = read(value).ok_or_else(|| {
-            let why = format!("{flag} is of type {found}; {wanted} was asked for");
+            let why = format!("{flag} is of type {found}; {wanted} was requested");
             refusal(EvaluationErrorCode::TypeMismatch, why)
         })?;
         Ok(ResolutionDetails {
@@ -265,7 +265,7 @@ fn why_default(flag: &str, evaluation: &Evaluation<'_>) -> EvaluationError {
         ),
         (Reason::Decided(_), _) => refusal(
             EvaluationErrorCode::FlagNotFound,
-            format!("there is no flag {flag} here"),
+            format!("flag {flag} was not found"),
         ),
     }
 }

@@ -288,7 +288,7 @@ impl Flag {
             Some(Value::Number(_)) => ("number", json!(0)),
             Some(Value::String(_)) => ("string", json!("")),
             Some(Value::Object(_)) => ("object", json!({})),
-            other => return Err(format!("{key}: no flag has the value {other:?}")),
+            other => return Err(format!("{key}: unsupported flag value {other:?}")),
         };
         let mut variants = Map::new();
         variants.insert("value".to_owned(), self.value.clone().unwrap_or(neutral));
@@ -322,6 +322,6 @@ impl Flag {
 fn key(flag: &str) -> FlagKey {
     match FlagKey::try_from(flag) {
         Ok(key) => key,
-        Err(why) => panic!("{flag:?} is no key of a flag: {why}"),
+        Err(why) => panic!("invalid flag key {flag:?}: {why}"),
     }
 }

@@ -227,7 +227,7 @@ impl Driver {
         let times = times.and_modify(|times| *times += 1).or_insert(1_u64);
         let environment = &self.environment;
         if times.is_power_of_two() {
-            tracing::warn!(environment, times, "trying elsewhere: {error}");
+            tracing::warn!(environment, times, "reconnecting: {error}");
         }
     }
 
@@ -240,7 +240,7 @@ impl Driver {
             let version = held.snapshot.version();
             // A panic of the application's must not leave it with a state that nobody renews.
             if catch_unwind(AssertUnwindSafe(|| call(version))).is_err() {
-                tracing::error!(%version, "what is called with every version panicked");
+                tracing::error!(%version, "the on_version callback panicked");
             }
         }
     }
@@ -606,7 +606,7 @@ fn read_bare(
 }
 
 fn ended(attempt: Attempt, endpoint: &Endpoint) -> Event {
-    let error = Error::unreachable("the node ended the stream without a goodbye");
+    let error = Error::unreachable("the node ended the stream unexpectedly");
     failed(attempt, error.at(endpoint))
 }
 
@@ -639,7 +639,7 @@ async fn ask(
     match offered {
         Some(offered) if switched => {
             let Some((io, behind)) = connection.into_switched().await else {
-                let why = "the connection ended when it was switched to frames";
+                let why = "the connection closed during the protocol upgrade";
                 return Err(no_answer(Error::unreachable(why).at(&endpoint)));
             };
             let mut decoder = FrameDecoder::default();
@@ -658,7 +658,7 @@ async fn ask(
     let media_type = media_type.and_then(|value| value.to_str().ok());
     if media_type.is_none_or(|found| !found.starts_with(MEDIA_TYPE_FRAMES)) {
         let found = media_type.unwrap_or("nothing");
-        let why = format!("the answer is {found:?}, not a stream of frames");
+        let why = format!("the response is {found:?}, not a stream of frames");
         return Err(no_answer(Error::protocol(why).at(&endpoint)));
     }
     let source = Source::Body(connection, response.into_body());

@@ -176,7 +176,7 @@ fn finish(state: EvaluationState, mut faults: Faults) -> Result<EvaluationState,
         .unwrap_or(u64::MAX);
     if len >= STATE_LEN_MAX as u64 {
         let message =
-            format!("compiled, this has {len} bytes; at most {STATE_LEN_MAX} are allowed");
+            format!("the compiled state is {len} bytes; at most {STATE_LEN_MAX} are allowed");
         faults.push(&At::ROOT, message);
     }
     faults.finish(Some(state))
@@ -272,7 +272,7 @@ impl FlagCompiler<'_> {
     ) -> PrerequisiteState {
         let faults = &mut self.shared.faults;
         if one.variants.is_empty() {
-            faults.push(&at.key("variants"), "name at least one variant");
+            faults.push(&at.key("variants"), "at least one variant is required");
         }
         if one.flag == self.config.key {
             faults.push(&at.key("flag"), "a flag cannot be its own prerequisite");
@@ -318,7 +318,7 @@ impl FlagCompiler<'_> {
                 }
                 let (first, _) = *owner.entry(subject).or_insert((n, variant));
                 if first != n {
-                    let message = format!("{subject:?} is in the target /targets/{first} already");
+                    let message = format!("{subject:?} is already listed in /targets/{first}");
                     self.shared.faults.push(&at, message);
                 }
             }
@@ -350,7 +350,7 @@ impl FlagCompiler<'_> {
             );
             let first = *ids.entry(id.clone()).or_insert(n);
             if first != n {
-                let message = format!("the id {id:?} is that of /rules/{first} already");
+                let message = format!("the id {id:?} is already used by /rules/{first}");
                 self.shared.faults.push(&at.key("id"), message);
             }
             states.push(RuleState {
@@ -383,8 +383,8 @@ impl FlagCompiler<'_> {
     fn default(&mut self, serve: &Serve, at: &At<'_>) -> ServeState {
         let state = self.serve(serve, at);
         if let ServeState::Experiment(_) = state {
-            let message = "an experiment belongs to a rule, so that who takes no part goes on to \
-                           the next one";
+            let message = "an experiment belongs to a rule, so that non-participants can continue \
+                           to the next rule";
             let faults = &mut self.shared.faults;
             faults.push(&at.key("rollout").key("experiment"), message);
         }

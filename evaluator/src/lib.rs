@@ -56,7 +56,7 @@
 //! // A refusal says where, and what would be right.
 //! let faults = compile(&policy.replace(r#""op": "in""#, r#""op": "is""#)).unwrap_err();
 //! assert_eq!(faults[0].pointer, "/rules/0/when/0/op");
-//! assert_eq!(faults[0].message, r#"there is no op "is"; did you mean "in"?"#);
+//! assert_eq!(faults[0].message, r#"unknown operator "is"; did you mean "in"?"#);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 

@@ -75,7 +75,7 @@ impl fmt::Debug for Digest {
 
 /// Text that should be a digest is not 32 lower-case hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a digest is 32 digits of 0-9 and a-f")]
+#[error("a digest must be 32 lowercase hex digits")]
 pub struct DigestError;
 
 impl FromStr for Digest {
@@ -126,13 +126,13 @@ pub struct ConfigSnapshot {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotRefused {
     /// Two states have the same kind and key.
-    #[error("{key} comes twice")]
+    #[error("{key} appears twice")]
     Twice {
         /// Which.
         key: StateKey,
     },
     /// The states do not add up to the digest.
-    #[error("the digest should be {expected} but the states give {computed}")]
+    #[error("digest mismatch: expected {expected}, computed {computed}")]
     DigestMismatch {
         /// What was said.
         expected: Digest,
@@ -189,13 +189,13 @@ pub enum DeltaRefused {
         to: Version,
     },
     /// It names a state twice.
-    #[error("{key} comes twice in the delta")]
+    #[error("{key} appears twice in the delta")]
     Twice {
         /// Which.
         key: StateKey,
     },
     /// The outcome would not have the promised digest.
-    #[error("the digest should be {expected} but the states give {computed}")]
+    #[error("digest mismatch: expected {expected}, computed {computed}")]
     DigestMismatch {
         /// What was promised.
         expected: Digest,

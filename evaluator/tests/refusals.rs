@@ -74,7 +74,7 @@ fn a_config_gets_all_its_faults_at_once() {
         FlagConfig::parse(&key(), &config.to_string()).map(|_| ()),
         &[
             ("/offvariant", "did you mean \"off_variant\"?"),
-            ("/key", "must be \"f\""),
+            ("/key", "must match the object's key \"f\""),
             (
                 "/type",
                 "allowed: \"boolean\", \"string\", \"number\", \"object\"",
@@ -93,8 +93,8 @@ fn a_config_gets_all_its_faults_at_once() {
     );
     for (text, message) in [
         ("[1]", "must be an object, not a list"),
-        ("{", "not JSON"),
-        ("{} {}", "not JSON"),
+        ("{", "invalid JSON"),
+        ("{} {}", "invalid JSON"),
     ] {
         assert_faults(
             FlagConfig::parse(&key(), text).map(|_| ()),
@@ -161,7 +161,7 @@ fn an_environment_is_bounded() {
         parse(json!({"key": "x", "protcted": 1, "name": 1})),
         &[
             ("/protcted", "did you mean"),
-            ("/key", "must be \"e\""),
+            ("/key", "must match the object's key \"e\""),
             ("/name", "must be a string"),
         ],
     );
@@ -283,16 +283,16 @@ fn a_policy_must_fit_its_flag_and_what_it_refers_to() {
             ("/targets/1/variant", "did you mean \"off\"?"),
             (
                 "/targets/1/subjects/0",
-                "\"bob\" is in the target /targets/0 already",
+                "\"bob\" is already listed in /targets/0",
             ),
             ("/targets/1/subjects/1", "must not be empty"),
             ("/rules/0/serve/variant", "no variant \"none\""),
-            ("/rules/1/id", "\"rule-2\" is that of /rules/0 already"),
+            ("/rules/1/id", "\"rule-2\" is already used by /rules/0"),
             ("/rules/1/serve/rollout/weights", sum),
             ("/rules/1/serve/rollout/bucket_by", "must not be empty"),
             ("/rules/1/serve/rollout/salt", "must not be empty"),
             ("/rules/2/serve/rollout/weights", sum),
-            ("/rules/3/id", "is that of /rules/2 already"),
+            ("/rules/3/id", "is already used by /rules/2"),
             ("/rules/3/serve/rollout/weights", sum),
             ("/rules/4/id", "must not be empty"),
             (&clauses(0, "attribute"), "takes no attribute"),
@@ -315,9 +315,9 @@ fn a_policy_must_fit_its_flag_and_what_it_refers_to() {
             (&clauses(8, "values/0"), "cannot be compared exactly"),
             (&clauses(8, "values/1"), "cannot be compared exactly"),
             (&clauses(9, "values/4"), "must be a string, not a number"),
-            (&clauses(9, "values/1"), "cannot be read at character 2"),
+            (&clauses(9, "values/1"), "invalid pattern at character 2"),
             (&clauses(9, "values/2"), r"write `(?-u:\b)`"),
-            (&clauses(9, "values/3"), "too large an automaton"),
+            (&clauses(9, "values/3"), "too complex"),
             (&clauses(10, "values/1"), "is not a time such as"),
             (&clauses(10, "values/2"), "is not a time such as"),
             (&clauses(10, "values/3"), "is not a time such as"),
@@ -403,7 +403,7 @@ fn a_segment_must_be_sound() {
             ("/rules/0/rollout/of", "from 1 to 2147483647, not 0"),
             ("/rules/1/rollout/share", "from 0 to 2147483647, not -1"),
             ("/rules/1/rollout/of", "required"),
-            ("/rules/2/id", "no field"),
+            ("/rules/2/id", "unknown field"),
         ],
     );
     let policy = json!({"included": ["a", ""], "rules": [{"when": [], "rollout": {"share": 6, "of": 5, "salt": ""}}]});
@@ -502,7 +502,7 @@ fn every_limit_is_refused_one_beyond_and_allowed_at_it() {
             &patterns(&[r"(?:\w{1,100}){1,100}", "("]),
             &Limits::default(),
         ),
-        &[("/rules/0/when/0/values/0", "too large an automaton")],
+        &[("/rules/0/when/0/values/0", "too complex")],
     );
     let segment_of = |key: &str, count: usize| segment(&json!({key: vec!["a"; count]}), &limits);
     for key in ["included", "excluded"] {

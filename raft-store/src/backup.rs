@@ -207,7 +207,7 @@ pub fn recover(
         .iter()
         .find(|name| *name != crate::storage::identity::LOCK)
     {
-        let text = format!("the new data directory is not empty: there is {name} in it");
+        let text = format!("the new data directory is not empty: it contains {name}");
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
     }
     let history = MemoryHistory::new(HistoryOptions::default());
@@ -254,10 +254,10 @@ pub fn recover(
 fn survivor(disk: &Arc<dyn Disk>, history: &dyn History) -> io::Result<Machine> {
     let identity = Identity::load(disk.as_ref()).map_err(io::Error::other)?;
     let mut identity =
-        identity.ok_or_else(|| io::Error::other("there is no node's data in that directory"))?;
+        identity.ok_or_else(|| io::Error::other("the directory contains no node data"))?;
     let cluster = identity
         .cluster
-        .ok_or_else(|| io::Error::other("the node there never belonged to a cluster"))?;
+        .ok_or_else(|| io::Error::other("the source node never belonged to a cluster"))?;
     let options = LogOptions {
         flushing: Flushing::Inline,
         ..LogOptions::default()
@@ -295,9 +295,9 @@ fn survivor(disk: &Arc<dyn Disk>, history: &dyn History) -> io::Result<Machine> 
     log.close();
     match machine.applied() {
         Some(id) if id.index >= last => Ok(machine),
-        _ if last == 0 => Err(io::Error::other("the node there has no state yet")),
+        _ if last == 0 => Err(io::Error::other("the source node has no state yet")),
         _ => Err(io::Error::other(
-            "the snapshot and the log there leave a gap",
+            "there is a gap between the source node's snapshot and log",
         )),
     }
 }

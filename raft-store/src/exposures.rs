@@ -218,7 +218,7 @@ impl Writing {
     }
 
     fn fail(&mut self, why: &io::Error) {
-        tracing::error!(%why, "exposures: nothing is stored any more until the node is started again");
+        tracing::error!(%why, "exposures: storage is disabled until the node restarts");
         self.failed = Some(format!("storing failed: {why}"));
     }
 }
@@ -237,7 +237,7 @@ impl Exposures {
         match Self::read(disk.clone(), options.clone(), now) {
             Err(why) if why.kind() == io::ErrorKind::InvalidData => {
                 shelf::set_aside(&*disk)?;
-                let why = format!("{why}; its files are exposures/*.damaged now");
+                let why = format!("{why}; the files were renamed to exposures/*.damaged");
                 Ok((Self::read(disk, options, now)?, Some(why)))
             }
             read => Ok((read?, None)),
@@ -412,7 +412,7 @@ impl Exposures {
         match space.free_bytes() {
             Some(free) if free < 2 * mark => Err(io::Error::new(
                 io::ErrorKind::StorageFull,
-                "the disk is nearly full, and the rest is kept for configuration",
+                "the disk is nearly full; the remaining space is reserved for configuration",
             )),
             _ => Ok(()),
         }

@@ -562,7 +562,7 @@ impl Draft {
             if let Some(user) = user_too_far_above(next, change, DEPTH_MAX - below) {
                 let user = name_of(&change.environment, &user);
                 return Err(invalid(format!(
-                    "with this, what {user} uses would be deeper than {DEPTH_MAX}"
+                    "with this change, the dependencies of {user} would be deeper than {DEPTH_MAX}"
                 )));
             }
         }
@@ -685,7 +685,7 @@ fn check_shape(request: &ChangeRequest) -> Result<(), Refusal> {
 
 fn salt_fault(salt: &str) -> Fault {
     let message = format!(
-        "the salt is fixed at creation ({salt:?}); another one would move every subject. Leave it out or repeat it"
+        "the salt is fixed at creation ({salt:?}); changing it would reassign subjects. Omit it or use the same value"
     );
     Fault::new("/salt", message)
 }

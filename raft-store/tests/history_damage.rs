@@ -361,7 +361,7 @@ fn a_store_of_another_format_is_filled_anew() {
         match open() {
             Opened::Ready(_) => panic!("format {format} was taken for this one"),
             Opened::Rebuilt { history, why } => {
-                let told = format!("it is of format {format}, this release writes 3");
+                let told = format!("the store has format {format}, this release writes 3");
                 assert!(why.contains(&told), "{why}");
                 assert_eq!(history.applied(), 0);
             }
@@ -392,7 +392,7 @@ fn the_store_of_another_cluster_is_filled_anew() {
         panic!("another cluster's store was taken");
     };
     let (one, two) = (ClusterId::new(1), ClusterId::new(2));
-    let told = format!("it is of cluster {one}, not of {two}");
+    let told = format!("the store belongs to cluster {one}, not {two}");
     assert!(why.contains(&told), "{why}");
     history.replace_all(30, &mut fill(30)).unwrap();
     drop(history);
@@ -414,7 +414,7 @@ fn the_store_of_another_cluster_is_filled_anew() {
     let Opened::Rebuilt { why, .. } = open_as(1) else {
         panic!("a damaged owner was believed");
     };
-    assert!(why.contains("whose it is"), "{why}");
+    assert!(why.contains("owner record"), "{why}");
 }
 
 /// A value as it is stored, with the crc it should have.

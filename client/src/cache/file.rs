@@ -100,10 +100,7 @@ impl CacheFile {
             Err(fault) => return Err(fault),
         };
         if let Some(left) = left.filter(|left| *left > held.snapshot.version()) {
-            let text = format!(
-                "{} holds version {left}, which is later",
-                self.path.display()
-            );
+            let text = format!("{} contains the newer version {left}", self.path.display());
             return Err(CacheWarning::new(CacheFault::NotWritten, text));
         }
         // Set once: one write at a time.
@@ -147,7 +144,7 @@ impl CacheFile {
             Err(error) => return Err(unreadable(&error)),
         };
         if bytes.len() as u64 > CACHE_LEN_MAX {
-            return Err(unreadable(&"it is longer than any cache"));
+            return Err(unreadable(&"the file exceeds the maximum cache size"));
         }
         let named = |warning: CacheWarning| CacheWarning {
             message: format!("{}: {}", self.path.display(), warning.message),
@@ -175,7 +172,7 @@ impl CacheFile {
             )
         };
         if !self.may_be_ours() {
-            return Err(failed(&"it is not this client's to write")); // I6
+            return Err(failed(&"this client does not own the cache file")); // I6
         }
         if !self.is_ours() {
             self.take_over(held)?;
@@ -260,7 +257,7 @@ impl Cache {
             }
             // Whatever is read later is not used, so it is not replaced either. (I6)
             _ => {
-                let why = format!("{} was not read in time", self.status.path.display());
+                let why = format!("timed out reading {}", self.status.path.display());
                 (None, Some(CacheWarning::new(CacheFault::Unreadable, why)))
             }
         };
@@ -323,7 +320,7 @@ impl Cache {
         if let Some(warning) = &warning
             && self.status.warning.as_ref() != Some(warning)
         {
-            tracing::warn!("the cache of flags is not used: {warning}");
+            tracing::warn!("the flag cache is not used: {warning}");
         }
         self.status.warning = warning;
     }

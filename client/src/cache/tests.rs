@@ -129,12 +129,15 @@ fn what_is_of_something_else_is_said_by_name() {
         let warning = decode(&bytes(5, written), &identity(read)).unwrap_err();
         assert_eq!(warning.fault(), CacheFault::OtherApplication);
         let text = warning.to_string();
-        assert!(text.starts_with("other-application: it is of "), "{text}");
+        assert!(
+            text.starts_with("other-application: the cache is for "),
+            "{text}"
+        );
     }
     let mut elsewhere = identity(None);
     elsewhere.environment = EnvironmentKey::try_from("staging").unwrap();
     let warning = decode(&bytes(5, None), &elsewhere).unwrap_err();
-    let text = "other-environment: it is of production, not of staging";
+    let text = "other-environment: the cache is for production, not staging";
     assert_eq!(warning.to_string(), text);
 }
 

@@ -347,7 +347,7 @@ impl Client {
             Ok(version) => Ok(version.unwrap_or_default()),
             Err(late) => Err(match (late.is_timeout(), self.version()) {
                 (true, Some(have)) => Error::timed_out(format!(
-                    "version {version} did not arrive within {timeout:?}; {have} is held"
+                    "version {version} did not arrive within {timeout:?}; the client has {have}"
                 )),
                 (true, None) => late.during(&format!("version {version} did not arrive")),
                 (false, _) => late,
@@ -366,7 +366,9 @@ impl Client {
         match tokio::time::timeout(timeout, self.shared.while_running(waiting)).await {
             Ok(Ok(held)) => Ok(version(&held)),
             Ok(Err(why)) => Err(why),
-            Err(_) => Err(Error::timed_out(format!("nothing came within {timeout:?}"))),
+            Err(_) => Err(Error::timed_out(format!(
+                "nothing was received within {timeout:?}"
+            ))),
         }
     }
 

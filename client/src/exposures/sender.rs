@@ -150,7 +150,7 @@ impl Sender {
         let failed_before = std::mem::replace(&mut self.failing, answer.is_err());
         answer.unwrap_or_else(|Unsettled { refusal, unsent }| {
             if !failed_before {
-                tracing::warn!("exposures wait to be sent again: {}", refusal.error);
+                tracing::warn!("exposure upload will be retried: {}", refusal.error);
             }
             Answer::Later {
                 retry_after: refusal.retry_after,
@@ -311,7 +311,7 @@ async fn ask(
     let body = http1::read_body(answer.into_body(), ANSWER_LEN_MAX).await;
     let body = body.map_err(Unsettled::lost)?;
     let outcomes: Outcomes = serde_json::from_slice(&body).map_err(|e| {
-        let why = format!("the answer to exposures cannot be read: {e}");
+        let why = format!("invalid response to an exposure upload: {e}");
         Unsettled::lost(Error::protocol(why).at(endpoint))
     })?;
     Ok(outcomes.results)
@@ -323,7 +323,7 @@ fn meaning(unsettled: Unsettled) -> Result<Answer, Unsettled> {
         Some(404 | 405) => Ok(Answer::Unknown),
         Some(400 | 413 | 422) => {
             let why = &unsettled.refusal.error;
-            tracing::warn!("exposures are refused and given up: {why}");
+            tracing::warn!("exposures were rejected and dropped: {why}");
             Ok(Answer::Refused)
         }
         _ => Err(unsettled),

@@ -48,8 +48,8 @@ impl Endpoint {
     pub fn parse(url: &str) -> Result<Endpoint, Error> {
         let secure = url.starts_with("https://");
         if secure && !Tls::IS_BUILT_IN {
-            let why = "this build does not encrypt connections; build pennon-client with the feature \
-                       `tls`, or use http:// and a local proxy";
+            let why = "this build has no TLS support; build pennon-client with the feature `tls`, \
+                       or use http:// and a local proxy";
             return Err(Error::settings(format!("{url:?}: {why}")));
         }
         if !secure && !url.starts_with("http://") {
@@ -119,9 +119,9 @@ impl Endpoint {
             .collect();
         let endpoints = parsed?;
         match endpoints.len() {
-            0 => Err(Error::settings("no endpoint is given")),
+            0 => Err(Error::settings("no endpoint is configured")),
             n if n > ENDPOINTS_MAX => Err(Error::settings(format!(
-                "{n} endpoints are given, at most {ENDPOINTS_MAX}"
+                "too many endpoints: {n}, at most {ENDPOINTS_MAX}"
             ))),
             _ => Ok(endpoints.into()),
         }
@@ -228,7 +228,10 @@ async fn resolve_and_connect(host: String, port: u16) -> io::Result<TcpStream> {
 
 /// Connects to whichever of these addresses answers first.
 async fn connect_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
-    let mut why = io::Error::new(ErrorKind::NotFound, "the name has no address");
+    let mut why = io::Error::new(
+        ErrorKind::NotFound,
+        "the host name did not resolve to an address",
+    );
     let (mut connecting, mut left) = (JoinSet::new(), addresses.into_iter());
     loop {
         let next = match left.next() {
@@ -293,7 +296,7 @@ mod tests {
         let refused = connect_any(vec![refusing, refusing]).await.unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
         let none = connect_any(Vec::new()).await.unwrap_err();
-        assert!(none.to_string().contains("no address"), "{none}");
+        assert!(none.to_string().contains("did not resolve"), "{none}");
     }
 
     #[test]

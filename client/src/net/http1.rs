@@ -113,7 +113,7 @@ impl Outgoing {
         let uri = format!("{}{}", endpoint.prefix(), self.path);
         *request.uri_mut() = uri
             .parse()
-            .map_err(|e| Error::settings(format!("{uri:?} is no path: {e}")))?;
+            .map_err(|e| Error::settings(format!("invalid path {uri:?}: {e}")))?;
         let host = HeaderValue::from_str(endpoint.authority())
             .map_err(|e| Error::settings(format!("{endpoint}: {e}")))?;
         request.headers_mut().insert(HOST, host);
@@ -284,14 +284,14 @@ pub(crate) async fn read_body(mut body: Incoming, len_max: usize) -> Result<Byte
     let mut whole = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
-            Error::unreachable(format!("the answer was cut off: {}", causes(&error)))
+            Error::unreachable(format!("the response was cut off: {}", causes(&error)))
         })?;
         let Some(piece) = frame.data_ref() else {
             continue;
         };
         if piece.len() > len_max.saturating_sub(whole.len()) {
             return Err(Error::protocol(format!(
-                "the answer is longer than {len_max} bytes"
+                "the response is longer than {len_max} bytes"
             )));
         }
         // Copied, not collected: a piece keeps the buffer of kilobytes that it was read into.
@@ -309,7 +309,7 @@ pub(crate) fn version_of(headers: &HeaderMap) -> Option<Version> {
 /// Makes the value of an `Authorization` header.
 pub(crate) fn bearer(token: &str) -> Result<HeaderValue, Error> {
     let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
-        .map_err(|_| Error::settings("the token has a character that no token has"))?;
+        .map_err(|_| Error::settings("the token contains an invalid character"))?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -433,7 +433,7 @@ mod tests {
             assert!(held <= held_max, "{held} bytes, not {held_max}");
             let (refused, held) = read_drip(answer, LEN / 4 - 1, here);
             let refused = refused.unwrap_err().to_string();
-            assert_eq!(refused, "the answer is longer than 16383 bytes");
+            assert_eq!(refused, "the response is longer than 16383 bytes");
             assert!(held <= held_max / 4 + (32 << 10), "{held} bytes");
         }
     }

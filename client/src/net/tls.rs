@@ -78,7 +78,7 @@ mod with {
             let mut roots = RootCertStore::empty();
             for text in texts {
                 let refused = |why: &dyn std::fmt::Display| {
-                    Error::settings(format!("a root certificate: {why}"))
+                    Error::settings(format!("invalid root certificate: {why}"))
                 };
                 let before = roots.len();
                 let decoded = pennon_evaluator::decode_text(text);
@@ -89,7 +89,7 @@ mod with {
                     roots.add(certificate).map_err(|e| refused(&e))?;
                 }
                 if roots.len() == before {
-                    return Err(refused(&"the text holds no certificate in PEM"));
+                    return Err(refused(&"no certificate found in the PEM text"));
                 }
             }
             let config = configure(roots).map_err(|e| Error::settings(e.to_string()))?;
@@ -120,9 +120,7 @@ mod with {
         let known = why.get_ref().and_then(|why| why.downcast_ref());
         match known {
             Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
-                io::Error::other(
-                    "what listens there does not encrypt: it may be http:// that is meant",
-                )
+                io::Error::other("the server does not use TLS; try http://")
             }
             _ => why,
         }
@@ -149,8 +147,8 @@ mod with {
         let (read, _) = roots.add_parsable_certificates(found.certs);
         if read == 0 {
             let why = found.errors.first().map(ToString::to_string);
-            let why = why.unwrap_or_else(|| "there are none".to_owned());
-            let why = format!("no certificates of the operating system: {why}");
+            let why = why.unwrap_or_else(|| "none found".to_owned());
+            let why = format!("cannot load system root certificates: {why}");
             return Err(io::Error::other(why));
         }
         let config = configure(roots).map_err(io::Error::other)?;

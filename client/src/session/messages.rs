@@ -58,7 +58,7 @@ impl Session {
                 Ok(false)
             }
             (message, _) => Err(Trouble::Leave(Error::protocol(format!(
-                "the node sent a {} out of turn",
+                "the node sent an unexpected {}",
                 message.name()
             )))),
         }
@@ -94,13 +94,13 @@ impl Session {
         }
         let before = self.hello().map(|hello| hello.cluster_id.clone());
         if before.is_some_and(|before| *before != *cluster_id) {
-            let why = "the node says that it belongs to another cluster than before";
+            let why = "the node reported a different cluster id than before";
             return Err(Trouble::Leave(Error::protocol(why)));
         }
         let asked =
             matches!(&self.phase, Phase::Streaming(stream) if stream.goes_on()) && have.is_some();
         if !asked && intent != Intent::Full {
-            let why = "the node says that nothing is missing, but there is no state to go on from";
+            let why = "the node resumed the stream, but the client has no snapshot";
             return Err(Trouble::Leave(Error::protocol(why)));
         }
         // What is held may be of another cluster: a proof about this one says nothing of it (I5).
@@ -192,12 +192,12 @@ impl Session {
     ) -> Result<bool, Trouble> {
         let full = self.hello().is_none_or(|hello| hello.full.is_some());
         let (Some(held), false) = (&mut self.held, full) else {
-            let why = "the node sent a delta where only a snapshot can follow";
+            let why = "the node sent a delta where a snapshot was expected";
             return Err(Trouble::Leave(Error::protocol(why)));
         };
         self.counters.deltas += 1;
         let wrong =
-            |error: &dyn std::fmt::Display| Error::protocol(format!("a delta is wrong: {error}"));
+            |error: &dyn std::fmt::Display| Error::protocol(format!("invalid delta: {error}"));
         let delta = message.into_delta(&self.settings.environment);
         let delta = match delta {
             Ok(Some(delta)) => delta,
@@ -241,7 +241,7 @@ impl Session {
         if version > held.snapshot.version() {
             let held = Arc::make_mut(held);
             held.snapshot = held.snapshot.with_version(version).map_err(|error| {
-                Trouble::Leave(Error::protocol(format!("a heartbeat is wrong: {error}")))
+                Trouble::Leave(Error::protocol(format!("invalid heartbeat: {error}")))
             })?;
             changed = true;
         }
@@ -286,8 +286,8 @@ impl Session {
             None => ("none", Version::ZERO),
         };
         Trouble::Leave(Error::protocol(format!(
-            "the node belongs to cluster {cluster_id} at version {version}; the state held is of \
-             cluster {ours} at version {have}, and versions never go back"
+            "the node belongs to cluster {cluster_id} at version {version}; the client has cluster \
+             {ours} at version {have}, and versions cannot decrease"
         )))
     }
 
@@ -305,7 +305,7 @@ impl Session {
 
 fn load(message: StreamMessage, environment: &EnvironmentKey) -> Result<Option<Snapshot>, Error> {
     let wrong =
-        |error: &dyn std::fmt::Display| Error::protocol(format!("a snapshot is wrong: {error}"));
+        |error: &dyn std::fmt::Display| Error::protocol(format!("invalid snapshot: {error}"));
     let snapshot = message.into_snapshot(environment).map_err(|e| wrong(&e))?;
     let loaded = snapshot.map(|snapshot| Snapshot::load(&snapshot));
     loaded.transpose().map_err(|e| wrong(&e))

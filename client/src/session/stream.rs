@@ -108,7 +108,7 @@ impl Late {
     pub(super) fn error(self) -> Error {
         Error::timed_out(match self {
             Late::NoHello => "the node took too long to answer",
-            Late::Silent => "the stream fell silent",
+            Late::Silent => "the stream is unresponsive",
             Late::Slow => "a message took too long to arrive",
             Late::Stale => "the node cannot prove that its state is fresh",
             Late::Renew => "the stream is due for renewal",

@@ -338,15 +338,19 @@ fn a_hello_in_between_changes_the_bound_and_nothing_else() {
     assert_eq!((s.held(), s.session.counters().connects), (Some(7), 1));
     // And the node is given up after three of the new heartbeats.
     s.pass(HEARTBEAT);
-    assert!(s.error().contains("silent"), "{}", s.error());
+    assert!(s.error().contains("unresponsive"), "{}", s.error());
     // It cannot become another cluster, nor take back that everything follows.
     let mut s = Script::holding(1, 5);
     s.message(hello_of("B", Intent::Full, 9));
-    assert!(s.error().contains("another cluster"), "{}", s.error());
+    assert!(s.error().contains("different cluster id"), "{}", s.error());
     let mut s = Script::holding(1, 5);
     s.message(hello_of("A", Intent::Full, 6));
     s.message(hello_of("A", Intent::Changes, 6));
-    assert!(s.error().contains("no state to go on"), "{}", s.error());
+    assert!(
+        s.error().contains("the client has no snapshot"),
+        "{}",
+        s.error()
+    );
 }
 
 #[test]

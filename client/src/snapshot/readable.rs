@@ -36,7 +36,7 @@ pub(crate) fn answer(text: &[u8], environment: &EnvironmentKey) -> Result<Answer
         serde_json::from_slice(text).map_err(|e| wrong(&format!("no JSON object: {e}")))?;
     let found: EnvironmentKey = field(&shown, "environment")?;
     if found != *environment {
-        let why = format!("it is of environment {found}, not of {environment}");
+        let why = format!("it is for environment {found}, not {environment}");
         return Err(wrong(&why));
     }
     match shown.get("intent").map(Value::as_str) {
@@ -45,7 +45,7 @@ pub(crate) fn answer(text: &[u8], environment: &EnvironmentKey) -> Result<Answer
         Some(Some("none")) => Ok(Answer::Nothing {
             version: field(&shown, "version")?,
         }),
-        Some(_) => Err(wrong("its intent is none that this release knows")),
+        Some(_) => Err(wrong("unsupported intent")),
     }
 }
 
@@ -87,13 +87,13 @@ fn read_state(
     let state = match kind.as_str() {
         "flag" => read_flag(shown)?,
         "segment" => read_segment(shown)?,
-        other => return Err(wrong(&format!("there is a state of kind {other:?}"))),
+        other => return Err(wrong(&format!("unknown state kind {other:?}"))),
     };
     let state = EncodedState::new(environment, &state);
     let hash: Digest = field(shown, "hash")?;
     if Digest::new(state.hash()) != hash {
         let why = format!(
-            "{} does not come out as the cluster compiled it",
+            "{} does not match the state that the cluster compiled",
             state.state_key()
         );
         return Err(wrong(&why)); // I4
@@ -211,7 +211,7 @@ fn unlimited() -> Limits {
 
 fn field<T: DeserializeOwned>(shown: &Map<String, Value>, name: &str) -> Result<T, Error> {
     let value = shown.get(name).unwrap_or(&Value::Null);
-    T::deserialize(value).map_err(|e| wrong(&format!("its field {name:?}: {e}")))
+    T::deserialize(value).map_err(|e| wrong(&format!("field {name:?}: {e}")))
 }
 
 fn faults(key: &impl std::fmt::Display, faults: &[Fault]) -> Error {
@@ -220,7 +220,7 @@ fn faults(key: &impl std::fmt::Display, faults: &[Fault]) -> Error {
 }
 
 fn wrong(why: &str) -> Error {
-    Error::protocol(format!("a snapshot as JSON is wrong: {why}"))
+    Error::protocol(format!("invalid JSON snapshot: {why}"))
 }
 
 #[cfg(test)]
@@ -372,7 +372,7 @@ mod tests {
         let elsewhere = EnvironmentKey::try_from("staging").unwrap();
         let refusal = answer(shown.to_string().as_bytes(), &elsewhere).unwrap_err();
         assert!(
-            refusal.to_string().contains("of environment production"),
+            refusal.to_string().contains("for environment production"),
             "{refusal}"
         );
     }

@@ -51,7 +51,7 @@ impl Poll {
         let (meta, fresh_age_ms) = said(response.headers()).map_err(at)?;
         let message = if response.status() == StatusCode::NOT_MODIFIED {
             let version = http1::version_of(response.headers());
-            let none = || at(Error::protocol("the answer does not say its version"));
+            let none = || at(Error::protocol("the response is missing its version"));
             StreamMessage::Heartbeat {
                 version: version.ok_or_else(none)?,
             }
@@ -95,9 +95,9 @@ impl Poll {
 fn said(headers: &HeaderMap) -> Result<(Meta, u64), Error> {
     let said = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let number = |name| said(name).and_then(|text| text.parse().ok());
-    let none = |what| Error::protocol(format!("the answer does not say {what}"));
-    let age_ms = number(HEADER_STALENESS_MS).ok_or_else(|| none("how old it is"))?; // I5
-    let cluster_id = said(HEADER_CLUSTER).ok_or_else(|| none("which cluster it is of"))?; // I6
+    let none = |what| Error::protocol(format!("the response is missing {what}"));
+    let age_ms = number(HEADER_STALENESS_MS).ok_or_else(|| none("its age"))?; // I5
+    let cluster_id = said(HEADER_CLUSTER).ok_or_else(|| none("its cluster id"))?; // I6
     let bound_ms = number(HEADER_STALENESS_BOUND_MS);
     let meta = Meta {
         cluster_id: cluster_id.into(),

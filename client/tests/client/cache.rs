@@ -311,8 +311,8 @@ async fn bootstrap_bytes_are_stale_and_used_only_when_the_cache_has_nothing_newe
     let mut damaged = cache_bytes;
     damaged[20] ^= 1;
     for (bytes, why) in [
-        (damaged, "damaged: its checksum"),
-        (b"{}".to_vec(), "its field \"environment\""),
+        (damaged, "damaged: checksum mismatch"),
+        (b"{}".to_vec(), "field \"environment\""),
         (Vec::new(), "no JSON object"),
     ] {
         let refusal = builder(&net, &none).bootstrap(bytes).start().unwrap_err();

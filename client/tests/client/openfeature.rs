@@ -102,12 +102,12 @@ async fn what_has_another_type_is_refused() {
         structure("gap").await,
     ];
     let expected = [
-        "color is of type string; a boolean was asked for",
-        "on is of type boolean; a string was asked for",
-        "ratio is of type number; a whole number was asked for",
-        "limits is of type object; a number was asked for",
-        "color is of type string; an object without null in a list was asked for",
-        "gap is of type object; an object without null in a list was asked for",
+        "color is of type string; a boolean was requested",
+        "on is of type boolean; a string was requested",
+        "ratio is of type number; a whole number was requested",
+        "limits is of type object; a number was requested",
+        "color is of type string; an object without null in a list was requested",
+        "gap is of type object; an object without null in a list was requested",
     ];
     let expected = expected.map(|why| (EvaluationErrorCode::TypeMismatch, why.to_owned()));
     assert_eq!(refusals, expected);

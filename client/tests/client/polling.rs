@@ -195,13 +195,13 @@ async fn an_answer_that_cannot_be_trusted_is_none() {
     let cluster = ("pennon-cluster", "A");
     let bound = ("pennon-staleness-bound-ms", "6000");
     for (headers, body, why) in [
-        (&[cluster, bound][..], &body, "does not say how old it is"),
-        (&[age, bound][..], &body, "which cluster it is of"),
+        (&[cluster, bound][..], &body, "is missing its age"),
+        (&[age, bound][..], &body, "its cluster id"),
         (&[age, cluster][..], &body, "its staleness bound"),
         (
             &[age, cluster, bound][..],
             &wrong,
-            "as the cluster compiled it",
+            "the state that the cluster compiled",
         ),
         (&[age, cluster, bound][..], &json!([]), "no JSON object"),
     ] {

@@ -134,7 +134,7 @@ async fn a_heartbeat_ends_waiting_and_is_no_change() {
         .await
         .unwrap_err();
     assert!(
-        late.is_timeout() && late.to_string().contains("10 is held"),
+        late.is_timeout() && late.to_string().contains("the client has 10"),
         "{late}"
     );
 }

@@ -90,9 +90,9 @@ fn what_no_flag_can_be_is_refused_with_its_name() {
         *refused.downcast::<String>().unwrap()
     };
     let text = refusal(|flags| drop(flags.set("two words", true)));
-    assert!(text.contains("\"two words\" is no key"), "{text}");
+    assert!(text.contains("invalid flag key \"two words\""), "{text}");
     let text = refusal(|flags| drop(flags.set("list", json!([1]))));
-    assert!(text.contains("list: no flag has the value"), "{text}");
+    assert!(text.contains("list: unsupported flag value"), "{text}");
     let text = refusal(|flags| drop(flags.set("x", 1).set_for("u", "x", "text")));
     assert!(text.contains("/variants/value-0"), "{text}");
 }

@@ -105,7 +105,7 @@ async fn what_holds_no_certificate_is_refused_at_once() {
         let refusal = builder.start().unwrap_err();
         assert!(refusal.is_settings(), "{refusal}");
         assert!(
-            refusal.to_string().contains("a root certificate"),
+            refusal.to_string().contains("invalid root certificate"),
             "{refusal}"
         );
     }

@@ -146,7 +146,7 @@ impl<'a> Compiler<'a> {
             Op::InSegment => {
                 self.need_values(clause, &values);
                 if clause.attribute.is_some() {
-                    let message = "\"in_segment\" asks about the subject and takes no attribute";
+                    let message = "\"in_segment\" applies to the subject and takes no attribute";
                     self.faults.push(&at.key("attribute"), message);
                 }
                 ClauseState::Segments {
@@ -294,7 +294,7 @@ impl<'a> Compiler<'a> {
         {
             self.faults.push(
                 at,
-                format!("{value} cannot be compared exactly; whole numbers go to 2^53"),
+                format!("{value} cannot be compared exactly; integers are limited to 2^53"),
             );
             return None;
         }
@@ -312,7 +312,7 @@ impl<'a> Compiler<'a> {
         if self.patterns > max {
             // Checking one may take milliseconds, so those beyond the limit are not.
             if before <= max {
-                let message = format!("a policy has at most {max} regular expressions");
+                let message = format!("a policy can have at most {max} regular expressions");
                 self.faults.push(at, message);
             }
             return sources;
@@ -338,7 +338,7 @@ impl<'a> Compiler<'a> {
         let (len, max) = (source.len(), self.limits.pattern_len_max);
         if len > max {
             return Err(format!(
-                "a regular expression has at most {max} bytes, not {len}"
+                "a regular expression must be at most {max} bytes, not {len}"
             ));
         }
         match Pattern::check(source) {

@@ -111,8 +111,8 @@ fn clash(
     }
     let message = || {
         format!(
-            "experiments of one layer bucket by one attribute, or they would not exclude each \
-             other; {:?} buckets by {attribute:?} in {}",
+            "experiments in a layer must bucket by the same attribute to be mutually exclusive; \
+             {:?} buckets by {attribute:?} in {}",
             theirs.key.as_str(),
             place()
         )

@@ -30,7 +30,7 @@ pub enum GraphFault {
         depth_max: usize,
     },
     /// Too many states are used.
-    #[error("{start} uses more than {CLOSURE_MAX} flags and segments, directly or not")]
+    #[error("{start} uses more than {CLOSURE_MAX} flags and segments, directly or indirectly")]
     TooMany {
         /// By this one.
         start: StateKey,

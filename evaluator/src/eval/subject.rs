@@ -195,7 +195,7 @@ impl Subject {
             };
             faults.push(
                 &At::ROOT,
-                format!("a subject has at most {max} attributes, not {found}{more}"),
+                format!("a subject can have at most {max} attributes, not {found}{more}"),
             );
             return faults.finish(None);
         }
@@ -208,7 +208,7 @@ impl Subject {
             let max = limits.context_len_max;
             faults.push(
                 &At::ROOT,
-                format!("a subject has at most {max} bytes, not {len}"),
+                format!("a subject must be at most {max} bytes, not {len}"),
             );
         }
         faults.finish(Some(subject))
@@ -233,7 +233,7 @@ impl Subject {
             if name == SUBJECT_KEY {
                 faults.push(
                     &at,
-                    "the subject key is given beside the attributes, not among them",
+                    "the subject key must be passed separately, not as an attribute",
                 );
             } else if let Some(fields) = value.as_object() {
                 // No rule can name anything longer.

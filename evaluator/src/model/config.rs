@@ -195,7 +195,7 @@ impl FlagConfig {
         let root = At::ROOT;
         let variants = root.key("variants");
         if self.variants.is_empty() {
-            faults.push(&variants, "a flag has at least one variant");
+            faults.push(&variants, "a flag must have at least one variant");
         }
         for (name, value) in &self.variants {
             let at = variants.key(name);
@@ -246,7 +246,7 @@ impl FlagConfig {
             let (value, max) = (fault::canonical(value), limits.variant_value_len_max);
             if value.len() > max {
                 let len = value.len();
-                let message = format!("the value of a variant has at most {max} bytes, not {len}");
+                let message = format!("a variant value must be at most {max} bytes, not {len}");
                 faults.push(&at.key(name), message);
             }
             variants.push((name.as_str(), value));
@@ -403,12 +403,12 @@ impl Application {
             let tag = fault::string(value, at, faults)?;
             check_name(&tag, "a tag", at, faults);
             if !seen.insert(tag.clone()) {
-                faults.push(at, format!("{tag:?} is given twice"));
+                faults.push(at, format!("duplicate tag {tag:?}"));
             }
             Some(tag)
         });
         if value["tags"] == Value::Array(Vec::new()) {
-            faults.push(&at, "name at least one tag");
+            faults.push(&at, "at least one tag is required");
         }
         Some(Application {
             key: key.clone(),
@@ -427,7 +427,7 @@ impl Application {
 /// assert_eq!(limits.check(r#"{"rules": 0}"#).unwrap_err()[0].pointer, "/rules");
 ///
 /// let refusal = "colours".parse::<Setting>().unwrap_err();
-/// assert_eq!(refusal.to_string(), "there is no setting \"colours\"; there is: limits, history");
+/// assert_eq!(refusal.to_string(), "unknown setting \"colours\"; allowed: limits, history");
 /// # Ok::<(), pennon_evaluator::UnknownSetting>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -481,7 +481,7 @@ impl FromStr for Setting {
 
 /// A name that no setting has.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("there is no setting {name:?}; there is: {}", Setting::ALL.map(Setting::as_str).join(", "))]
+#[error("unknown setting {name:?}; allowed: {}", Setting::ALL.map(Setting::as_str).join(", "))]
 pub struct UnknownSetting {
     name: String,
 }
@@ -494,7 +494,7 @@ pub(crate) fn check_name(name: &str, what: &str, at: &At<'_>, faults: &mut Fault
         let len = name.len();
         faults.push(
             at,
-            format!("{what} has at most {KEY_LEN_MAX} bytes, this one has {len}"),
+            format!("{what} must be at most {KEY_LEN_MAX} bytes, not {len}"),
         );
     } else if name.chars().any(char::is_control) {
         faults.push(at, format!("{what} must not have control characters"));
@@ -505,7 +505,7 @@ pub(crate) fn check_same_key(fields: &Fields<'_>, key: &str, faults: &mut Faults
     if let Some(given) = fields.string("key", faults)
         && given != key
     {
-        let message = format!("must be {key:?}, the key it is written under, not {given:?}");
+        let message = format!("must match the object's key {key:?}, not {given:?}");
         faults.push(&fields.at.key("key"), message);
     }
 }
@@ -517,7 +517,7 @@ fn read_type(fields: &Fields<'_>, faults: &mut Faults) -> Option<ValueType> {
         let offer = fault::offer(&word, &ValueType::WORDS);
         faults.push(
             &fields.at.key("type"),
-            format!("there is no type {word:?}; {offer}"),
+            format!("unknown type {word:?}; {offer}"),
         );
     }
     found
@@ -545,7 +545,7 @@ fn read_on_stale(fields: &Fields<'_>, faults: &mut Faults) -> OnStale {
             let offer = fault::offer(word, &["serve", "default"]);
             faults.push(
                 &fields.at.key("on_stale"),
-                format!("there is no {word:?}; {offer}"),
+                format!("unknown value {word:?}; {offer}"),
             );
             OnStale::Serve
         }

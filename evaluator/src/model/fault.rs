@@ -129,7 +129,7 @@ impl Faults {
     pub(crate) fn finish<T>(mut self, value: Option<T>) -> Result<T, Vec<Fault>> {
         if self.unlisted > 0 {
             self.list
-                .push(Fault::new("", format!("and {} more faults", self.unlisted)));
+                .push(Fault::new("", format!("and {} more errors", self.unlisted)));
         }
         match value {
             Some(value) if self.list.is_empty() => Ok(value),
@@ -164,7 +164,7 @@ pub fn compact(text: &str) -> Result<String, Vec<Fault>> {
 
 fn read<'a, T: Deserialize<'a>>(text: &'a str) -> Result<T, Vec<Fault>> {
     serde_json::from_str(text)
-        .map_err(|error| vec![Fault::new("", format!("this is not JSON: {error}"))])
+        .map_err(|error| vec![Fault::new("", format!("invalid JSON: {error}"))])
 }
 
 /// Writes JSON with sorted names and no space: equal values give equal text.
@@ -207,7 +207,7 @@ impl<'a> Fields<'a> {
             return None;
         };
         for name in map.keys().filter(|name| !known.contains(&name.as_str())) {
-            let message = || format!("there is no field {name:?}; {}", offer(name, known));
+            let message = || format!("unknown field {name:?}; {}", offer(name, known));
             faults.push_with(&at.key(name), message);
         }
         Some(Fields { map, at })
@@ -404,6 +404,6 @@ mod tests {
         }
         let list = faults.finish(Some(())).unwrap_err();
         assert_eq!(list.len(), FAULTS_MAX + 1);
-        assert_eq!(list[FAULTS_MAX].message, "and 900 more faults");
+        assert_eq!(list[FAULTS_MAX].message, "and 900 more errors");
     }
 }

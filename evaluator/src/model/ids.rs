@@ -94,7 +94,7 @@ impl<'de> Deserialize<'de> for Version {
 
 /// Something that should be a version is not a whole number from 0 to 2^53 - 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a version is a whole number from 0 to 9007199254740991")]
+#[error("a version must be an integer from 0 to 9007199254740991")]
 pub struct VersionError;
 
 /// What is wrong with a key.
@@ -104,15 +104,13 @@ pub enum KeyError {
     #[error("a key must not be empty")]
     Empty,
     /// The key has more than [`KEY_LEN_MAX`] bytes.
-    #[error("a key has at most {KEY_LEN_MAX} bytes, this one has {len}")]
+    #[error("a key must be at most {KEY_LEN_MAX} bytes, not {len}")]
     TooLong {
         /// Its length in bytes.
         len: usize,
     },
     /// The key has a character that keys do not have.
-    #[error(
-        "a key is made of A-Z a-z 0-9 . _ : / and -, this one has {found:?} at byte {position}"
-    )]
+    #[error("a key may contain only A-Z a-z 0-9 . _ : / and -; found {found:?} at byte {position}")]
     Character {
         /// The first such character.
         found: char,

@@ -86,35 +86,33 @@ const fn row(name: &'static str, about: &'static str, place: fn(&mut Limits) -> 
 
 /// The fields of the setting, once.
 static ROWS: [Row; 14] = [
-    row("flags", "flags of the cluster", |l| &mut l.flags_max),
-    row("environments", "environments of the cluster", |l| {
+    row("flags", "flags per cluster", |l| &mut l.flags_max),
+    row("environments", "environments per cluster", |l| {
         &mut l.environments_max
     }),
-    row("variants", "variants of a flag", |l| &mut l.variants_max),
+    row("variants", "variants per flag", |l| &mut l.variants_max),
     row(
         "variant_value_bytes",
-        "bytes of the value of a variant, as compact JSON",
+        "bytes per variant value, as compact JSON",
         |l| &mut l.variant_value_len_max,
     ),
-    row("rules", "rules of a policy or segment", |l| {
-        &mut l.rules_max
-    }),
-    row("clauses", "clauses of a rule", |l| &mut l.clauses_max),
-    row("values", "values of a clause", |l| &mut l.values_max),
+    row("rules", "rules per policy or segment", |l| &mut l.rules_max),
+    row("clauses", "clauses per rule", |l| &mut l.clauses_max),
+    row("values", "values per clause", |l| &mut l.values_max),
     row(
         "patterns",
-        "regular expressions of a policy or segment",
+        "regular expressions per policy or segment",
         |l| &mut l.patterns_max,
     ),
-    row("pattern_bytes", "bytes of a regular expression", |l| {
+    row("pattern_bytes", "bytes per regular expression", |l| {
         &mut l.pattern_len_max
     }),
     row(
         "pattern_steps",
-        "steps that building all regular expressions of a policy or segment takes, some 10 ns each",
+        "regular expression build steps per policy or segment, about 10 ns each",
         |l| &mut l.pattern_steps_max,
     ),
-    row("weights", "weights of a rollout", |l| &mut l.weights_max),
+    row("weights", "weights per rollout", |l| &mut l.weights_max),
     row(
         "subjects",
         "subjects that a flag targets, that a segment includes, or that it excludes",
@@ -122,12 +120,12 @@ static ROWS: [Row; 14] = [
     ),
     row(
         "attributes",
-        "attributes of a subject that a node evaluates",
+        "attributes per subject evaluated on a node",
         |l| &mut l.attributes_max,
     ),
     row(
         "context_bytes",
-        "bytes of such a subject: its key, and the names and values of its attributes",
+        "bytes per subject evaluated on a node: key, attribute names and values",
         |l| &mut l.context_len_max,
     ),
 ];
@@ -311,9 +309,9 @@ mod tests {
         let unknown = refused(&json!({ "clauzes": 5, "x": 1, "values": "7" }));
         assert_eq!(
             unknown[0],
-            "/clauzes: there is no field \"clauzes\"; did you mean \"clauses\"?"
+            "/clauzes: unknown field \"clauzes\"; did you mean \"clauses\"?"
         );
-        assert!(unknown[1].starts_with("/x: there is no field \"x\"; allowed: \"flags\""));
+        assert!(unknown[1].starts_with("/x: unknown field \"x\"; allowed: \"flags\""));
         assert_eq!(
             unknown[2],
             "/values: must be a whole number from 1 to 1000000, not a string"

@@ -398,11 +398,11 @@ fn read_serve(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Serve> 
         (Some(value), None) => fault::string(value, &at.key("variant"), faults).map(Serve::Variant),
         (None, Some(value)) => read_rollout(value, &at.key("rollout"), faults).map(Serve::Rollout),
         (Some(_), Some(_)) => {
-            faults.push(at, "give either \"variant\" or \"rollout\", not both");
+            faults.push(at, "specify either \"variant\" or \"rollout\", not both");
             None
         }
         (None, None) => {
-            faults.push(at, "give either \"variant\" or \"rollout\"");
+            faults.push(at, "specify either \"variant\" or \"rollout\"");
             None
         }
     }
@@ -525,7 +525,7 @@ fn read_algorithm(fields: &Fields<'_>, faults: &mut Faults) -> Option<Algorithm>
     match fields.string("algorithm", faults).as_deref() {
         None | Some("murmur3-v1") => Some(Algorithm::Murmur3V1),
         Some(word) => {
-            let message = format!("there is no algorithm {word:?}; allowed: \"murmur3-v1\"");
+            let message = format!("unknown algorithm {word:?}; allowed: \"murmur3-v1\"");
             faults.push(&fields.at.key("algorithm"), message);
             None
         }
@@ -558,7 +558,7 @@ fn read_op(fields: &Fields<'_>, faults: &mut Faults) -> Option<Op> {
     if found.is_none() {
         faults.push_with(&fields.at.key("op"), || {
             let known = Op::ALL.map(Op::as_str);
-            format!("there is no op {word:?}; {}", fault::offer(&word, &known))
+            format!("unknown operator {word:?}; {}", fault::offer(&word, &known))
         });
     }
     found

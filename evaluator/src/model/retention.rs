@@ -31,9 +31,9 @@ impl Default for Retention {
 const FIELDS: [(&str, &str); 3] = [
     (
         "per_object",
-        "newest changes of an object; by default more, up to 16 MiB",
+        "changes retained per object; the default retains more, up to 16 MiB",
     ),
-    ("total", "newest changes of all objects that are kept"),
+    ("total", "changes retained across all objects"),
     ("days", "days that a change is kept, by the leader's clock"),
 ];
 

@@ -81,7 +81,7 @@ pub struct TokenId(Arc<str>);
 
 /// A text that is no [`TokenId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the id of a token has 8 to 64 characters, a to z and 0 to 9")]
+#[error("a token id must have 8 to 64 characters from a-z and 0-9")]
 pub struct TokenIdError;
 
 impl TokenId {
@@ -273,7 +273,7 @@ impl Token {
             let kind = TokenKind::from_word(&word);
             if kind.is_none() {
                 let offer = fault::offer(&word, &TokenKind::ALL.map(TokenKind::as_str));
-                let message = format!("there is no kind of token {word:?}; {offer}");
+                let message = format!("unknown token kind {word:?}; {offer}");
                 faults.push(&root.key("kind"), message);
             }
             kind
@@ -281,8 +281,7 @@ impl Token {
         let hash = fields.required_string("sha256", faults).and_then(|hex| {
             let hash = SecretHash::parse(&hex);
             if hash.is_none() {
-                let message =
-                    "must be the SHA-256 of the whole token: 64 hex digits, small letters";
+                let message = "must be the SHA-256 of the whole token: 64 lowercase hex digits";
                 faults.push(&root.key("sha256"), message);
             }
             hash
@@ -308,11 +307,13 @@ fn read_environments(
     let every = names == [EVERYWHERE];
     let wrong = match (kind, names.len()) {
         (TokenKind::Admin, 0) => return Some(Environments::Every),
-        (TokenKind::Admin, _) => "an admin token is for everything; leave this out",
+        (TokenKind::Admin, _) => "an admin token applies to all environments; omit this field",
         (TokenKind::Writer, _) if every => return Some(Environments::Every),
-        (TokenKind::Writer, 0) => "name the environments that it writes in, or \"*\" for all",
+        (TokenKind::Writer, 0) => {
+            "list the environments that the token can write to, or \"*\" for all"
+        }
         (TokenKind::Server | TokenKind::Browser, count) if count != 1 || every => {
-            "name the one environment that it is for"
+            "exactly one environment is required"
         }
         _ => "",
     };
@@ -331,7 +332,7 @@ fn read_environments(
     for (n, name) in names.iter().enumerate().take(Token::ENVIRONMENTS_MAX) {
         match EnvironmentKey::try_from(name.as_str()) {
             Ok(key) if these.contains(&key) => {
-                faults.push(&at.index(n), format!("{name:?} is given twice"));
+                faults.push(&at.index(n), format!("duplicate environment {name:?}"));
             }
             Ok(key) => these.push(key),
             Err(why) => faults.push(&at.index(n), why.to_string()),

@@ -48,7 +48,7 @@ const TOGETHER_LEN_MAX: usize = 4 * PATTERN_LEN_MAX;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PatternFault {
     /// Not the syntax of the crate `regex`.
-    #[error("the pattern cannot be read at character {at}: {message}")]
+    #[error("invalid pattern at character {at}: {message}")]
     Syntax {
         /// What the parser says, one line.
         message: String,
@@ -62,8 +62,8 @@ pub(crate) enum PatternFault {
     WordBoundary,
     /// Building it would go beyond [`Bounds`].
     #[error(
-        "the pattern needs too large an automaton; shorten what is repeated a given number of times, \
-         give fewer alternatives, or begin with `^`"
+        "the pattern is too complex; reduce repetition counts, use fewer alternatives, or begin \
+         with `^`"
     )]
     TooLarge,
 }
@@ -300,31 +300,28 @@ mod tests {
     #[test]
     fn faults_say_what_is_wrong_and_where() {
         let cases = [
-            (
-                "a(b",
-                "the pattern cannot be read at character 2: unclosed group",
-            ),
+            ("a(b", "invalid pattern at character 2: unclosed group"),
             (
                 "ü[z-a]",
-                "the pattern cannot be read at character 3: invalid character class range, \
+                "invalid pattern at character 3: invalid character class range, \
                  the start must be <= the end",
             ),
             (
                 "a\n*b\n(?=c)",
-                "the pattern cannot be read at character 6: \
+                "invalid pattern at character 6: \
                  look-around, including look-ahead and look-behind, is not supported",
             ),
             (
                 r"(a)\1",
-                "the pattern cannot be read at character 4: backreferences are not supported",
+                "invalid pattern at character 4: backreferences are not supported",
             ),
             (
                 r"\p{Klingon}",
-                "the pattern cannot be read at character 1: Unicode property not found",
+                "invalid pattern at character 1: Unicode property not found",
             ),
             (
                 r"a(?-u:\xFF)",
-                "the pattern cannot be read at character 7: pattern can match invalid UTF-8",
+                "invalid pattern at character 7: pattern can match invalid UTF-8",
             ),
             (
                 r"\bfoo\b",
@@ -332,8 +329,8 @@ mod tests {
             ),
             (
                 r"[01]*1[01]{20}",
-                "the pattern needs too large an automaton; shorten what is repeated a given number \
-                 of times, give fewer alternatives, or begin with `^`",
+                "the pattern is too complex; reduce repetition counts, use fewer alternatives, or \
+                 begin with `^`",
             ),
         ];
         for (source, message) in cases {

@@ -362,7 +362,7 @@ pub enum FrameError {
         len_max: u32,
     },
     /// The bytes were damaged on their way.
-    #[error("the crc of the frame should be {expected:08x} but is {computed:08x}")]
+    #[error("frame crc mismatch: expected {expected:08x}, computed {computed:08x}")]
     Crc {
         /// The crc field.
         expected: u32,
@@ -370,13 +370,13 @@ pub enum FrameError {
         computed: u32,
     },
     /// Written in a format that this release does not read.
-    #[error("frame format {found} is not one that this release reads")]
+    #[error("unsupported frame format {found}")]
     Format {
         /// The format byte.
         found: u8,
     },
     /// The kind in the header is not that of the body.
-    #[error("the frame says it is of kind {header} but holds kind {body}")]
+    #[error("frame kind mismatch: header {header}, body {body}")]
     Kind {
         /// The kind byte.
         header: u8,

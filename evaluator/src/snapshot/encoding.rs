@@ -47,16 +47,16 @@ const PATTERN_STEPS_MAX: usize = 2 * Limits::GREATEST.pattern_steps_max;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// There is no byte at all.
-    #[error("there are no bytes")]
+    #[error("the input is empty")]
     Empty,
     /// Written in a format that this release does not read.
-    #[error("format {found} is not one that this release reads")]
+    #[error("unsupported format {found}")]
     Format {
         /// The format byte.
         found: u8,
     },
     /// More than [`STATE_LEN_MAX`] bytes.
-    #[error("{len} bytes are more than the {STATE_LEN_MAX} allowed")]
+    #[error("{len} bytes exceed the limit of {STATE_LEN_MAX}")]
     TooLong {
         /// How many there are.
         len: usize,
@@ -208,7 +208,7 @@ impl<'de> Deserialize<'de> for EncodedState {
         let Parts { key, bytes, hash } = Parts::deserialize(deserializer)?;
         match peek(&bytes) {
             Ok(found) if found == key => Ok(EncodedState { key, bytes, hash }),
-            Ok(_) => Err(serde::de::Error::custom("the state is of another key")),
+            Ok(_) => Err(serde::de::Error::custom("the state has a different key")),
             Err(error) => Err(serde::de::Error::custom(error)),
         }
     }
@@ -232,7 +232,7 @@ fn peek(bytes: &[u8]) -> Result<StateKey, DecodeError> {
         return Err(DecodeError::Format { found: *format });
     }
     let short = || DecodeError::Malformed {
-        message: "the bytes end before the key does".into(),
+        message: "the key is truncated".into(),
     };
     let (tag, body) = body.split_first_chunk::<4>().ok_or_else(short)?;
     let (len, body) = body.split_first_chunk::<8>().ok_or_else(short)?;
@@ -253,7 +253,7 @@ fn peek(bytes: &[u8]) -> Result<StateKey, DecodeError> {
     }
     let key = std::str::from_utf8(body.get(..len).ok_or_else(short)?).map_err(|_| {
         DecodeError::Invalid {
-            what: "a key is not text",
+            what: "a key is not valid UTF-8",
         }
     })?;
     StateKey::new(kind, key).map_err(|error| DecodeError::Malformed {

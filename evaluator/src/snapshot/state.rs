@@ -437,7 +437,7 @@ impl<'de> Deserialize<'de> for Number {
         match Number::new(value) {
             Some(number) if number.0.to_bits() == value.to_bits() => Ok(number),
             _ => Err(serde::de::Error::custom(
-                "a number must be finite, and zero positive",
+                "a number must be finite and not negative zero",
             )),
         }
     }

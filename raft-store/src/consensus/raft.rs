@@ -361,7 +361,7 @@ impl Raft {
             .await;
         reached
             .map(|view| view.clone())
-            .map_err(|_| ReadError::Stopped("the state machine is gone".into()))
+            .map_err(|_| ReadError::Stopped("the state machine has stopped".into()))
     }
 
     /// The history. Holds everything that a view taken before a read holds, as far as it is kept.
@@ -467,7 +467,7 @@ impl Raft {
         let mut statuses = self.statuses.clone();
         match statuses.wait_for(|status| status.fatal.is_some()).await {
             Ok(status) => status.fatal.clone().unwrap_or_default(),
-            Err(_) => "the raft core is gone".into(),
+            Err(_) => "the raft core has stopped".into(),
         }
     }
 
@@ -535,7 +535,7 @@ impl Raft {
             && !self.has_room(len) // Before the disk is asked, which takes longer.
             && self.is_short_of_space();
         match refused {
-            true => Err("the disk of this node is full; it takes no changes".into()),
+            true => Err("the disk of this node is full; writes are rejected".into()),
             false => Ok(()),
         }
     }
@@ -586,7 +586,7 @@ impl Raft {
             return Ok(SnapshotReply::More);
         }
         let Some(whole) = slot.take() else {
-            return Err("no snapshot is on its way".into());
+            return Err("no snapshot transfer is in progress".into());
         };
         let shared = self.shared.clone();
         let cluster = self.cluster;

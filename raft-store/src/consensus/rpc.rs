@@ -112,7 +112,7 @@ pub enum CallError {
     #[error("unreachable: {0}")]
     Unreachable(String),
     /// No answer before the deadline.
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Timeout(Duration),
     /// An answer that is no answer.
     #[error("refused: {0}")]
@@ -312,12 +312,12 @@ impl Peer {
                     return Ok(SnapshotResponse::new(vote));
                 }
                 Ok(SnapshotReply::More) if chunk.last => {
-                    return Err(CallError::Refused("no answer to the last chunk".into()));
+                    return Err(CallError::Refused("no response to the last chunk".into()));
                 }
                 Ok(SnapshotReply::More) => offset = Some(end),
                 Ok(SnapshotReply::At(there)) if there < length => offset = Some(there),
                 Ok(SnapshotReply::At(there)) => {
-                    let text = format!("it has {there} bytes of a snapshot of {length}");
+                    let text = format!("the peer has {there} of {length} snapshot bytes");
                     return Err(CallError::Refused(text));
                 }
                 // A release that cannot be asked is sent everything.
@@ -327,7 +327,7 @@ impl Peer {
                     return Err(why);
                 }
                 Err(why) => {
-                    tracing::info!(version, to, %why, "a snapshot waits for the link");
+                    tracing::info!(version, to, %why, "snapshot transfer is waiting for the connection");
                     tokio::time::sleep(SNAPSHOT_PAUSE).await;
                     offset = None;
                     continue;

@@ -341,7 +341,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         {
             tracing::warn!(
                 version = snapshot.version,
-                "the snapshot is damaged: another one is made"
+                "the snapshot is damaged; creating a new one"
             );
             let mut builder = self.get_snapshot_builder().await;
             tokio::spawn(async move {

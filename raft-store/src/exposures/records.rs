@@ -91,7 +91,7 @@ pub(super) fn read(shelf: &Shelf, book: &mut Book) -> io::Result<Option<Meta>> {
     each(shelf, OLD, 0, &mut |key, value| {
         let (counted, count): (Counted, u64) = decode(value)?;
         if key[1..] != counted.hash().to_be_bytes() {
-            return Err(damaged("a count is in another's place"));
+            return Err(damaged("a count is stored under the wrong key"));
         }
         records += 1;
         book.put_old(counted, count);
@@ -106,7 +106,7 @@ pub(super) fn read(shelf: &Shelf, book: &mut Book) -> io::Result<Option<Meta>> {
     let mut end = 0;
     chunks(shelf, 0, &mut |chunk| {
         if chunk.first < end {
-            return Err(damaged("two events have one number"));
+            return Err(damaged("two events have the same sequence number"));
         }
         records += 1;
         end = chunk.end();
@@ -114,7 +114,7 @@ pub(super) fn read(shelf: &Shelf, book: &mut Book) -> io::Result<Option<Meta>> {
         Ok(true)
     })?;
     match &meta {
-        None if records > 0 => Err(damaged("there are records, but not what goes with them")),
+        None if records > 0 => Err(damaged("records exist but their metadata is missing")),
         Some(meta) if end > meta.next => Err(damaged("there are more events than were written")),
         _ => Ok(meta),
     }
@@ -130,7 +130,7 @@ pub(super) fn chunks(
     each(shelf, CHUNK, first, &mut |at, value| {
         let chunk: Chunk = decode(value)?;
         if at != key(CHUNK, chunk.first) {
-            return Err(damaged("a chunk is in another's place"));
+            return Err(damaged("a chunk is stored under the wrong key"));
         }
         match chunk.end() <= from {
             true => Ok(true),

@@ -167,7 +167,7 @@ impl Shelf {
             }
         };
         let Some(last) = state.files.get_mut(&number) else {
-            return Err(damaged("the last file is gone")); // It was found or made just now.
+            return Err(damaged("the last file is missing")); // It was found or made just now.
         };
         last.file.write_at(&bytes, last.len)?;
         last.file.sync_data()?;
@@ -295,7 +295,7 @@ impl Value {
         let mut bytes = vec![0; self.place.len as usize];
         match read_fully(&*self.file, &mut bytes, self.place.at)? {
             len if len == bytes.len() => Ok(bytes),
-            _ => Err(damaged("a file of exposures became shorter")),
+            _ => Err(damaged("an exposure file was truncated")),
         }
     }
 }

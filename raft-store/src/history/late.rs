@@ -104,7 +104,7 @@ impl LateHistory {
                 return Err(closed());
             }
             if let Some(why) = &waiting.hindered {
-                let text = format!("the history is opened as soon as that can be: {why}");
+                let text = format!("the history is temporarily unavailable: {why}");
                 return Err(io::Error::new(io::ErrorKind::StorageFull, text));
             }
             waiting = self.shared.wait(waiting);
@@ -146,7 +146,7 @@ impl Shared {
         let history = match opened {
             Ok(history) => history,
             Err(why) => {
-                tracing::error!(why, "history: it cannot be opened");
+                tracing::error!(why, "history: failed to open");
                 let mut waiting = self.lock();
                 waiting.failed = Some(why);
                 waiting.entries = VecDeque::new();

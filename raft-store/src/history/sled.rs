@@ -251,7 +251,7 @@ impl History for SledHistory {
     ) -> io::Result<()> {
         // What waits for space is older than the records, or comes again.
         if let Err(error) = self.shared.settle() {
-            tracing::debug!(%error, "history: refilled before all of it was written");
+            tracing::debug!(%error, "history: refilled with writes still pending");
         }
         let mut slot = lock(&self.shared.writer);
         let old = slot.as_mut().ok_or_else(closed)?;
@@ -414,7 +414,7 @@ impl Shared {
         while queue.done < target {
             if queue.waits_for_space {
                 let text =
-                    "the disk is nearly full: the newest lines of the history are not written yet";
+                    "the disk is nearly full: the newest history records are not written yet";
                 return Err(io::Error::new(io::ErrorKind::StorageFull, text));
             }
             queue = self
@@ -549,17 +549,13 @@ impl Shared {
                 *write(&self.store) = Some(Arc::clone(&fresh.store));
                 *writer = fresh;
                 let after = disk_bytes(&writer.store.path);
-                tracing::info!(
-                    before,
-                    after,
-                    "history: written anew, it had outgrown what it holds"
-                );
+                tracing::info!(before, after, "history: store compacted");
                 if let Err(error) = discard_before(&writer.dir, writer.generation) {
                     tracing::warn!(%error, "history: the old store stays until the next start");
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "history: could not be written anew, it stays as it is")
+                tracing::warn!(%error, "history: compaction failed; keeping the current store")
             }
         }
     }

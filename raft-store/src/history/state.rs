@@ -80,7 +80,7 @@ fn patiently<T>(
             Err(why) if (is_out_of_files(&why) || is_full(&why)) && !space.has_ended() => {
                 tell(&why);
                 if !std::mem::replace(&mut told, true) {
-                    tracing::warn!(%why, "the history is opened as soon as files can be and the disk has space");
+                    tracing::warn!(%why, "history: waiting for file descriptors and disk space");
                 }
                 std::thread::sleep(pause);
             }

@@ -131,7 +131,7 @@ impl Store {
         };
         is_ours(&value)?;
         let id = unframe(OWNER_KEY, &value).and_then(|id| id.try_into().ok());
-        let id = id.ok_or_else(|| damaged("whose it is, is damaged".to_owned()))?;
+        let id = id.ok_or_else(|| damaged("the owner record is damaged".to_owned()))?;
         Ok(Some(ClusterId::new(u128::from_le_bytes(id))))
     }
 
@@ -140,7 +140,11 @@ impl Store {
         let db = self.db()?;
         let totals = match db.get(META_KEY).map_err(trouble)? {
             None if db.is_empty() => return Ok(Checked::default()),
-            None => return Err(damaged("records, but no totals".to_owned())),
+            None => {
+                return Err(damaged(
+                    "records exist but their totals are missing".to_owned(),
+                ));
+            }
             Some(value) => {
                 is_ours(&value)?;
                 unframe(META_KEY, &value).and_then(Totals::decode)
@@ -167,7 +171,7 @@ impl Store {
         }
         if found != totals {
             return Err(damaged(format!(
-                "the totals say {totals:?}, the records {found:?}"
+                "totals mismatch: stored {totals:?}, computed {found:?}"
             )));
         }
         *self.index_mut() = index;
@@ -364,7 +368,7 @@ pub(super) fn unframe<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
 fn is_ours(value: &[u8]) -> io::Result<()> {
     match value.first() {
         Some(format) if *format != FORMAT => Err(damaged(format!(
-            "it is of format {format}, this release writes {FORMAT}"
+            "the store has format {format}, this release writes {FORMAT}"
         ))),
         _ => Ok(()),
     }

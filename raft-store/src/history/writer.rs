@@ -75,7 +75,7 @@ impl Writer {
             let owner = store.owner()?;
             match (owner, cluster) {
                 (Some(owner), Some(cluster)) if owner != cluster => {
-                    let why = format!("it is of cluster {owner}, not of {cluster}");
+                    let why = format!("the store belongs to cluster {owner}, not {cluster}");
                     return Err(damaged(why));
                 }
                 _ => {}
@@ -451,7 +451,7 @@ fn oldest(
             (Some(Ok(a)), Some(b)) => a <= b,
             (Some(_), _) => true,
             (None, Some(_)) => false,
-            (None, None) => return Err(damaged("fewer records than their count says".to_owned())),
+            (None, None) => return Err(damaged("fewer records than the stored count".to_owned())),
         };
         let id = if take_stored {
             stored.next().transpose()?

@@ -80,8 +80,9 @@ pub struct Features {
 /// The cluster is at a level that this release does not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the cluster is at feature level {found}, and this release ({}) knows up to {known}: start this node with the \
-     release that the other members run; nothing in its data directory was changed",
+    "the cluster is at feature level {found}, but this release ({}) supports up to {known}: start \
+     this node with the release that the other members run; nothing in its data directory was \
+     changed",
     env!("CARGO_PKG_VERSION")
 )]
 pub struct TooOld {

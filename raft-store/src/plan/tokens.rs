@@ -50,11 +50,12 @@ pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Resu
     }
     let deleted = tokens().find(|write| write.value.is_none());
     let Some(deleted) = deleted else {
-        let message = "the first token is an admin's: make that before any other";
+        let message = "the first token must be an admin token";
         return Err(invalid(decided, first, Fault::new("/kind", message)));
     };
     let others = next.objects(ObjectKind::Token, None, None);
-    let users = others.map(|(id, _)| format!("{id}, which nobody could revoke without an admin's"));
+    let users =
+        others.map(|(id, _)| format!("{id}, which could not be revoked without an admin token"));
     Err(Refusal::InUse {
         object: deleted.object.clone(),
         users: users.collect(),
@@ -80,7 +81,7 @@ fn check_one(
             true => Ok(()),
             false => {
                 let message =
-                    "of a token only the description can change: revoke it and make another";
+                    "only the description of a token can change; revoke it and create a new one";
                 Err(invalid(decided, write, Fault::new("", message)))
             }
         };

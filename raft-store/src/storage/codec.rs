@@ -19,7 +19,7 @@ pub const BODY_LEN_MAX: usize = 256 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Unreadable {
     /// Fewer bytes than the header says.
-    #[error("cut off: {found} bytes where {expected} were announced")]
+    #[error("truncated: found {found} bytes, expected {expected}")]
     CutOff {
         /// Bytes there.
         found: usize,

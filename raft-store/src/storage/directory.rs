@@ -66,10 +66,10 @@ pub fn open(
     space: Space,
 ) -> Result<(SegmentLog, SnapshotStore), OpenError> {
     let Some(cluster) = identity.cluster else {
-        let found = "the node belongs to no cluster yet";
+        let found = "the node has not joined a cluster yet";
         return Err(OpenError::foreign(IDENTITY, found));
     };
-    let unsure = |e| OpenError::io(MANIFEST, "cannot look for it", e);
+    let unsure = |e| OpenError::io(MANIFEST, "cannot check whether it exists", e);
     if identity.log_begun && !disk.exists(MANIFEST).map_err(unsure)? {
         let found = "it is missing, and this node has had a log";
         return Err(OpenError::corrupt(MANIFEST, 0, found)); // I9
@@ -102,11 +102,11 @@ pub(crate) fn newest_snapshot(
     purged: Option<LogId>,
 ) -> Result<Option<SnapshotReader>, OpenError> {
     match (snapshots.newest(), purged) {
-        (Ok(None), Some(purged)) => Err(missing(purged, "there is none")),
+        (Ok(None), Some(purged)) => Err(missing(purged, "no snapshot exists")),
         (Ok(found), _) => Ok(found),
         (Err(SnapshotError::NoneWhole { complaints }), None) => {
             for complaint in &complaints {
-                tracing::warn!(%complaint, "a damaged snapshot is passed over: the log has everything");
+                tracing::warn!(%complaint, "skipping a damaged snapshot: the log covers its entries");
             }
             Ok(None)
         }
@@ -133,7 +133,7 @@ pub(crate) fn check_reach(applied: Option<LogId>, purged: Option<LogId>) -> Resu
             let reaches = applied.map_or("nothing".to_owned(), |applied| applied.to_string());
             Err(missing(
                 purged,
-                &format!("the newest whole one reaches {reaches}"),
+                &format!("the newest intact snapshot ends at {reaches}"),
             ))
         }
         _ => Ok(()),
@@ -151,6 +151,6 @@ pub(crate) fn not_loaded(reader: &SnapshotReader, why: &io::Error) -> OpenError 
 }
 
 fn missing(purged: LogId, found: &str) -> OpenError {
-    let found = format!("{found}, and the log goes on only after {purged}");
+    let found = format!("{found}, but the log starts after {purged}");
     OpenError::corrupt("snapshots", 0, found) // I9
 }

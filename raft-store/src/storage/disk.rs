@@ -197,7 +197,7 @@ pub trait DiskFile: Send + Sync {
 pub fn read_whole(file: &dyn DiskFile, len_max: u64) -> io::Result<Vec<u8>> {
     let len = file.len()?;
     if len > len_max {
-        let text = format!("the file is {len} bytes long, more than the {len_max} it can have");
+        let text = format!("the file is {len} bytes long, maximum {len_max}");
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
     let mut bytes = vec![0; usize::try_from(len).unwrap_or(usize::MAX)];

@@ -126,7 +126,7 @@ impl Identity {
         match (self.cluster, cluster) {
             (Some(stored), Some(ours)) if stored != ours => {
                 let found = format!(
-                    "the directory belongs to cluster {stored:032x}, and this node is of {ours:032x}"
+                    "the directory belongs to cluster {stored:032x}, but this node belongs to {ours:032x}"
                 );
                 Err(OpenError::foreign(FILE, found))
             }
@@ -139,7 +139,7 @@ fn encode(identity: &Identity) -> io::Result<Vec<u8>> {
     let name = identity.name.as_bytes();
     if name.is_empty() || name.len() > NAME_LEN_MAX {
         let text = format!(
-            "a node name has 1 to {NAME_LEN_MAX} bytes, this one has {}",
+            "a node name must be 1 to {NAME_LEN_MAX} bytes, not {}",
             name.len()
         );
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
@@ -167,29 +167,29 @@ fn encode(identity: &Identity) -> io::Result<Vec<u8>> {
 fn decode(bytes: &[u8]) -> Result<Identity, OpenError> {
     let damaged = |offset: usize, found: &str| OpenError::corrupt(FILE, offset as u64, found);
     let Some((body, crc)) = bytes.split_last_chunk::<CRC_LEN>() else {
-        return Err(damaged(bytes.len(), "the file ends too early"));
+        return Err(damaged(bytes.len(), "the file is truncated"));
     };
     if crc32fast::hash(body) != u32::from_le_bytes(*crc) {
-        return Err(damaged(
-            body.len(),
-            "the checksum does not fit the contents",
-        ));
+        return Err(damaged(body.len(), "checksum mismatch"));
     }
     let Some((fixed, name)) = body.split_first_chunk::<FIXED_LEN>() else {
-        return Err(damaged(bytes.len(), "the file ends too early"));
+        return Err(damaged(bytes.len(), "the file is truncated"));
     };
     if fixed[..4] != MAGIC {
-        return Err(damaged(0, "the file is not an identity"));
+        return Err(damaged(0, "not an identity file"));
     }
     if fixed[4] != FORMAT {
         return Err(OpenError::newer(
             FILE,
-            format!("format {}, and this release knows {FORMAT}", fixed[4]),
+            format!(
+                "unsupported format {}; this release supports {FORMAT}",
+                fixed[4]
+            ),
         ));
     }
     if fixed[32] > LOG_FORMAT {
         let found = format!(
-            "a Raft log of format {}, and this release knows {LOG_FORMAT}",
+            "unsupported Raft log format {}; this release supports {LOG_FORMAT}",
             fixed[32]
         );
         return Err(OpenError::newer(FILE, found));

@@ -75,7 +75,7 @@ pub enum SnapshotError {
         source: io::Error,
     },
     /// There are files, and not one is whole. Never to be taken for "no snapshot".
-    #[error("no snapshot is whole: {}", list(.complaints))]
+    #[error("no intact snapshot: {}", list(.complaints))]
     NoneWhole {
         /// What is wrong with each, newest first.
         complaints: Vec<SnapshotError>,
@@ -251,7 +251,7 @@ impl SnapshotStore {
             SnapshotReader::open(self.shared.disk.as_ref(), path_of(version)).and_then(|reader| {
                 let wrong = reader.version != version;
                 if wrong {
-                    Err(reader.damaged(9, "the version is not that of the file's name"))
+                    Err(reader.damaged(9, "the version does not match the file name"))
                 } else {
                     Ok(reader)
                 }
@@ -640,7 +640,7 @@ fn length_u32(length: usize, length_max: usize, what: &str) -> io::Result<u32> {
         Ok(fits) if length <= length_max => Ok(fits),
         _ => {
             let text =
-                format!("a snapshot {what} of {length} bytes, where {length_max} is the most");
+                format!("a snapshot {what} of {length} bytes exceeds the limit of {length_max}");
             Err(io::Error::new(io::ErrorKind::InvalidInput, text))
         }
     }

@@ -190,7 +190,7 @@ fn conflict(prev: Option<RaftLogId>) -> Answer {
     match prev {
         Some(prev) => Ok(Err(StreamAppendError::Conflict(prev))),
         None => {
-            let text = "it misses what comes before the first entry".to_owned();
+            let text = "the follower is missing preceding entries".to_owned();
             Err(RPCError::Network(NetworkError::new(&CallError::Refused(
                 text,
             ))))

@@ -126,7 +126,7 @@ impl Space {
         match self.is_at_floor() {
             true => Err(io::Error::new(
                 io::ErrorKind::StorageFull,
-                "the disk is nearly full, and the rest is kept for the log",
+                "the disk is nearly full; the remaining space is reserved for the log",
             )),
             false => Ok(()),
         }

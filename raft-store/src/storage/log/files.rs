@@ -28,7 +28,7 @@ pub(crate) fn with_files<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Resu
         match open() {
             Err(why) if is_out_of_files(&why) => {
                 if !std::mem::replace(&mut told, true) {
-                    tracing::warn!(%why, "the log waits until files can be opened");
+                    tracing::warn!(%why, "the log is waiting for file descriptors");
                 }
                 std::thread::sleep(FILES_PAUSE);
             }

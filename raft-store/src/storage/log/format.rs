@@ -100,9 +100,7 @@ impl SegmentHeader {
             return Err(Flaw::Unreadable("the file ends inside the segment header"));
         };
         if crc32fast::hash(&bytes[..124]) != u32_at(bytes, 124) {
-            return Err(Flaw::Unreadable(
-                "the segment header does not fit its checksum",
-            ));
+            return Err(Flaw::Unreadable("segment header checksum mismatch"));
         }
         if bytes[..8] != SEGMENT_MAGIC {
             return Err(Flaw::Unreadable("this is not a segment header"));
@@ -175,9 +173,7 @@ impl BatchHeader {
         }
         let crc = header_crc(bytes, place);
         if crc != u32_at(bytes, 44) {
-            return Err(Flaw::Unreadable(
-                "the batch header does not fit its checksum",
-            ));
+            return Err(Flaw::Unreadable("batch header checksum mismatch"));
         }
         if bytes[4] != LOG_FORMAT {
             return Err(Flaw::Newer(bytes[4]));
@@ -271,9 +267,7 @@ fn record(bytes: &[u8]) -> Result<(Record<'_>, usize), Flaw> {
         KIND_PURGE => Record::PurgeUpto(id),
         KIND_COMMITTED => Record::Committed(optional),
         kind => {
-            return Err(Flaw::Inconsistent(format!(
-                "a record of kind {kind}, which does not exist"
-            )));
+            return Err(Flaw::Inconsistent(format!("unknown record kind {kind}")));
         }
     };
     Ok((record, RECORD_HEADER_LEN + len))

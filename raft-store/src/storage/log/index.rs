@@ -167,7 +167,7 @@ impl Index {
         let floor_end = self.floor.map_or(0, |floor| floor.index + 1);
         if end < floor_end {
             return Err(format!(
-                "cannot cut the log back to {kept:?}: it is purged up to {:?}",
+                "cannot truncate the log to {kept:?}: it is purged up to {:?}",
                 self.floor
             ));
         }
@@ -176,7 +176,7 @@ impl Index {
         }
         if end < self.first && kept.is_some() {
             return Err(format!(
-                "cannot cut the log back to {kept:?}: it begins at index {}",
+                "cannot truncate the log to {kept:?}: it begins at index {}",
                 self.first
             ));
         }

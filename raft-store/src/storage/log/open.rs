@@ -45,10 +45,10 @@ pub(crate) fn open(
 ) -> Result<Opened, OpenError> {
     let opened = match try_open(disk, options, identity) {
         Err(refusal) if refusal.is_disk_full() && disk.exists(RESERVE).unwrap_or(false) => {
-            tracing::warn!(%refusal, "the disk is full: giving up the reserve file");
+            tracing::warn!(%refusal, "the disk is full: releasing the reserve file");
             disk.remove(RESERVE)
                 .and_then(|()| disk.sync_dir(LOG_DIR))
-                .map_err(|e| OpenError::io(RESERVE, "cannot give it up", e))?;
+                .map_err(|e| OpenError::io(RESERVE, "cannot release the reserve file", e))?;
             return try_open(disk, options, identity);
         }
         opened => opened?,
@@ -259,10 +259,10 @@ fn settle(
     ) = slots;
     votes
         .save(words)
-        .map_err(|e| OpenError::io(HARD_DIR, "cannot store what was found", e))?;
+        .map_err(|e| OpenError::io(HARD_DIR, "cannot store the recovered state", e))?;
     let files = Arc::new(Files::new(disk.clone()));
     drop_purged(&**disk, &files, &mut manifest, &mut stream)
-        .map_err(|e| OpenError::io(MANIFEST, "cannot store what was found", e))?;
+        .map_err(|e| OpenError::io(MANIFEST, "cannot store the recovered state", e))?;
     for dir in [LOG_DIR, HARD_DIR] {
         disk.sync_dir(dir)
             .map_err(|e| OpenError::io(dir, "cannot sync", e))?;
@@ -304,7 +304,7 @@ fn keep(disk: &dyn Disk, whole: &Whole) -> Result<(), OpenError> {
     let path = segment_path(active.number);
     let io_error = |e| OpenError::io(path.as_str(), "cannot make the log durable", e);
     if let Some(found) = end.torn {
-        tracing::warn!(file = %path, offset = active.end, found, "cutting a batch that was never acknowledged");
+        tracing::warn!(file = %path, offset = active.end, found, "discarding a batch that was never acknowledged");
         zero(&*active.file, active.end, active.length).map_err(io_error)?;
     }
     rewrite(active, end.last_batch).map_err(io_error)?;

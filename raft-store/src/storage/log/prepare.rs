@@ -279,7 +279,7 @@ impl Desk {
                 Work::Waiting { number, starved }
             }
             Err(error) if is_out_of_files(&error) => {
-                tracing::debug!(%error, "no file for the next segment of the log");
+                tracing::debug!(%error, "no file descriptor for the next log segment");
                 let starved = false;
                 Work::Waiting { number, starved }
             }

@@ -133,7 +133,7 @@ impl Replay {
         }
         if let Some((later, sequence)) = self.later_batch(number, offset, bytes) {
             let found = format!(
-                "{flaw}, and batch {sequence} follows at offset {later}: what stood here was durable"
+                "{flaw}, and batch {sequence} follows at offset {later}: the damaged data was durable"
             );
             return Err(corrupt(found));
         }
@@ -168,7 +168,7 @@ impl Replay {
         }
         if header.length != bytes.len() as u64 {
             let found = format!(
-                "the segment is {} bytes long and was made with {}",
+                "the segment is {} bytes long, expected {}",
                 bytes.len(),
                 header.length
             );
@@ -228,7 +228,7 @@ impl Replay {
         let stream = &self.stream;
         if header.sequence != stream.sequence + 1 || header.previous_crc != stream.chain {
             let found = format!(
-                "batch {} stands where batch {} should",
+                "found batch {}, expected batch {}",
                 header.sequence,
                 stream.sequence + 1
             );
@@ -236,7 +236,7 @@ impl Replay {
         }
         if header.first_index != next_index(stream.last) {
             let found = format!(
-                "a batch at index {} where {} comes next",
+                "found a batch at index {}, expected index {}",
                 header.first_index,
                 next_index(stream.last)
             );
@@ -252,7 +252,7 @@ impl Replay {
             ))));
         };
         if crc32fast::hash(body) != header.body_crc {
-            return Ok(Err("the batch does not fit its checksum"));
+            return Ok(Err("batch checksum mismatch"));
         }
         let body_at = offset + BATCH_HEADER_LEN as u64;
         for (record, at) in records(body, header.count).map_err(|flaw| refuse(why(flaw)))? {
@@ -381,9 +381,7 @@ fn why(flaw: Flaw) -> Why {
     match flaw {
         Flaw::Unreadable(found) => Why::Corrupt(found.to_owned()),
         Flaw::Inconsistent(found) => Why::Corrupt(found),
-        Flaw::Newer(format) => Why::Newer(format!(
-            "log format {format}, and this release does not know it"
-        )),
+        Flaw::Newer(format) => Why::Newer(format!("unsupported log format {format}")),
     }
 }
 

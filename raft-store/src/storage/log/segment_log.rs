@@ -195,10 +195,7 @@ impl SegmentLog {
             let to = from + stored.len as usize;
             if to > filled || crc32fast::hash(&bytes[from..to]) != stored.crc {
                 let path = segment_path(stored.segment);
-                let text = format!(
-                    "{path} at offset {}: entry {id} is not what was written there",
-                    stored.offset
-                );
+                let text = format!("{path} at offset {}: entry {id} is corrupt", stored.offset);
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             }
             entries.push(LogEntry {
@@ -290,7 +287,9 @@ impl LogStore for SegmentLog {
                 read => return read,
             }
         }
-        Err(io::Error::other("purges kept removing what was being read"))
+        Err(io::Error::other(
+            "the read was repeatedly interrupted by log purges",
+        ))
     }
 
     fn room_bytes(&self) -> u64 {

@@ -139,11 +139,12 @@ fn read_slot(kind: Kind, identity: LogIdentity, place: &SlotPlace) -> Result<Slo
             Err(OpenError::foreign(place.path, found))
         }
         Err(Flaw::Newer(format)) => {
-            let found = format!("log format {format}, and this release knows {LOG_FORMAT}");
+            let found =
+                format!("unsupported log format {format}; this release supports {LOG_FORMAT}");
             Err(OpenError::newer(place.path, found))
         }
         Err(Flaw::Unreadable(found)) => Ok(Err(found)),
-        Err(Flaw::Inconsistent(_)) => Ok(Err("it is about something else")),
+        Err(Flaw::Inconsistent(_)) => Ok(Err("unexpected record type")),
     }
 }
 
@@ -170,10 +171,10 @@ pub(crate) fn encode(
 
 fn decode(kind: Kind, bytes: &[u8]) -> Result<(LogIdentity, u64, Words), Flaw> {
     let Some(bytes) = bytes.first_chunk::<SLOT_LEN>() else {
-        return Err(Flaw::Unreadable("it is missing or cut short"));
+        return Err(Flaw::Unreadable("it is missing or truncated"));
     };
     if crc32fast::hash(&bytes[..124]) != u32_at(bytes, 124) || bytes[..4] != *b"PnSl" {
-        return Err(Flaw::Unreadable("it does not fit its checksum"));
+        return Err(Flaw::Unreadable("checksum mismatch"));
     }
     if bytes[4] != LOG_FORMAT {
         return Err(Flaw::Newer(bytes[4]));
@@ -192,7 +193,7 @@ fn decode(kind: Kind, bytes: &[u8]) -> Result<(LogIdentity, u64, Words), Flaw> {
     let sequence = u64_at(bytes, 8);
     // Nobody saves so often; what says so was not written here, and could not be followed.
     if sequence == u64::MAX {
-        return Err(Flaw::Unreadable("its sequence number cannot be"));
+        return Err(Flaw::Unreadable("invalid sequence number"));
     }
     Ok((identity, sequence, words))
 }

@@ -276,7 +276,7 @@ pub fn give_up_reserve(disk: &dyn Disk, why: &io::Error) -> io::Result<bool> {
     if !disk.exists(RESERVE)? {
         return Ok(false);
     }
-    tracing::warn!(%why, "the disk is full: giving up the reserve file");
+    tracing::warn!(%why, "the disk is full: releasing the reserve file");
     match disk.remove(RESERVE) {
         // The log and the history may both need it.
         Err(gone) if gone.kind() == io::ErrorKind::NotFound => return Ok(true),

@@ -153,28 +153,24 @@ struct Walk {
 
 impl Walk {
     fn head(&mut self) -> Result<(u64, Bytes), SnapshotError> {
-        let head: [u8; HEAD_LEN] = self.take_array("the file ends in its head")?;
+        let head: [u8; HEAD_LEN] = self.take_array("the file preamble is truncated")?;
         if !head.starts_with(MAGIC) {
             return Err(self.reader.damaged(0, "not a snapshot file"));
         }
         if !is_sealed(&head) {
-            return Err(self.reader.damaged(0, "crc of the head"));
+            return Err(self.reader.damaged(0, "preamble crc mismatch"));
         }
         if head[8] != FORMAT {
-            return Err(self
-                .reader
-                .damaged(8, "a format that this release does not know"));
+            return Err(self.reader.damaged(8, "unsupported format"));
         }
         let length = u32_at(&head, 17) as usize;
         if length > HEADER_LEN_MAX {
-            return Err(self
-                .reader
-                .damaged(17, "the header is longer than a header may be"));
+            return Err(self.reader.damaged(17, "the header is too long"));
         }
         let header = self.take(length, "the file ends in the header")?;
         let crc: [u8; 4] = self.take_array("the file ends in the header's crc")?;
         if crc != crc32fast::hash(&header).to_le_bytes() {
-            return Err(self.reader.damaged(HEAD_LEN as u64, "crc of the header"));
+            return Err(self.reader.damaged(HEAD_LEN as u64, "header crc mismatch"));
         }
         Ok((u64_at(&head, 9), header))
     }
@@ -187,31 +183,27 @@ impl Walk {
         if tag[0] == END_TAG {
             return self.footer(start, before).map(|()| None);
         }
-        let rest: [u8; BLOCK_HEAD_LEN - 1] = self.take_array("the file ends in a block's head")?;
+        let rest: [u8; BLOCK_HEAD_LEN - 1] = self.take_array("a block header is truncated")?;
         let mut head = [tag[0]; BLOCK_HEAD_LEN];
         head[1..].copy_from_slice(&rest);
         if !is_sealed(&head) || tag[0] != BLOCK_TAG {
-            return Err(self.reader.damaged(start, "crc of a block's head"));
+            return Err(self.reader.damaged(start, "block header crc mismatch"));
         }
         if u64_at(&head, 1) != self.blocks {
-            return Err(self
-                .reader
-                .damaged(start + 1, "a block is not in its place"));
+            return Err(self.reader.damaged(start + 1, "a block is out of order"));
         }
         let (length, count) = (u32_at(&head, 9) as usize, u32_at(&head, 13));
         if length > RECORD_LEN_MAX + 4 {
-            return Err(self
-                .reader
-                .damaged(start + 9, "a block is longer than a block may be"));
+            return Err(self.reader.damaged(start + 9, "a block is too long"));
         }
         let body = self.take(length, "the file ends in a block")?;
         if crc32fast::hash(&body) != u32_at(&head, 17) {
-            return Err(self.reader.damaged(start, "crc of a block"));
+            return Err(self.reader.damaged(start, "block crc mismatch"));
         }
         if count == 0 || records_in(&body) != Some(count) {
             return Err(self
                 .reader
-                .damaged(start + 13, "a block's records are not as many as it says"));
+                .damaged(start + 13, "block record count mismatch"));
         }
         self.blocks += 1;
         self.records += u64::from(count);
@@ -227,7 +219,7 @@ impl Walk {
         let mut footer = [END_TAG; FOOTER_LEN];
         footer[1..].copy_from_slice(&rest);
         if !is_sealed(&footer) || footer[1..9] != *END_MAGIC {
-            return Err(self.reader.damaged(start, "crc of the footer"));
+            return Err(self.reader.damaged(start, "footer crc mismatch"));
         }
         if u64_at(&footer, 9) != self.blocks || u64_at(&footer, 17) != self.records {
             return Err(self
@@ -237,13 +229,13 @@ impl Walk {
         if u64_at(&footer, 25) != self.offset || self.offset != self.reader.bytes {
             return Err(self
                 .reader
-                .damaged(self.offset, "the file is not as long as its footer says"));
+                .damaged(self.offset, "the file length does not match the footer"));
         }
         if before
             .as_ref()
             .is_some_and(|crc| crc.clone().finalize() != u32_at(&footer, 33))
         {
-            return Err(self.reader.damaged(start + 33, "crc of the whole file"));
+            return Err(self.reader.damaged(start + 33, "file crc mismatch"));
         }
         self.crc = before;
         Ok(())
