@@ -16,7 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use bincode::Options;
 use smol_str::SmolStr;
 
-use crate::compile::experiments;
 use crate::model::config::{FlagConfig, check_name};
 use crate::model::fault::{self, At, Fault, Faults, check_count};
 use crate::model::ids::{FlagKey, SegmentKey, Version};
