@@ -75,6 +75,16 @@ impl Client {
     {
         ClientBuilder::new(urls)
     }
+
+    /// Connects as the environment variables say: `PENNON_URL` (URLs with commas between them),
+    /// `PENNON_ENV`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
+    /// `PENNON_CA_FILE`, whom to trust in the place of those that the system trusts.
+    ///
+    /// # Errors
+    /// When `PENNON_URL` or `PENNON_ENV` is missing, or as [`ClientBuilder::connect`].
+    pub async fn from_env() -> Result<Client, Error> {
+        ClientBuilder::from_env()?.connect().await
+    }
 }
 
 impl ClientBuilder {

@@ -20,7 +20,6 @@ mod file;
 mod tests;
 
 use std::fmt;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use pennon_evaluator::wire::{

@@ -175,16 +175,6 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects as the environment variables say: `PENNON_URL` (URLs with commas between them),
-    /// `PENNON_ENV`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
-    /// `PENNON_CA_FILE`, whom to trust in the place of those that the system trusts.
-    ///
-    /// # Errors
-    /// When `PENNON_URL` or `PENNON_ENV` is missing, or as [`ClientBuilder::connect`](crate::ClientBuilder::connect).
-    pub async fn from_env() -> Result<Client, Error> {
-        ClientBuilder::from_env()?.connect().await
-    }
-
     pub(crate) fn new(shared: Arc<Shared>, task: oneshot::Sender<()>) -> Client {
         Client {
             shared,
