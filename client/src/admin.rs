@@ -14,6 +14,7 @@
 mod attempts;
 mod audit;
 mod cluster;
+mod convert;
 mod download;
 mod evaluate;
 mod history;
@@ -44,20 +45,19 @@ use crate::error::Error;
 use crate::http1::{self, Outgoing};
 
 pub use self::audit::{Audit, AuditFilter, AuditLine, Moment};
-pub use self::cluster::{Cluster, Member, MemberChanged, Role};
-pub use self::evaluate::{Evaluation, EvaluationList, Explanation, Trace};
-pub use self::history::{History, HistoryLine, Op, Replaced};
+pub use self::evaluate::{Evaluation, EvaluationList, Explanation};
+pub use self::history::{History, HistoryLine, Op};
 pub use self::objects::{
-    Change, ChangeWritten, ChangesWritten, Collection, Expected, Kind, List, Object, Resource,
-    Written,
+    Change, ChangeWritten, ChangesWritten, Collection, Expected, Kind, Resource, Written,
 };
 pub use self::pages::{Page, Pages};
-pub use self::receipts::{
-    Ack, Delivery, EnvironmentStatus, FlagStatus, Laggard, LaggardState, LastChange, NodePart,
-    Receipts, Seen,
-};
+pub use self::receipts::{Ack, Delivery, EnvironmentStatus, FlagStatus, Receipts, Seen};
 pub use self::snapshot::EnvironmentSnapshot;
 pub use self::tokens::NewToken;
+pub use crate::api::{
+    Cluster, Laggard, LaggardState, LastChange, List, Member, MemberChanged, NodePart, Object,
+    Replaced, Role, Trace,
+};
 
 /// The header under which a write is known when it comes again.
 pub const HEADER_IDEMPOTENCY_KEY: &str = "Idempotency-Key";

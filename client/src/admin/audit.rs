@@ -10,10 +10,11 @@ use pennon_evaluator::Version;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::history::{Op, Replaced};
-use super::objects::{Kind, text};
+use super::history::Op;
+use super::objects::Kind;
 use super::pages::{Question, sealed::Sealed};
 use super::{Admin, Page, Pages, Resource};
+use crate::api::{self, Replaced};
 use crate::http1::segment;
 
 /// Which changes are wanted: those that everything said here holds for.
@@ -157,49 +158,43 @@ impl From<String> for Moment {
 
 /// One page of the audit list. It ends with a whole version.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "api::Audit")]
 pub struct Audit {
     /// The changes, newest version first.
     pub items: Vec<AuditLine>,
     /// The version at which the page was read.
     pub version: Version,
     /// How many changes the node looked at. Past 10,000 a page ends, however little it has.
-    #[serde(default)]
     pub scanned: u64,
     /// There may be older changes: where they begin, for [`Pages::resume`].
-    #[serde(default, deserialize_with = "text")]
     pub next: Option<String>,
 }
 
 /// One change of one object.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "api::AuditLine")]
 pub struct AuditLine {
     /// The kind of the object, as the node says it; see [`AuditLine::resource`].
     pub kind: String,
     /// The environment it is in, if its kind lives in one.
-    #[serde(default)]
     pub environment: Option<String>,
     /// Its key.
     pub key: String,
     /// The version of the change; changes that were made together have the same.
     pub version: Version,
     /// The version that the object had before, if it existed.
-    #[serde(default)]
     pub previous_version: Option<Version>,
     /// When, by the clock of the leader of that time, as RFC 3339.
     pub updated_at: String,
     /// Who.
     pub updated_by: String,
     /// Why, if that was said.
-    #[serde(default)]
     pub reason: Option<String>,
     /// The idempotency key it was sent under, if there was one.
-    #[serde(default)]
     pub request_id: Option<String>,
     /// What it replaced.
-    #[serde(default)]
     pub before: Replaced,
     /// What was written; `None` when the object was deleted.
-    #[serde(deserialize_with = "Option::deserialize")]
     pub after: Option<Value>,
 }
 

@@ -3,155 +3,12 @@
 //! What must hold: what a member did not say is missing, and never a number; a word that this release
 //! does not know is kept.
 
-use std::time::Duration;
-
 use http::{HeaderMap, Method};
-use pennon_evaluator::Version;
-use serde::Deserialize;
 
 use super::Admin;
-use super::objects::milliseconds;
+use crate::api::{Cluster, MemberChanged};
 use crate::error::Error;
 use crate::http1::segment;
-
-/// The one verdict that needs nothing done.
-const HEALTHY: &str = "healthy";
-
-/// The cluster as one node sees it.
-///
-/// ```
-/// use pennon_client::admin::{Cluster, Role};
-/// let cluster = r#"{"cluster_id": "c1", "leader": 1, "term": 3, "version": 90, "failure_tolerance": 1,
-///     "verdict": "healthy", "members": [{"id": 1, "name": "n1", "api": "10.0.0.1:7400",
-///     "peer": "10.0.0.1:7500", "role": "leader", "applied": 90, "lag": 0, "added_later": 1}]}"#;
-/// let cluster: Cluster = serde_json::from_str(cluster)?;
-/// assert!(cluster.is_healthy());
-/// assert_eq!(cluster.member("n1").map(|member| &member.role), Some(&Role::Leader));
-///
-/// // Refused: a cluster without a verdict.
-/// assert!(serde_json::from_str::<Cluster>(r#"{"cluster_id": "c1", "members": []}"#).is_err());
-/// # Ok::<(), serde_json::Error>(())
-/// ```
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-pub struct Cluster {
-    /// The id that the cluster gave itself when it was formed.
-    pub cluster_id: String,
-    /// The id of the leader, if this node knows one.
-    pub leader: Option<u64>,
-    /// The term of the log.
-    pub term: u64,
-    /// The version of the node that answers.
-    pub version: Version,
-    /// What may be used: the least that the release of any member knows.
-    #[serde(default)]
-    pub feature_level: u32,
-    /// How many more voters may fail before writes stop; below 0 they have stopped.
-    pub failure_tolerance: i64,
-    /// `healthy`, or what is wrong in words for people; see [`Cluster::is_healthy`].
-    pub verdict: String,
-    /// Whether a change of members is not over yet. A leader that dies meanwhile leaves it to the next one.
-    #[serde(default)]
-    pub changing: bool,
-    /// Every member.
-    pub members: Vec<Member>,
-}
-
-/// One member. What it did not say in time is `None`.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-pub struct Member {
-    /// Its id.
-    pub id: u64,
-    /// Its name.
-    pub name: String,
-    /// Where its API is, as `host:port`.
-    pub api: String,
-    /// Where other members reach it, as `host:port`.
-    pub peer: String,
-    /// What it is at the moment.
-    pub role: Role,
-    /// Whether it has a vote; while that is changing, whether it had one before.
-    #[serde(default)]
-    pub voter: bool,
-    /// Whether its vote is being given or taken.
-    #[serde(default)]
-    pub changing: bool,
-    /// Whether it answered the node that answers, within a second.
-    #[serde(default)]
-    pub answers: bool,
-    /// The version that it has.
-    #[serde(default)]
-    pub applied: Option<Version>,
-    /// How many versions it is behind the newest member.
-    #[serde(default)]
-    pub lag: Option<u64>,
-    /// How stale its answers are at most.
-    #[serde(default, rename = "staleness_ms", deserialize_with = "milliseconds")]
-    pub staleness: Option<Duration>,
-    /// The digest of its state: the same for all members at one version.
-    #[serde(default)]
-    pub digest: Option<String>,
-    /// How many streams are open to it.
-    #[serde(default)]
-    pub streams: Option<u64>,
-    /// Its release.
-    #[serde(default)]
-    pub release: Option<String>,
-    /// The highest feature level that its release knows.
-    #[serde(default)]
-    pub feature_level: Option<u32>,
-}
-
-/// What became of a member.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct MemberChanged {
-    /// Its id.
-    pub id: u64,
-    /// Its name.
-    pub name: String,
-    /// What it is now, as the node says it: `voter`, `learner`, `removed` or `leader`.
-    pub role: String,
-}
-
-/// What a member is at the moment.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(from = "String")]
-pub enum Role {
-    /// It decides the order of writes.
-    Leader,
-    /// It has a vote, or is about to get one.
-    Follower,
-    /// It has no vote.
-    Learner,
-    /// A word that this release of the client does not know.
-    Other(String),
-}
-
-impl From<String> for Role {
-    fn from(word: String) -> Role {
-        match word.as_str() {
-            "leader" => Role::Leader,
-            "follower" => Role::Follower,
-            "learner" => Role::Learner,
-            _ => Role::Other(word),
-        }
-    }
-}
-
-impl Cluster {
-    /// Whether the node that answers has nothing to complain of.
-    pub fn is_healthy(&self) -> bool {
-        self.verdict == HEALTHY
-    }
-
-    /// Returns the member of a name, else of an id.
-    pub fn member(&self, name_or_id: &str) -> Option<&Member> {
-        let by_name = self.members.iter().find(|one| one.name == name_or_id);
-        by_name.or_else(|| {
-            let id: u64 = name_or_id.parse().ok()?;
-            self.members.iter().find(|one| one.id == id)
-        })
-    }
-}
 
 impl Admin {
     /// Reads who is in the cluster and how they are. The node asks every member, and waits a second at
@@ -245,7 +102,10 @@ impl Admin {
 
 #[cfg(test)]
 mod tests {
+    use crate::api::Role;
+    use serde::Deserialize;
     use serde_json::json;
+    use std::time::Duration;
 
     use super::*;
 

@@ -7,12 +7,12 @@
 
 use http::Method;
 use pennon_evaluator::{Attribute, Freshness, Reason as DecidedReason, Scalar, Subject, Version};
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::objects::text;
 use super::pages::{Question, sealed::Sealed};
 use super::{Admin, Page, Pages};
+use crate::api::{self, Trace};
 use crate::error::Error;
 use crate::http1::segment;
 
@@ -36,39 +36,32 @@ const SUBJECT_KEY: &str = "subject_key";
 /// # Ok::<(), serde_json::Error>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "api::Evaluation")]
 pub struct Evaluation {
     /// The key of the flag.
     pub flag: String,
     /// Whether the flag is switched on in the environment.
     pub enabled: bool,
     /// The variant; `None` where the caller's default is served.
-    #[serde(default)]
     pub variant: Option<String>,
     /// Its value; `None` where the caller's default is served.
-    #[serde(default)]
     pub value: Option<Value>,
     /// The version at which the flag last changed in the environment; 0 for an unknown one.
     pub config_version: Version,
     /// How it was decided, as the node says it; see [`Evaluation::decided_by`].
     pub reason: String,
     /// The rule that decided, if one did.
-    #[serde(default)]
     pub rule_id: Option<String>,
     /// The bucket of the subject, where a rollout decided.
-    #[serde(default)]
     pub bucket: Option<u32>,
     /// What else there is to say: `BUCKETING_KEY_MISSING`, `ARCHIVED`, `GRAPH_UNSOUND`, or in words
     /// what is missing.
-    #[serde(default, deserialize_with = "text")]
     pub detail: Option<String>,
     /// The experiment whose split decided.
-    #[serde(default)]
     pub experiment: Option<String>,
     /// The version of the snapshot it was decided on; 0 when the node does not say.
-    #[serde(default)]
     pub snapshot_version: Version,
     /// Whether that snapshot was within the staleness bound; STALE when the node does not say.
-    #[serde(default = "stale", deserialize_with = "freshness")]
     pub freshness: Freshness,
 }
 
@@ -101,30 +94,17 @@ impl Evaluation {
 /// # Ok::<(), serde_json::Error>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "api::Explanation")]
 pub struct Explanation {
     /// What [`Admin::evaluate`] gives.
-    #[serde(flatten)]
     pub evaluation: Evaluation,
     /// What was looked at.
     pub trace: Trace,
 }
 
-/// What was looked at to decide a flag.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-pub struct Trace {
-    /// In this order, each with its kind under `step`: `prerequisite`, `target`, `rule` or `default`. Only
-    /// what was looked at is there: nothing when the flag is unknown, archived or disabled; the first
-    /// clause that does not hold ends a rule, the first rule that serves ends the list. Shown as the
-    /// node says them; later releases may say more.
-    pub steps: Vec<Value>,
-    /// Whether there were more steps than nodes write down.
-    #[serde(default)]
-    pub truncated: bool,
-}
-
 /// One page of what all flags of an environment are for a subject.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(from = "RawList")]
+#[serde(from = "api::EvaluationList")]
 pub struct EvaluationList {
     /// One for each flag that is not archived, by key.
     pub items: Vec<Evaluation>,
@@ -134,44 +114,6 @@ pub struct EvaluationList {
     pub freshness: Freshness,
     /// Where the next page begins, if there is one.
     pub next: Option<String>,
-}
-
-/// The same as it comes: what holds for all items is said once.
-#[derive(Deserialize)]
-struct RawList {
-    items: Vec<Evaluation>,
-    version: Version,
-    #[serde(default = "stale", deserialize_with = "freshness")]
-    freshness: Freshness,
-    #[serde(default, deserialize_with = "text")]
-    next: Option<String>,
-}
-
-impl From<RawList> for EvaluationList {
-    fn from(raw: RawList) -> EvaluationList {
-        let mut items = raw.items;
-        for item in &mut items {
-            (item.snapshot_version, item.freshness) = (raw.version, raw.freshness);
-        }
-        EvaluationList {
-            items,
-            version: raw.version,
-            freshness: raw.freshness,
-            next: raw.next,
-        }
-    }
-}
-
-fn stale() -> Freshness {
-    Freshness::Stale
-}
-
-fn freshness<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Freshness, D::Error> {
-    let word = text(deserializer)?;
-    Ok(match word.as_deref() {
-        Some("FRESH") => Freshness::Fresh, // I5
-        _ => Freshness::Stale,
-    })
 }
 
 impl Admin {

@@ -8,23 +8,23 @@
 
 use http::{HeaderMap, Method};
 use pennon_evaluator::Version;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::Value;
 
-use super::objects::text;
 use super::pages::{Question, sealed::Sealed};
 use super::{Admin, Object, Page, Pages, Resource};
+use crate::api::{self, Replaced};
 use crate::error::Error;
 
 /// One page of the history of an object.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "api::HistoryPage")]
 pub struct History {
     /// Its changes, newest first.
     pub items: Vec<HistoryLine>,
     /// The version at which the page was read.
     pub version: Version,
     /// There may be older changes: where they begin, for [`Pages::resume`].
-    #[serde(default, deserialize_with = "text")]
     pub next: Option<String>,
 }
 
@@ -43,27 +43,23 @@ pub struct History {
 /// # Ok::<(), serde_json::Error>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "api::HistoryLine")]
 pub struct HistoryLine {
     /// The version of the change, and of the object from then on.
     pub version: Version,
     /// The version that the object had before, if it existed.
-    #[serde(default)]
     pub previous_version: Option<Version>,
     /// When, by the clock of the leader of that time, as RFC 3339.
     pub updated_at: String,
     /// Who.
     pub updated_by: String,
     /// Why, if that was said.
-    #[serde(default)]
     pub reason: Option<String>,
     /// The idempotency key it was sent under, if there was one.
-    #[serde(default)]
     pub request_id: Option<String>,
     /// What it replaced.
-    #[serde(default)]
     pub before: Replaced,
     /// What was written; `None` when the object was deleted.
-    #[serde(deserialize_with = "Option::deserialize")]
     pub value: Option<Value>,
 }
 
@@ -71,37 +67,6 @@ impl HistoryLine {
     /// Returns what the change did.
     pub fn op(&self) -> Op {
         Op::of(self.previous_version, self.value.as_ref())
-    }
-}
-
-/// What a change replaced.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub enum Replaced {
-    /// The object did not exist.
-    Nothing,
-    /// This value.
-    Value(Value),
-    /// What it was is not kept any more.
-    #[default]
-    NotRetained,
-}
-
-impl Replaced {
-    /// Returns the value that was replaced, if there was one and it is still kept.
-    pub fn value(&self) -> Option<&Value> {
-        match self {
-            Replaced::Value(value) => Some(value),
-            Replaced::Nothing | Replaced::NotRetained => None,
-        }
-    }
-}
-
-impl<'de> Deserialize<'de> for Replaced {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Replaced, D::Error> {
-        Ok(match Value::deserialize(deserializer)? {
-            Value::Null => Replaced::Nothing,
-            value => Replaced::Value(value),
-        })
     }
 }
 

@@ -6,13 +6,13 @@
 //! Left out: what the values mean. They are JSON as people write it, checked by the node.
 
 use std::fmt;
-use std::time::Duration;
 
 use pennon_evaluator::Version;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::receipts::Delivery;
+use crate::api;
 use crate::http1::segment;
 
 /// One object of ground state.
@@ -374,79 +374,45 @@ impl Change {
     }
 }
 
-/// An object as a node shows it.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-pub struct Object {
-    /// Its key in its collection.
-    pub key: String,
-    /// The version of the write that made it.
-    pub version: Version,
-    /// What was written.
-    #[serde(default)]
-    pub value: Value,
-    /// When it was written, as the node says it.
-    #[serde(default, deserialize_with = "text")]
-    pub updated_at: Option<String>,
-    /// Who wrote it.
-    #[serde(default, deserialize_with = "text")]
-    pub updated_by: Option<String>,
-}
-
-/// One page of a list.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-pub struct List {
-    /// The objects, by key.
-    pub items: Vec<Object>,
-    /// The version at which the list was read.
-    pub version: Version,
-    /// Where the next page begins, if there is one.
-    #[serde(default, deserialize_with = "text")]
-    pub next: Option<String>,
-}
-
 /// What a write did.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "api::Written")]
 pub struct Written {
     /// The key of the object.
-    #[serde(default)]
     pub key: String,
     /// Its version from now on, or the version of the write that deleted it.
     pub version: Version,
     /// Its version before, if it existed.
-    #[serde(default)]
     pub previous_version: Option<Version>,
     /// What came of waiting, with [`Admin::with_ack`](super::Admin::with_ack).
-    #[serde(default)]
     pub delivery: Option<Delivery>,
 }
 
 /// What a change set did: everything in it, at one version.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "api::ChangesWritten")]
 pub struct ChangesWritten {
     /// The version that all of it happened at.
     pub version: Version,
     /// What became of each object, in the order of the request.
-    #[serde(default)]
     pub results: Vec<ChangeWritten>,
     /// What came of waiting, with [`Admin::with_ack`](super::Admin::with_ack).
-    #[serde(default)]
     pub delivery: Option<Delivery>,
 }
 
 /// What a change set did to one object.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "api::ChangeWritten")]
 pub struct ChangeWritten {
     /// The kind of the object, as the node says it; see [`ChangeWritten::resource`].
     pub kind: String,
     /// The environment it is in, if its kind lives in one.
-    #[serde(default)]
     pub environment: Option<String>,
     /// Its key.
     pub key: String,
     /// Its version from now on, or the version of the write that deleted it.
     pub version: Version,
     /// Its version before, if it existed.
-    #[serde(default)]
     pub previous_version: Option<Version>,
 }
 
@@ -457,25 +423,10 @@ impl ChangeWritten {
     }
 }
 
-/// Takes text as it is and anything else as JSON text: it is only ever shown.
-pub(super) fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    Ok(match Option::<Value>::deserialize(deserializer)? {
-        None | Some(Value::Null) => None,
-        Some(Value::String(text)) => Some(text),
-        Some(other) => Some(other.to_string()),
-    })
-}
-
-/// Takes a number of milliseconds, or none.
-pub(super) fn milliseconds<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Option<Duration>, D::Error> {
-    Ok(Option::deserialize(deserializer)?.map(Duration::from_millis))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::{List, Object};
 
     #[test]
     fn a_change_names_its_environment_only_where_it_has_one() {

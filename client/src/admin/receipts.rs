@@ -12,7 +12,7 @@ use pennon_evaluator::Version;
 use serde::Deserialize;
 
 use super::Admin;
-use super::objects::milliseconds;
+use crate::api::{self, Laggard, LaggardState, LastChange, NodePart};
 use crate::error::Error;
 use crate::http1::segment;
 
@@ -81,118 +81,43 @@ pub(super) fn is_incomplete(body: &[u8]) -> bool {
 /// # Ok::<(), serde_json::Error>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "api::WriteDelivery")]
 pub struct Delivery {
     /// Whether every node has applied it and everybody who is connected has said so. Of a write that
     /// waited for [`Ack::Applied`]: whether every node has applied it.
-    #[serde(default)]
     pub complete: bool,
     /// How many evaluators with a name are connected.
-    #[serde(default)]
     pub connected: u64,
     /// How many of those have acknowledged the version.
-    #[serde(default)]
     pub acknowledged: u64,
     /// How many streams have no name; nothing is known of them.
-    #[serde(default)]
     pub unnamed: u64,
     /// Who may still act on an older state, those who are connected first; a thousand at most.
-    #[serde(default)]
     pub laggards: Vec<Laggard>,
     /// How many there are.
-    #[serde(default)]
     pub laggards_total: u64,
     /// The members of the cluster.
-    #[serde(default)]
     pub nodes: Vec<NodePart>,
     /// After so long nobody acts on an older state as if it were fresh. `None` when the write waited for
     /// nodes only.
-    #[serde(default, rename = "settled_in_ms", deserialize_with = "milliseconds")]
     pub settled_in: Option<Duration>,
-}
-
-/// An evaluator that may still act on an older state.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct Laggard {
-    /// What it calls itself.
-    pub id: String,
-    /// The environment.
-    #[serde(default)]
-    pub environment: String,
-    /// The node that it is, or was last, connected to.
-    #[serde(default)]
-    pub node: String,
-    /// The version that it acknowledged last; 0 when none is known.
-    #[serde(default)]
-    pub version: Version,
-    /// How long ago it was heard of last, if it ever was.
-    #[serde(default, rename = "last_seen_ms", deserialize_with = "milliseconds")]
-    pub last_seen: Option<Duration>,
-    /// Why it counts.
-    pub state: LaggardState,
-    /// How long it may at most call an older state fresh; `None` when the node does not say.
-    #[serde(default, rename = "fresh_for_ms", deserialize_with = "milliseconds")]
-    pub fresh_for: Option<Duration>,
-}
-
-/// Why an evaluator counts as a laggard.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(from = "String")]
-pub enum LaggardState {
-    /// It is connected, and has not acknowledged the version.
-    Connected,
-    /// It was connected to a node that does not answer.
-    NodeUnreachable,
-    /// It has no stream, any more or because it polls.
-    Disconnected,
-    /// A word that this release of the client does not know.
-    Other(String),
-}
-
-impl From<String> for LaggardState {
-    fn from(word: String) -> LaggardState {
-        match word.as_str() {
-            "connected" => LaggardState::Connected,
-            "node-unreachable" => LaggardState::NodeUnreachable,
-            "disconnected" => LaggardState::Disconnected,
-            _ => LaggardState::Other(word),
-        }
-    }
-}
-
-/// One member's part.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct NodePart {
-    /// Its name.
-    pub name: String,
-    /// Whether it answered.
-    #[serde(default)]
-    pub answers: bool,
-    /// Whether it has applied the version.
-    #[serde(default)]
-    pub applied: bool,
-    /// How many evaluators are connected to it.
-    #[serde(default)]
-    pub connected: u64,
-    /// How long somebody who is known by no name may act on an older state, as if it were fresh, that it
-    /// has from there: who left, or was there before the node started. `None` when the node does not say.
-    #[serde(default, rename = "doubt_ms", deserialize_with = "milliseconds")]
-    pub doubt: Option<Duration>,
 }
 
 /// Who has a version of an environment.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "api::Receipts")]
 pub struct Receipts {
     /// The environment.
     pub environment: String,
     /// The version that was asked about.
     pub version: Version,
     /// Who has it.
-    #[serde(flatten)]
     pub delivery: Delivery,
 }
 
 /// How an environment is.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "api::EnvironmentStatus")]
 pub struct EnvironmentStatus {
     /// The environment.
     pub environment: String,
@@ -203,15 +128,14 @@ pub struct EnvironmentStatus {
     /// The digest of what is served.
     pub digest: String,
     /// How stale an answer may be that is called fresh.
-    #[serde(rename = "staleness_bound_ms", deserialize_with = "milliseconds")]
     pub staleness_bound: Option<Duration>,
     /// Who has it; `complete` says nothing here.
-    #[serde(flatten)]
     pub delivery: Delivery,
 }
 
 /// How a flag is in an environment.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "api::FlagStatus")]
 pub struct FlagStatus {
     /// The flag.
     pub flag: String,
@@ -222,42 +146,23 @@ pub struct FlagStatus {
     /// The version at which it last changed there; the counts are about that.
     pub config_version: Version,
     /// How often each variant was seen there, ever; `None` while the node cannot tell.
-    #[serde(default)]
     pub exposures: Option<Vec<Seen>>,
     /// Who changed it last; `None` when the history has that no more.
-    #[serde(default)]
     pub last_change: Option<LastChange>,
     /// Who has it; `complete` says nothing here.
-    #[serde(flatten)]
     pub delivery: Delivery,
 }
 
 /// How often a variant was seen.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "api::ExposureCount")]
 pub struct Seen {
     /// The variant.
     pub variant: String,
     /// The experiment that gave it, if one did.
-    #[serde(default)]
     pub experiment: Option<String>,
     /// Accepted exposures, each counted once.
     pub count: u64,
-}
-
-/// The newest change of a flag's policy or config.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct LastChange {
-    /// What was changed, `policy` or `flag`.
-    pub kind: String,
-    /// The version of the change.
-    pub version: Version,
-    /// When, as RFC 3339.
-    pub updated_at: String,
-    /// By whom.
-    pub updated_by: String,
-    /// Why, if that was said.
-    #[serde(default)]
-    pub reason: Option<String>,
 }
 
 impl Delivery {

@@ -1,1 +1,29 @@
-//! Request and response bodies of the HTTP API, shared by the node, the admin client and the CLI.
+//! The JSON bodies of the HTTP API.
+//!
+//! Nodes serialize these types, [`Admin`](crate::admin::Admin) deserializes them, and `/openapi.json` is generated
+//! from them. Unknown fields are ignored and enumerations are open, so an older client can read a newer node.
+//!
+//! ```
+//! use pennon_client::api::Written;
+//! let written: Written = serde_json::from_str(r#"{"key": "dark", "version": 7, "added_later": 1}"#)?;
+//! assert!(written.previous_version.is_none() && written.warnings.is_empty());
+//! # Ok::<(), serde_json::Error>(())
+//! ```
+
+#[macro_use]
+mod macros;
+
+mod cluster;
+mod delivery;
+mod evaluation;
+mod exposures;
+mod fields;
+mod history;
+mod objects;
+mod problems;
+#[cfg(feature = "schema")]
+pub mod schema;
+
+pub use self::{
+    cluster::*, delivery::*, evaluation::*, exposures::*, history::*, objects::*, problems::*,
+};

@@ -1,0 +1,130 @@
+//! Remote evaluation and compiled states.
+
+use pennon_evaluator::Version;
+use serde_json::Value;
+
+use super::fields;
+#[cfg(feature = "schema")]
+use super::schema;
+
+exhaustive_api_types! {
+    /// The steps of an evaluation. Empty if the flag is unknown, archived or disabled.
+    #[derive(Default)]
+    struct Trace {
+        /// In order; `step` names the kind. The first failing clause ends a rule, the first matching rule the list.
+        steps: Vec<Value> as "Vec<schema::Step>",
+        /// Whether steps were omitted because the trace was too long.
+        #[serde(default)]
+        truncated: bool,
+    }
+}
+
+api_types! {
+    /// The result of evaluating a flag.
+    struct Evaluation {
+        /// The flag.
+        flag: String as "schema::Key",
+        /// Whether the flag is enabled.
+        enabled: bool,
+        /// The variant, unless the caller's default applies.
+        variant: Option<String>,
+        /// The value, unless the caller's default applies.
+        value: Option<Value>,
+        /// The version of the flag's last change; 0 for an unknown flag.
+        config_version: Version as "schema::Version",
+        /// Why this variant was chosen.
+        reason: String
+            [extend("enum" = ["FLAG_NOT_FOUND", "DISABLED", "PREREQUISITE_FAILED", "TARGET_MATCH", "RULE_MATCH", "SPLIT", "DEFAULT", "STATIC"])],
+        /// The rule that matched.
+        rule_id?: String,
+        /// The subject's bucket in a rollout.
+        bucket?: u32,
+        /// A code such as `BUCKETING_KEY_MISSING`, or why the flag was not found.
+        #[serde(default, deserialize_with = "fields::text")]
+        detail?: String,
+        /// The experiment that assigned the variant.
+        experiment?: String as "schema::Key",
+        /// The snapshot version. Omitted in lists.
+        snapshot_version?: Version as "schema::Version",
+        /// Whether the snapshot is within the staleness bound. Omitted in lists.
+        #[serde(default, deserialize_with = "fields::text")]
+        freshness?: String [extend("enum" = ["FRESH", "STALE"])],
+    }
+
+    /// A page of evaluations.
+    struct EvaluationList {
+        /// One per flag that is not archived, ordered by key.
+        items: Vec<Evaluation>,
+        /// The snapshot version.
+        version: Version as "schema::Version",
+        /// Whether the snapshot is within the staleness bound.
+        #[serde(default, deserialize_with = "fields::text")]
+        freshness: Option<String> as "String" [extend("enum" = ["FRESH", "STALE"])],
+        /// The `after` cursor of the next page.
+        #[serde(default, deserialize_with = "fields::text")]
+        next?: String,
+    }
+
+    /// An evaluation with its trace.
+    struct Explanation {
+        /// The result.
+        #[serde(flatten)]
+        evaluation: Evaluation as "schema::EvaluationAnswer",
+        /// The steps that led to it.
+        trace: Trace,
+    }
+
+    /// An OFREP evaluation.
+    struct OpenFeatureEvaluation {
+        /// The flag.
+        key: String as "schema::Key",
+        /// The OpenFeature reason.
+        reason: String [extend("enum" = ["STATIC", "DEFAULT", "TARGETING_MATCH", "SPLIT", "DISABLED", "STALE"])],
+        /// The variant.
+        variant: Option<String>,
+        /// Data for telemetry.
+        metadata: OpenFeatureMetadata,
+        /// The value. Omitted if the default in the code applies.
+        value?: Value,
+    }
+
+    /// The metadata of an OFREP evaluation.
+    struct OpenFeatureMetadata {
+        /// The version of the flag's last change.
+        config_version: Version as "schema::Version",
+        /// The experiment that assigned the variant.
+        experiment?: String as "schema::Key",
+        /// A code such as `BUCKETING_KEY_MISSING`.
+        detail?: String,
+    }
+
+    /// An OFREP bulk evaluation.
+    struct OpenFeatureEvaluations {
+        /// One per flag that is not archived, ordered by key.
+        flags: Vec<OpenFeatureEvaluation>,
+    }
+
+    /// A page of compiled states.
+    struct StateList {
+        /// Flags, then segments, ordered by key.
+        items: Vec<Value> as "Vec<schema::EvaluationState>",
+        /// The version that was read.
+        version: Version as "schema::Version",
+        /// The digest of the whole environment.
+        digest: String as "schema::Digest",
+        /// The `after` cursor of the next page.
+        next?: String,
+    }
+
+    /// The fields of every response to `snapshot?since=`.
+    struct SnapshotHead {
+        /// Whether the response holds nothing more, a delta or a full snapshot.
+        intent: String [extend("enum" = ["none", "changes", "full"])],
+        /// The environment.
+        environment: String as "schema::Key",
+        /// The current version.
+        version: Version as "schema::Version",
+        /// The digest at that version.
+        digest: String as "schema::Digest",
+    }
+}

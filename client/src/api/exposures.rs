@@ -1,0 +1,86 @@
+//! Exposure events and counts.
+
+#[cfg(feature = "schema")]
+use super::schema;
+
+api_types! {
+    /// A record that a subject saw a variant.
+    struct Exposure {
+        /// A unique id. Events with the same id are counted once.
+        id: String [pattern("^[A-Za-z0-9._:-]{1,64}$")],
+        /// The flag.
+        flag: String as "schema::Key",
+        /// The variant.
+        variant: String [length(min = 1)],
+        /// The subject.
+        subject_key: String [length(min = 1, max = 1_024)],
+        /// The version of the snapshot that was evaluated.
+        version: u64 as "schema::Version",
+        /// The experiment that assigned the variant.
+        experiment?: String [length(min = 1)],
+        /// The client's timestamp. It is stored but not interpreted.
+        at?: String,
+    }
+
+    /// An exposure in a node's log.
+    struct StoredExposure {
+        /// The `after` cursor that continues after this event.
+        cursor: String,
+        /// The event.
+        #[serde(flatten)]
+        event: Exposure,
+    }
+
+    /// A page of exposures.
+    struct ExposureList {
+        /// In the order this node received them.
+        items: Vec<StoredExposure>,
+        /// The `after` cursor of the next page, even if that is still empty.
+        next: String,
+        /// Whether more events are available now.
+        more: bool,
+    }
+
+    /// The result of uploading exposures.
+    struct ExposuresTaken {
+        /// The number of new events.
+        accepted: u64,
+        /// The number of events that were already stored.
+        duplicate: u64,
+        /// The number of permanently rejected events.
+        rejected: u64,
+        /// One per event, in request order.
+        results: Vec<ExposureResult>,
+    }
+
+    /// The result for one event.
+    struct ExposureResult {
+        /// The id as sent, or empty.
+        id: String,
+        /// Accepted and duplicate events count once; rejected events never count.
+        outcome: String [extend("enum" = ["accepted", "duplicate", "rejected"])],
+        /// Why it was rejected.
+        detail?: String,
+    }
+
+    /// Total exposures per variant.
+    struct ExposureCounts {
+        /// The environment.
+        environment: String as "schema::Key",
+        /// One per flag, variant and experiment.
+        items: Vec<ExposureCount>,
+    }
+
+    /// Total exposures of one variant.
+    struct ExposureCount {
+        /// The flag.
+        #[serde(default)]
+        flag: String as "schema::Key",
+        /// The variant.
+        variant: String,
+        /// The number of distinct events.
+        count: u64,
+        /// The experiment that assigned the variant.
+        experiment?: String,
+    }
+}

@@ -1,0 +1,245 @@
+//! The values of stored objects.
+
+use pennon_evaluator as evaluator;
+use schemars::JsonSchema;
+use serde_json::{Map, Value, json};
+
+use super::Key;
+
+schema_types! {
+    /// A flag definition, shared by all environments.
+    struct FlagConfig {
+        key?: Key,
+        r#type: String [extend("enum" = ["boolean", "string", "number", "object"])],
+        /// Values by variant name, all of the flag's type.
+        variants: Map<String, Value> [extend("minProperties" = 1)],
+        /// The variant served while the flag is disabled.
+        off_variant: String,
+        description?: String,
+        /// Applications select flags by tag.
+        tags?: Vec<String>,
+        /// The bucketing salt. Defaults to the key and cannot change.
+        salt?: String,
+        /// Whether a stale client serves the last known value or the default in the code.
+        on_stale?: String [extend("enum" = ["serve", "default"])],
+        /// An archived flag evaluates as not found.
+        archived?: bool,
+        /// Whether evaluations record exposures.
+        track?: bool,
+    }
+
+    /// An environment.
+    struct Environment {
+        key?: Key,
+        name?: String,
+        description?: String,
+        /// Warns users before a change. It does not restrict writes.
+        protected?: bool,
+        /// The maximum lag at which clients report FRESH. Default: 10000.
+        staleness_bound_ms?: u32 [range(min = 1_000, max = 600_000)],
+    }
+
+    /// Selects the flags with any of these tags, and their dependencies.
+    struct Application {
+        key?: Key,
+        tags: Vec<String>
+            [length(min = 1, max = evaluator::Application::TAGS_MAX),
+             inner(length(min = 1, max = evaluator::KEY_LEN_MAX)), extend("uniqueItems" = true)],
+        description?: String,
+    }
+
+    /// The permissions of a token. Only the description can change after creation.
+    struct Token {
+        key?: Key,
+        /// admin: everything. writer: reads and writes in its environments. server: streams, snapshots, evaluations and
+        /// exposures of one environment. browser: evaluated values of one environment, never rules.
+        kind: String [extend("enum" = evaluator::TokenKind::ALL.map(evaluator::TokenKind::as_str))],
+        /// None for admin; one or more, or "*", for writer; exactly one otherwise.
+        environments?: Vec<String> [length(max = evaluator::Token::ENVIRONMENTS_MAX)],
+        /// The hash of the whole token, `pn_<kind>_<id>_<secret>`.
+        sha256: String [pattern("^[0-9a-f]{64}$")],
+        description?: String,
+    }
+
+    /// How a flag is served in one environment.
+    struct TargetingPolicy {
+        enabled: bool,
+        prerequisites?: Vec<Prerequisite>,
+        targets?: Vec<Target>,
+        /// The first matching rule applies.
+        rules?: Vec<Rule>,
+        default: Serve,
+    }
+
+    /// Another flag that must evaluate to one of these variants.
+    struct Prerequisite {
+        flag: Key,
+        variants: Vec<String>,
+    }
+
+    /// Assigns a variant to individual subjects.
+    struct Target {
+        variant: String,
+        subjects: Vec<String>,
+    }
+
+    /// Applies if all clauses match.
+    struct Rule {
+        id?: String,
+        when: Vec<Clause>,
+        serve: RuleServe,
+    }
+
+    /// A condition on the subject.
+    struct Clause {
+        /// `subject_key` or an attribute name. Not used by in_segment.
+        attribute?: String,
+        /// in: equality within one JSON type. contains, starts_with, ends_with: substrings. matches: a regular
+        /// expression search (Rust regex syntax, up to 4,096 bytes). lt, lte, gt, gte: numbers. semver_*: semantic
+        /// versions. before, after: RFC 3339 times or Unix milliseconds. in_cidr: networks such as 10.0.0.0/8.
+        /// in_segment: segment membership. exists: the attribute is present.
+        op: String [extend("enum" = evaluator::Op::ALL.map(evaluator::Op::as_str))],
+        /// The clause matches if any value does. Not used by exists.
+        values?: Vec<Scalar>,
+        /// Inverts the result. A missing attribute never matches, negated or not.
+        negate?: bool,
+    }
+
+    /// Serves one variant.
+    struct ServeVariant {
+        variant: String,
+    }
+
+    /// Serves a rollout.
+    struct ServeRollout {
+        rollout: Rollout,
+    }
+
+    /// Serves a rollout or an experiment.
+    struct ServeRuleRollout {
+        rollout: RuleRollout,
+    }
+
+    /// How subjects are assigned to buckets.
+    struct Bucketing {
+        /// The attribute to hash. Default: the subject key.
+        bucket_by?: String,
+        algorithm?: String [extend("enum" = ["murmur3-v1"])],
+        /// Defaults to the flag's salt or the segment's key. Rollouts with the same salt select the same subjects.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        salt: Option<String>,
+    }
+
+    /// A weighted split of subjects.
+    struct Rollout {
+        #[serde(flatten)]
+        bucketing: Bucketing,
+        weights: Vec<Weight>,
+    }
+
+    /// A weighted split, optionally as an experiment.
+    struct RuleRollout {
+        #[serde(flatten)]
+        rollout: Rollout,
+        experiment?: Experiment,
+    }
+
+    /// The relative weight of a variant.
+    struct Weight {
+        variant: String,
+        weight: u32 [range(max = evaluator::WEIGHT_SUM_MAX)],
+    }
+
+    /// An experiment. Subjects outside it continue with the next rule.
+    struct Experiment {
+        key: Key,
+        layer?: Layer,
+        /// A segment that is excluded.
+        holdout?: Key,
+    }
+
+    /// A slot range. Experiments in one layer have disjoint ranges and bucket by the same attribute.
+    struct Layer {
+        key: Key,
+        /// Only in compiled states.
+        salt?: String [extend("readOnly" = true)],
+        /// The first slot (inclusive) and the last (exclusive).
+        range: [u32; 2] [inner(range(max = evaluator::LAYER_SLOTS))],
+    }
+
+    /// The members of a segment.
+    struct SegmentPolicy {
+        included?: Vec<String>,
+        excluded?: Vec<String>,
+        rules?: Vec<SegmentRule>,
+    }
+
+    /// Includes the subjects that match all clauses, or a share of them.
+    struct SegmentRule {
+        when: Vec<Clause>,
+        rollout?: Share,
+    }
+
+    /// The subjects whose bucket, out of `of`, is below `share`.
+    struct Share {
+        #[serde(flatten)]
+        bucketing: Bucketing,
+        share: u32 [range(max = evaluator::WEIGHT_SUM_MAX)],
+        of: u32 [range(min = 1, max = evaluator::WEIGHT_SUM_MAX)],
+    }
+
+    /// The `limits` setting. Limits apply to new writes; stored objects are still served.
+    #[schemars(extend("properties" = setting_fields(evaluator::Limits::DEFAULT.list())))]
+    struct Limits {
+    }
+
+    /// The `history` setting. Trimmed history cannot be recovered.
+    #[schemars(extend("properties" = setting_fields(evaluator::Retention::DEFAULT.list())))]
+    struct Retention {
+    }
+}
+
+/// A variant or a rollout.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+pub(crate) enum Serve {
+    Variant(ServeVariant),
+    Rollout(ServeRollout),
+}
+
+/// A variant, a rollout or an experiment.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+pub(crate) enum RuleServe {
+    Variant(ServeVariant),
+    Rollout(Box<ServeRuleRollout>),
+}
+
+/// A value in a clause.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+pub(crate) enum Scalar {
+    String(String),
+    Number(f64),
+    Boolean(bool),
+}
+
+/// The value of a setting. Omitted fields have their defaults.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+pub(crate) enum Setting {
+    Limits(Limits),
+    History(Retention),
+}
+
+fn setting_fields(fields: impl Iterator<Item = evaluator::Limit>) -> Map<String, Value> {
+    let field = |limit: evaluator::Limit| {
+        let about = format!(
+            "Maximum number of {}. Default: {}.",
+            limit.about, limit.default
+        );
+        let schema = json!({ "type": "integer", "minimum": 1, "maximum": limit.greatest, "description": about });
+        (limit.name.to_owned(), schema)
+    };
+    fields.map(field).collect()
+}
