@@ -4,16 +4,14 @@ import { path, read } from './api.js';
 import { change, shownDifference } from './change.js';
 import { fill, h, moment } from './dom.js';
 import { pretty } from './json.js';
+import { collections } from './kinds.js';
 
 const PAGE = 50;
 
 /** Where an object is written. */
 function whereIs({ kind, environment, key }) {
-  const lists = {
-    flag: ['flags'], policy: ['environments', environment, 'policies'], segment: ['environments', environment, 'segments'],
-    environment: ['environments'], application: ['applications'], setting: ['settings'],
-  };
-  return lists[kind] && path(...lists[kind], key);
+  const scope = environment === undefined ? [] : ['environments', environment];
+  return collections[kind] && path(...scope, collections[kind], key);
 }
 
 /** A list of changes that fit a query and a test, a page at a time. */
@@ -78,7 +76,7 @@ function onOff({ kind, before, after }) {
 }
 
 function contents(page, one) {
-  const { before, after, key, version, kind, environment } = one;
+  const { before, after, key, version, environment } = one;
   const text = (value) => (value === null || value === undefined ? '' : pretty(value));
   const where = whereIs(one);
   const back = async () => {
@@ -98,7 +96,7 @@ function contents(page, one) {
     'div', null,
     before === undefined && h('p', null, 'What it replaced is not kept any more.'),
     shownDifference(text(before), text(after)),
-    where && after !== null && kind !== 'token' && h('button', { type: 'button', onclick: back }, 'Back to this'),
+    where && after !== null && h('button', { type: 'button', onclick: back }, 'Back to this'),
   );
 }
 

@@ -8,14 +8,15 @@
 
 use std::io;
 
+use pennon_client::api;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ObjectId, ObjectKind};
-use serde_json::{Map, Value, json};
 
 use super::answer::Answer;
 use super::call::Call;
-use super::history::{before, describe, upper, value};
+use super::history::{before, origin, upper, value};
+use super::json;
 use super::objects;
 use super::parse;
 use super::problem::{Problem, named};
@@ -58,7 +59,7 @@ struct Filter {
 /// One page.
 #[derive(Debug)]
 struct Page {
-    items: Vec<Value>,
+    items: Vec<api::AuditLine>,
     next: Option<Version>,
     scanned: usize,
 }
@@ -74,12 +75,13 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         .core()?
         .consult(move |changes| filter.page(changes, below, limit));
     let page = page.await.map_err(|why| Problem::unread(&why))?;
-    let mut body =
-        json!({ "items": page.items, "version": decided.version, "scanned": page.scanned });
-    if let Some(next) = page.next {
-        body["next"] = json!(next.to_string());
-    }
-    Ok(Answer::json(decided, body.to_string()))
+    let body = build!(api::Audit {
+        items: page.items,
+        version: decided.version,
+        scanned: page.scanned as u64,
+        next: page.next.map(|next| next.to_string())
+    });
+    Ok(Answer::json(decided, json::text(&body)))
 }
 
 impl Filter {
@@ -195,25 +197,19 @@ impl Filter {
 }
 
 /// A change as the list shows it.
-fn line(change: &Change, older: Option<&Change>) -> Value {
-    let mut line = match named(&change.object) {
-        Value::Object(name) => name,
-        _ => Map::new(),
-    };
-    line.insert("version".into(), json!(change.version));
-    if let Some(previous) = change.previous {
-        line.insert("previous_version".into(), json!(previous));
-    }
+fn line(change: &Change, older: Option<&Change>) -> api::AuditLine {
     let op = match (&change.value, change.previous) {
         (None, _) => "delete",
         (Some(_), None) => "create",
         (Some(_), Some(_)) => "change",
     };
-    line.insert("op".into(), op.into());
-    describe(&mut line, change);
-    if let Some(before) = before(change, older) {
-        line.insert("before".into(), before);
-    }
-    line.insert("after".into(), value(change));
-    Value::Object(line)
+    build!(api::AuditLine {
+        object: named(&change.object),
+        version: change.version,
+        previous_version: change.previous,
+        op: op.into(),
+        origin: origin(change),
+        before: before(change, older),
+        after: value(change)
+    })
 }

@@ -17,13 +17,14 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, HeaderValue};
+use pennon_client::api;
 use pennon_evaluator::{Digest, Fault, json_kind};
 use pennon_raft_store::backup::{Difference, differences};
 use pennon_raft_store::command::{ObjectId, ObjectKind, Outcome, RequestId, WriteResult};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::raft::Blocking;
 use pennon_raft_store::window::Known;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::answer::{Answer, Decided};
@@ -115,7 +116,7 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
         let differing = match before {
             Some(results) => made(&results, &wanted),
             None if onto.is_some_and(|onto| onto != found) => {
-                return Err(moved().decided(decided));
+                return Err(Problem::state_moved().decided(decided));
             }
             None => {
                 let (view, wanted) = (view.clone(), wanted.clone());
@@ -136,7 +137,7 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
             Err(problem) => return Err(problem),
         }
     }
-    Err(moved())
+    Err(Problem::state_moved())
 }
 
 /// What a request did when it came before.
@@ -160,20 +161,13 @@ fn made(results: &[WriteResult], wanted: &BTreeMap<ObjectId, Arc<str>>) -> Vec<D
     made.collect()
 }
 
-/// What is said when the ground state is another one than was looked at.
-pub(crate) fn moved() -> Problem {
-    let detail = "something was written since this was looked at; nothing was changed; look at what differs again \
-        (dry_run=true), and restore onto the digest that it names";
-    Problem::new(Slug::StateMoved, detail)
-}
-
 fn answer(
     found: &View,
     onto: Option<Digest>,
     decided: Decided,
     wanted: &BTreeMap<ObjectId, Arc<str>>,
     differing: &[Difference],
-    delivery: Option<Value>,
+    delivery: Option<api::WriteDelivery>,
 ) -> Answer {
     let op = |one: &Difference| match (&one.now, &one.then) {
         (None, _) => "create",
@@ -182,28 +176,25 @@ fn answer(
     };
     let count = |word: &str| differing.iter().filter(|one| op(one) == word).count();
     let shown = differing.iter().map(|one| {
-        let mut shown = named(&one.object);
-        shown["op"] = op(one).into();
-        if let Some((version, _)) = &one.now {
-            shown["version"] = json!(version);
-        }
-        shown
+        build!(api::RestoredObject {
+            object: named(&one.object),
+            op: op(one).into(),
+            version: one.now.as_ref().map(|(version, _)| *version)
+        })
     });
     let (created, changed, deleted) = (count("create"), count("change"), count("delete"));
-    let mut body = json!({
-        "version": decided.version,
-        "onto": onto.unwrap_or_else(|| found.digest()),
-        "created": created,
-        "changed": changed,
-        "deleted": deleted,
-        "unchanged": wanted.len() - created - changed,
-        "tokens_kept": found.count(ObjectKind::Token),
-        "objects": shown.collect::<Vec<_>>(),
+    let body = build!(api::Restored {
+        version: decided.version,
+        onto: onto.unwrap_or_else(|| found.digest()).to_string(),
+        created,
+        changed,
+        deleted,
+        unchanged: wanted.len() - created - changed,
+        tokens_kept: found.count(ObjectKind::Token),
+        objects: shown.collect(),
+        delivery
     });
-    if let Some(delivery) = delivery {
-        body["delivery"] = delivery;
-    }
-    Answer::json(decided, body.to_string())
+    Answer::json(decided, json::text(&body))
 }
 
 /// Reads `{"objects": [{kind, environment?, key, value}]}`.
@@ -234,6 +225,7 @@ fn objects(body: Value) -> Result<BTreeMap<ObjectId, Arc<str>>, Vec<Fault>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn a_state_is_read_and_every_fault_in_it_named() {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::{AsHeaderName, IF_MATCH, IF_NONE_MATCH};
-use pennon_evaluator::{EnvironmentKey, FlagKey, KeyError, SegmentKey, Version};
+use pennon_evaluator::{EnvironmentKey, FlagKey, KeyError, Version};
 use pennon_raft_store::command::Expected;
 
 use super::bare::Switch;
@@ -137,11 +137,6 @@ impl Call {
     /// The flag in the path.
     pub(crate) fn flag(&self) -> Result<FlagKey, Problem> {
         self.key("flag")
-    }
-
-    /// The segment in the path.
-    pub(crate) fn segment_key(&self) -> Result<SegmentKey, Problem> {
-        self.key("segment")
     }
 
     fn key<'a, K: TryFrom<&'a str, Error = KeyError>>(&'a self, name: &str) -> Result<K, Problem> {

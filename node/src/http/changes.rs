@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use pennon_client::api;
 use pennon_evaluator::{EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, WriteResult};
 use pennon_raft_store::plan::{Ask, AskedWrite};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::access;
 use super::answer::Answer;
@@ -57,29 +58,27 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         .iter()
         .map(|result| (&result.object, result))
         .collect();
-    let results: Vec<Value> = asked
+    let results = asked
         .iter()
         .zip(deleted)
         .filter_map(|(object, deleted)| by_object.get(object).map(|result| shown(result, deleted)))
         .collect();
-    let mut body = json!({ "version": done.decided.version, "results": results });
-    if !done.warnings.is_empty() {
-        body["warnings"] = json!(done.warnings);
-    }
-    if let Some(delivery) = done.delivery {
-        body["delivery"] = delivery;
-    }
-    Ok(Answer::json(done.decided, body.to_string()))
+    let body = build!(api::ChangesWritten {
+        version: done.decided.version,
+        results,
+        warnings: done.warnings,
+        delivery: done.delivery
+    });
+    Ok(Answer::json(done.decided, json::text(&body)))
 }
 
-fn shown(result: &WriteResult, deleted: bool) -> Value {
-    let mut shown = named(&result.object);
-    shown["op"] = if deleted { "delete" } else { "put" }.into();
-    shown["version"] = json!(result.version);
-    if let Some(previous) = result.previous {
-        shown["previous_version"] = json!(previous);
-    }
-    shown
+fn shown(result: &WriteResult, deleted: bool) -> api::ChangeWritten {
+    build!(api::ChangeWritten {
+        object: named(&result.object),
+        op: if deleted { "delete" } else { "put" }.into(),
+        version: result.version,
+        previous_version: result.previous
+    })
 }
 
 /// Reads the list of writes.
@@ -318,6 +317,7 @@ impl Item {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     fn pointers(body: Value) -> Vec<String> {
         writes(body)

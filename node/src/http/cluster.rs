@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
+use pennon_client::api;
 use pennon_evaluator::{Digest, Version};
-use serde_json::{Value, json};
 
 use pennon_raft_store::raft::{MemberChange, MemberStatus};
 
 use super::answer::{Answer, Decided};
 use super::call::Call;
+use super::json;
 use super::problem::{Problem, Slug};
 use super::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
 use crate::core::Core;
@@ -32,28 +33,28 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
         .map(|said| said.version)
         .max()
         .unwrap_or(cluster.version);
-    let members: Vec<Value> = cluster
+    let members = cluster
         .members
         .iter()
         .map(|member| shown(member, newest))
         .collect();
-    let body = json!({
-        "cluster_id": cluster.cluster.to_string(),
-        "leader": cluster.leader,
-        "term": cluster.term,
-        "version": cluster.version,
-        "feature_level": cluster.level,
-        "failure_tolerance": cluster.failure_tolerance,
-        "verdict": cluster.verdict,
-        "changing": cluster.is_changing,
-        "members": members,
-    });
+    let body = api::Cluster {
+        cluster_id: cluster.cluster.to_string(),
+        leader: cluster.leader,
+        term: cluster.term,
+        version: cluster.version,
+        feature_level: cluster.level,
+        failure_tolerance: cluster.failure_tolerance,
+        verdict: cluster.verdict,
+        changing: cluster.is_changing,
+        members,
+    };
     Ok(Answer::json(
         Decided {
             version: cluster.version,
             fresh_at,
         },
-        body.to_string(),
+        json::text(&body),
     ))
 }
 
@@ -79,12 +80,16 @@ pub(crate) async fn transfer_leader(call: Call) -> Result<Answer, Problem> {
     let to = call.param("to").map(|to| member_of(core, to)).transpose()?;
     let leader = core.transfer_leader(to, within).await;
     let leader = leader.map_err(|why| refused(&why))?;
-    let body = json!({ "id": leader.id, "name": leader.member.name, "role": "leader" });
+    let body = api::MemberChanged {
+        id: leader.id,
+        name: leader.member.name,
+        role: "leader".into(),
+    };
     let decided = Decided {
         version: core.view().version(),
         fresh_at: core.fresh_at(),
     };
-    Ok(Answer::json(decided, body.to_string()))
+    Ok(Answer::json(decided, json::text(&body)))
 }
 
 async fn change(call: &Call, change: MemberChange) -> Result<Answer, Problem> {
@@ -98,12 +103,16 @@ async fn change(call: &Call, change: MemberChange) -> Result<Answer, Problem> {
         MemberChange::Demote | MemberChange::AddLearner(_) => "learner",
         MemberChange::Remove => "removed",
     };
-    let body = json!({ "id": member.id, "name": member.member.name, "role": role });
+    let body = api::MemberChanged {
+        id: member.id,
+        name: member.member.name,
+        role: role.into(),
+    };
     let decided = Decided {
         version: core.view().version(),
         fresh_at: core.fresh_at(),
     };
-    Ok(Answer::json(decided, body.to_string()))
+    Ok(Answer::json(decided, json::text(&body)))
 }
 
 /// The member of a name or id.
@@ -133,23 +142,25 @@ fn refused(why: &MembershipError) -> Problem {
     Problem::new(slug, why.to_string())
 }
 
-fn shown(member: &MemberView, newest: Version) -> Value {
+fn shown(member: &MemberView, newest: Version) -> api::Member {
     let said = member.said.as_ref();
-    json!({
-        "id": member.id,
-        "name": member.name,
-        "api": member.api,
-        "peer": member.peer,
-        "role": member.role.as_str(),
-        "voter": member.vote.is_held(),
-        "changing": member.vote.is_changing(),
-        "answers": said.is_some(),
-        "applied": said.map(|said| said.version),
-        "lag": said.map(|said| newest.get().saturating_sub(said.version.get())),
-        "staleness_ms": said.and_then(|said| said.staleness_ms),
-        "digest": said.map(|said| Digest::new(said.digest)),
-        "streams": said.map(|said| said.streams),
-        "release": said.map(|said| said.release.clone()),
-        "feature_level": said.map(|said| said.feature_level),
-    })
+    api::Member {
+        id: member.id,
+        name: member.name.clone(),
+        api: member.api.clone(),
+        peer: member.peer.clone(),
+        role: member.role.as_str().to_owned().into(),
+        voter: member.vote.is_held(),
+        changing: member.vote.is_changing(),
+        answers: said.is_some(),
+        applied: said.map(|said| said.version),
+        lag: said.map(|said| newest.get().saturating_sub(said.version.get())),
+        staleness: said
+            .and_then(|said| said.staleness_ms)
+            .map(Duration::from_millis),
+        digest: said.map(|said| Digest::new(said.digest).to_string()),
+        streams: said.map(|said| said.streams),
+        release: said.map(|said| said.release.clone()),
+        feature_level: said.map(|said| said.feature_level),
+    }
 }

@@ -13,6 +13,7 @@ use http::header::{X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS};
 use super::answer::Answer;
 use super::call::Call;
 use super::problem::{Problem, Slug};
+use crate::kinds::KINDS;
 
 /// Everything from this node, and nothing that stands in the page itself.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -45,6 +46,15 @@ static PARTS: &[Part] = parts![
     "icon.svg" "json.js" "main.js" "receipts.js" "segments.js" "style.css" "trace.js" "words.js"
 ];
 
+const KINDS_MODULE: &str = "kinds.js";
+
+/// Generates the module that lists the kinds whose changes the console can revert.
+fn kinds_module() -> String {
+    let exported = KINDS.iter().filter(|spec| spec.exported);
+    let collections: serde_json::Value = exported.map(|spec| (spec.name(), spec.plural)).collect();
+    format!("export const collections = {collections};\n")
+}
+
 /// Gives the page.
 pub(crate) async fn page(_call: Call) -> Result<Answer, Problem> {
     Ok(guarded(HTML, INDEX))
@@ -53,6 +63,9 @@ pub(crate) async fn page(_call: Call) -> Result<Answer, Problem> {
 /// Gives a part of it.
 pub(crate) async fn part(call: Call) -> Result<Answer, Problem> {
     let name = call.segment("part").unwrap_or_default();
+    if name == KINDS_MODULE {
+        return Ok(guarded(SCRIPT, &kinds_module()));
+    }
     let Some(part) = PARTS.iter().find(|part| part.name == name) else {
         let detail = format!("the console has no part {name:?}; it begins at /console/");
         return Err(Problem::new(Slug::NotFound, detail));
@@ -72,7 +85,7 @@ pub(crate) async fn begin(_call: Call) -> Result<Answer, Problem> {
     Ok(Answer::empty(StatusCode::SEE_OTHER).header(LOCATION, place))
 }
 
-fn guarded(media_type: &'static str, text: &'static str) -> Answer {
+fn guarded(media_type: &'static str, text: &str) -> Answer {
     let guards: [(HeaderName, &'static str); 4] = [
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -110,7 +123,7 @@ mod tests {
             for (_, rest) in imported {
                 let name = rest.trim_end_matches("';");
                 assert!(
-                    PARTS.iter().any(|part| part.name == name),
+                    name == KINDS_MODULE || PARTS.iter().any(|part| part.name == name),
                     "{}: {name}",
                     part.name
                 );

@@ -334,6 +334,7 @@ mod tests {
             conditions: Conditions::Nothing,
             gives: Gives::Text,
             errors: &[],
+            kind: None,
             handler,
         }
     }

@@ -11,11 +11,13 @@
 //! A flag that is unknown is no error: the answer is `FLAG_NOT_FOUND`, so that a caller falls back
 //! to its own default; `detail` says what is missing.
 
+use pennon_client::api;
 use pennon_evaluator::{
-    Fault, FlagKey, Freshness, Limits, Reason, Snapshot, Subject, json_kind, judge,
+    Evaluation, Fault, FlagKey, Freshness, Limits, Reason, Snapshot, Subject, json_kind, judge,
 };
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::View;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::answer::{Answer, Decided};
@@ -27,16 +29,26 @@ use crate::auth::Caller;
 
 /// Evaluates one flag.
 pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
-    about_one(call, |snapshot, flag, subject| {
-        snapshot.evaluate(flag, subject).to_json(flag)
+    let (flag, caller) = (call.flag()?, call.caller.clone());
+    answer(call, move |asked| {
+        let evaluation = asked.snapshot.evaluate(flag.as_str(), asked.subject);
+        single(&caller, &asked, &flag, &evaluation)
     })
     .await
 }
 
 /// Evaluates one flag and says how that came about.
 pub(crate) async fn explain(call: Call) -> Result<Answer, Problem> {
-    about_one(call, |snapshot, flag, subject| {
-        snapshot.explain(flag, subject).to_json(flag) // I7: the same functions decide
+    let (flag, caller) = (call.flag()?, call.caller.clone());
+    answer(call, move |asked| {
+        let found = asked.snapshot.explain(flag.as_str(), asked.subject); // I7: the same functions decide
+        build!(api::Explanation {
+            evaluation: single(&caller, &asked, &flag, &found.evaluation),
+            trace: api::Trace {
+                steps: found.steps.iter().map(|step| json!(step)).collect(),
+                truncated: found.truncated
+            }
+        })
     })
     .await
 }
@@ -52,31 +64,36 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
 }
 
 /// An evaluation without what it says of rules, where those are not to be seen (I12).
-fn told(caller: &Caller, mut evaluation: Value) -> Value {
-    if let (false, Some(fields)) = (caller.may_see_rules(), evaluation.as_object_mut()) {
-        for of_rules in ["rule_id", "bucket"] {
-            fields.remove(of_rules);
-        }
-    }
-    evaluation
+fn told(caller: &Caller, flag: &str, found: &Evaluation<'_>) -> api::Evaluation {
+    let rules = caller.may_see_rules();
+    build!(api::Evaluation {
+        flag: flag.into(),
+        enabled: found.enabled,
+        variant: found.variant.map(Into::into),
+        value: found.value.map(|value| value.to_json()),
+        config_version: found.config_version,
+        reason: found.reason.as_str().into(),
+        rule_id: found.rule_id.filter(|_| rules).map(Into::into),
+        bucket: found.bucket.filter(|_| rules),
+        detail: found.detail.map(|detail| detail.as_str().into()),
+        experiment: found.experiment.map(Into::into)
+    })
 }
 
-async fn about_one(
-    call: Call,
-    show: fn(&Snapshot, &str, &Subject) -> Value,
-) -> Result<Answer, Problem> {
-    let (flag, caller) = (call.flag()?, call.caller.clone());
-    answer(call, move |asked| {
-        let snapshot = asked.snapshot;
-        let mut answer = told(&caller, show(snapshot, flag.as_str(), asked.subject));
-        if !snapshot.has_flag(flag.as_str()) {
-            answer["detail"] = json!(why_not_found(&caller, &asked, &flag));
-        }
-        answer["snapshot_version"] = json!(snapshot.version());
-        answer["freshness"] = json!(asked.freshness.as_str());
-        answer
-    })
-    .await
+/// The response for a single flag.
+fn single(
+    caller: &Caller,
+    asked: &Asked<'_>,
+    flag: &FlagKey,
+    found: &Evaluation<'_>,
+) -> api::Evaluation {
+    let mut body = told(caller, flag.as_str(), found);
+    if !asked.snapshot.has_flag(flag.as_str()) {
+        body.detail = Some(why_not_found(caller, asked, flag));
+    }
+    body.snapshot_version = Some(asked.snapshot.version());
+    body.freshness = Some(asked.freshness.as_str().into());
+    body
 }
 
 /// What a decision rests on.
@@ -89,15 +106,15 @@ pub(super) struct Asked<'a> {
 }
 
 /// Reads whom the request is about and decides for them.
-async fn answer(
+async fn answer<T: Serialize>(
     call: Call,
-    decide: impl FnOnce(Asked<'_>) -> Value + Send + 'static,
+    decide: impl FnOnce(Asked<'_>) -> T + Send + 'static,
 ) -> Result<Answer, Problem> {
     let limits = *call.core()?.view().limits();
     let subject =
         subject(json::parse(&call.body)?, &limits).map_err(|faults| Problem::faults(&faults))?;
     let (decided, text) = decided(&call, Consistency::Bounded, subject, |asked| {
-        decide(asked).to_string()
+        json::text(&decide(asked))
     })
     .await?;
     Ok(Answer::json(decided, text))
@@ -130,7 +147,12 @@ pub(super) async fn decided<T: Send + 'static>(
     Ok((Decided { version, ..decided }, told))
 }
 
-fn page(asked: Asked<'_>, after: Option<&str>, limit: usize, caller: &Caller) -> Value {
+fn page(
+    asked: Asked<'_>,
+    after: Option<&str>,
+    limit: usize,
+    caller: &Caller,
+) -> api::EvaluationList {
     let Asked {
         snapshot,
         subject,
@@ -142,18 +164,18 @@ fn page(asked: Asked<'_>, after: Option<&str>, limit: usize, caller: &Caller) ->
     let decided = keys.map(|key| (key, snapshot.evaluate(key, subject)));
     // Of the flags that are there, only archived ones are not found.
     let mut rest = decided.filter(|(_, evaluation)| evaluation.reason != Reason::FlagNotFound);
-    let items: Vec<Value> = rest
+    let items: Vec<_> = rest
         .by_ref()
         .take(limit)
-        .map(|(key, evaluation)| told(caller, evaluation.to_json(key)))
+        .map(|(key, evaluation)| told(caller, key, &evaluation))
         .collect();
-    let last = items.last().map(|item| item["flag"].clone());
-    let mut body =
-        json!({ "items": items, "version": snapshot.version(), "freshness": freshness.as_str() });
-    if let Some(last) = last.filter(|_| rest.next().is_some()) {
-        body["next"] = last;
-    }
-    body
+    let last = items.last().map(|item| item.flag.clone());
+    build!(api::EvaluationList {
+        items,
+        version: snapshot.version(),
+        freshness: Some(freshness.as_str().into()),
+        next: last.filter(|_| rest.next().is_some())
+    })
 }
 
 fn freshness(call: &Call, read: &EnvironmentRead) -> Result<Freshness, Problem> {

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::StatusCode;
+use pennon_client::api;
 use pennon_evaluator::{EnvironmentKey, Fault, FlagKey, KEY_LEN_MAX, Version, json_kind};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Counted, Dated, Exposure, Exposures, Page, Place, Stored};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::answer::Answer;
 use super::call::Call;
@@ -83,7 +84,9 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let (sent, good) = read?;
     let stored = core.take_exposures(good, tried, WAIT_DEFAULT).await;
     let stored = stored.map_err(|why| refused(&why))?;
-    let text = core.compute(move || sent.answer(&stored).to_string()).await;
+    let text = core
+        .compute(move || json::text(&sent.answer(&stored)))
+        .await;
     let text = text.map_err(|why| Problem::internal(&why))?;
     Ok(Answer::text(StatusCode::OK, "application/json", text))
 }
@@ -107,7 +110,7 @@ impl Sent {
     }
 
     /// What came of each event.
-    fn answer(&self, stored: &[Stored]) -> Value {
+    fn answer(&self, stored: &[Stored]) -> api::ExposuresTaken {
         const UNCOUNTED: &str =
             "as many different flags, variants and experiments are counted as can be";
         const LATE: &str =
@@ -124,15 +127,20 @@ impl Sent {
                 },
             };
             counts[outcome] += 1;
-            let mut result = json!({ "id": id, "outcome": OUTCOMES[outcome] });
-            if let Some(detail) = detail {
-                result["detail"] = json!(detail);
-            }
-            result
+            build!(api::ExposureResult {
+                id: id.clone(),
+                outcome: OUTCOMES[outcome].into(),
+                detail: detail.map(Into::into)
+            })
         });
-        let results: Vec<Value> = results.collect();
+        let results = results.collect();
         let [accepted, duplicate, rejected] = counts;
-        json!({ "accepted": accepted, "duplicate": duplicate, "rejected": rejected, "results": results })
+        build!(api::ExposuresTaken {
+            accepted,
+            duplicate,
+            rejected,
+            results
+        })
     }
 }
 
@@ -247,10 +255,13 @@ fn page_text(page: &Page, lines: bool) -> String {
         .iter()
         .map(|(place, dated)| shown(*place, dated));
     if lines {
-        return items.map(|item| format!("{item}\n")).collect();
+        return items.map(|item| json::text(&item) + "\n").collect();
     }
-    let items: Vec<Value> = items.collect();
-    json!({ "items": items, "next": cursor(page.next), "more": page.more }).to_string()
+    json::text(&build!(api::ExposureList {
+        items: items.collect(),
+        next: cursor(page.next),
+        more: page.more
+    }))
 }
 
 fn cursor(place: Place) -> String {
@@ -264,22 +275,21 @@ fn place(cursor: &str) -> Option<Place> {
     Some(Place { run, at })
 }
 
-fn shown(place: Place, dated: &Dated) -> Value {
+fn shown(place: Place, dated: &Dated) -> api::StoredExposure {
     let event = &dated.event;
-    let mut shown = json!({
-        "cursor": cursor(place),
-        "id": event.id,
-        "flag": event.flag,
-        "variant": event.variant,
-        "subject_key": event.subject_key,
-        "version": event.version,
+    let event = build!(api::Exposure {
+        id: event.id.to_string(),
+        flag: event.flag.to_string(),
+        variant: event.variant.to_string(),
+        subject_key: event.subject_key.to_string(),
+        version: event.version,
+        experiment: event.experiment.as_deref().map(Into::into),
+        at: event.at.as_deref().map(Into::into)
     });
-    for (name, value) in [("experiment", &event.experiment), ("at", &event.at)] {
-        if let Some(value) = value {
-            shown[name] = json!(value);
-        }
-    }
-    shown
+    build!(api::StoredExposure {
+        cursor: cursor(place),
+        event
+    })
 }
 
 /// How often each variant was seen.
@@ -288,30 +298,40 @@ pub(crate) async fn counts(call: Call) -> Result<Answer, Problem> {
     let store = call.core()?.exposures().store();
     let store = store.map_err(|why| refused(&why))?;
     let items = counted(&store, &read.key, call.param("flag"));
-    let body = json!({ "environment": read.key, "items": items });
-    Ok(Answer::json(read.decided, body.to_string()))
+    let body = build!(api::ExposureCounts {
+        environment: read.key.to_string(),
+        items
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
 }
 
 /// The counts of an environment, or of one flag in it.
-fn counted(store: &Exposures, environment: &EnvironmentKey, flag: Option<&str>) -> Vec<Value> {
+fn counted(
+    store: &Exposures,
+    environment: &EnvironmentKey,
+    flag: Option<&str>,
+) -> Vec<api::ExposureCount> {
     let counts = store.counts(environment.as_str(), flag);
     counts.iter().map(count).collect()
 }
 
 /// The counts of a flag as its status shows them; null while this node cannot tell.
-pub(super) fn of_flag(core: &Core, environment: &EnvironmentKey, flag: &FlagKey) -> Value {
-    match core.exposures().store() {
-        Ok(store) => json!(counted(&store, environment, Some(flag.as_str()))),
-        Err(_) => Value::Null,
-    }
+pub(super) fn of_flag(
+    core: &Core,
+    environment: &EnvironmentKey,
+    flag: &FlagKey,
+) -> Option<Vec<api::ExposureCount>> {
+    let store = core.exposures().store().ok()?;
+    Some(counted(&store, environment, Some(flag.as_str())))
 }
 
-fn count((counted, count): &(Counted, u64)) -> Value {
-    let mut shown = json!({ "flag": counted.flag, "variant": counted.variant, "count": count });
-    if let Some(experiment) = &counted.experiment {
-        shown["experiment"] = json!(experiment);
-    }
-    shown
+fn count((counted, count): &(Counted, u64)) -> api::ExposureCount {
+    build!(api::ExposureCount {
+        flag: counted.flag.to_string(),
+        variant: counted.variant.to_string(),
+        count: *count,
+        experiment: counted.experiment.as_deref().map(Into::into)
+    })
 }
 
 fn refused(why: &ExposureError) -> Problem {
@@ -327,6 +347,7 @@ fn refused(why: &ExposureError) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     fn good() -> Value {
         json!({"id": "c1:f0.A_-17", "flag": "search/similar", "variant": "on", "subject_key": "ü 42", "version": 812})

@@ -7,13 +7,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_client::api;
 use pennon_evaluator::{Environment, Freshness, judge};
 use pennon_raft_store::machine::View;
-use serde_json::json;
 
 use super::App;
 use super::answer::{Answer, Decided, millis_up};
 use super::call::Call;
+use super::json;
 use super::problem::Problem;
 use crate::core::Core;
 use crate::metrics::CONTENT_TYPE;
@@ -31,12 +32,15 @@ pub(crate) const PURPOSES: [&str; 4] = ["write", "evaluate", "stream", "ofrep"];
 
 /// Says that the process lives.
 pub(crate) async fn live(call: Call) -> Result<Answer, Problem> {
-    let body =
-        json!({ "status": "alive", "node": call.app.name(), "release": env!("CARGO_PKG_VERSION") });
+    let body = build!(api::Alive {
+        status: "alive".into(),
+        node: call.app.name().into(),
+        release: env!("CARGO_PKG_VERSION").into()
+    });
     Ok(Answer::text(
         http::StatusCode::OK,
         "application/json",
-        body.to_string(),
+        json::text(&body),
     ))
 }
 
@@ -88,7 +92,6 @@ pub(crate) async fn ready(call: Call) -> Result<Answer, Problem> {
     if !reasons.is_empty() {
         return Err(Problem::not_ready(purpose, reasons).decided(decided));
     }
-    let mut body = json!({ "status": "ready", "for": purpose, "node": call.app.name(), "version": view.version() });
     let closed = call.app.admin_tokens().are_given() || view.has_tokens();
     let complaint = || match core.complaint() {
         // It may name a flag, and anybody may ask here. (I12)
@@ -96,10 +99,14 @@ pub(crate) async fn ready(call: Call) -> Result<Answer, Problem> {
         complaint => complaint,
     };
     let shortage = core.shortage().map(|shortage| shortage.to_string());
-    if let Some(warning) = shortage.or_else(complaint) {
-        body["warning"] = warning.into();
-    }
-    Ok(Answer::json(decided, body.to_string()))
+    let body = build!(api::Ready {
+        status: "ready".into(),
+        r#for: purpose.into(),
+        node: call.app.name().into(),
+        version: view.version(),
+        warning: shortage.or_else(complaint)
+    });
+    Ok(Answer::json(decided, json::text(&body)))
 }
 
 /// Gives the numbers of this node to Prometheus.

@@ -8,23 +8,26 @@
 
 use std::io;
 
+use pennon_client::api;
 use pennon_evaluator::{Setting, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ObjectId};
 use pennon_raft_store::history::Extent;
 use pennon_raft_store::machine::{Object, View};
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
 use super::answer::{Answer, Decided};
 use super::call::Call;
-use super::objects::{as_of, shown, time};
+use super::json;
+use super::objects::{as_of, requested, shown, time};
 use super::problem::{Problem, Slug, named};
 use super::read::{self, Consistency};
 
 /// The history of one object, from newest; `?at=V` reads it as of version V instead.
-pub(crate) async fn of(call: &Call, object: ObjectId) -> Result<Answer, Problem> {
+pub(crate) async fn of(call: Call) -> Result<Answer, Problem> {
+    let object = requested(&call)?;
     let (at, before, limit) = (call.version("at")?, call.version("before")?, call.limit()?);
-    let read = read::global_at(call, Consistency::Linearizable, at).await?;
+    let read = read::global_at(&call, Consistency::Linearizable, at).await?;
     let core = call.core()?;
     let (view, decided) = (read.view, read.decided);
     if let Some(at) = at {
@@ -34,7 +37,7 @@ pub(crate) async fn of(call: &Call, object: ObjectId) -> Result<Answer, Problem>
             .await
             .map_err(|why| Problem::unread(&why))?
             .answer(&object, at)
-            .map(|(version, shown)| Answer::json(decided, shown.to_string()).etag(version))
+            .map(|(version, shown)| Answer::json(decided, json::text(&shown)).etag(version))
             .map_err(|problem| problem.decided(decided));
     }
     // What is newer than the view is left to a later request.
@@ -45,12 +48,12 @@ pub(crate) async fn of(call: &Call, object: ObjectId) -> Result<Answer, Problem>
         return Err(Problem::missing(&object).decided(decided));
     }
     let lines = (0..changes.len().min(limit)).map(|n| line(&changes[n], changes.get(n + 1)));
-    let lines: Vec<Value> = lines.collect();
-    let mut body = json!({ "items": lines, "version": decided.version });
-    if changes.len() > limit {
-        body["next"] = json!(changes[limit - 1].version.to_string());
-    }
-    Ok(Answer::json(decided, body.to_string()))
+    let body = build!(api::HistoryPage {
+        items: lines.collect(),
+        version: decided.version,
+        next: (changes.len() > limit).then(|| changes[limit - 1].version.to_string())
+    });
+    Ok(Answer::json(decided, json::text(&body)))
 }
 
 /// The version after the newest that an answer may show.
@@ -59,52 +62,48 @@ pub(crate) fn upper(decided: Decided) -> Option<Version> {
 }
 
 /// A change as it is shown; `older` is the change of the same object that is kept before it.
-fn line(change: &Change, older: Option<&Change>) -> Value {
-    let mut line = Map::new();
-    line.insert("version".into(), json!(change.version));
-    if let Some(previous) = change.previous {
-        line.insert("previous_version".into(), json!(previous));
-    }
+fn line(change: &Change, older: Option<&Change>) -> api::HistoryLine {
     let op = match change.value {
         Some(_) => "put",
         None => "delete",
     };
-    line.insert("op".into(), op.into());
-    describe(&mut line, change);
-    if let Some(before) = before(change, older) {
-        line.insert("before".into(), before);
-    }
-    line.insert("value".into(), value(change));
-    Value::Object(line)
+    build!(api::HistoryLine {
+        version: change.version,
+        previous_version: change.previous,
+        op: op.into(),
+        origin: origin(change),
+        before: before(change, older),
+        value: value(change)
+    })
 }
 
 /// When, who, why, and under which request id.
-pub(crate) fn describe(line: &mut Map<String, Value>, change: &Change) {
-    line.insert("updated_at".into(), time(change.time_ms).into());
-    line.insert("updated_by".into(), (*change.origin.actor).into());
-    if let Some(reason) = &change.origin.reason {
-        line.insert("reason".into(), (**reason).into());
-    }
-    if let Some(request) = &change.origin.request {
-        line.insert("request_id".into(), (*request.key).into());
-    }
+pub(crate) fn origin(change: &Change) -> api::Origin {
+    let origin = &change.origin;
+    build!(api::Origin {
+        updated_at: time(change.time_ms),
+        updated_by: origin.actor.to_string(),
+        reason: origin.reason.as_deref().map(Into::into),
+        request_id: origin.request.as_ref().map(|id| id.key.to_string())
+    })
 }
 
-/// What a change replaced: `null` when there was nothing, `None` when that is not kept any more.
-pub(crate) fn before(change: &Change, older: Option<&Change>) -> Option<Value> {
-    match change.previous {
-        None => Some(Value::Null),
-        previous => older
-            .filter(|older| Some(older.version) == previous)
-            .map(value),
+/// What a change replaced.
+pub(crate) fn before(change: &Change, older: Option<&Change>) -> api::Replaced {
+    match (change.previous, older) {
+        (None, _) => api::Replaced::Nothing,
+        (Some(previous), Some(older)) if older.version == previous => {
+            value(older).map_or(api::Replaced::Nothing, api::Replaced::Value)
+        }
+        _ => api::Replaced::NotRetained,
     }
 }
 
 /// What a change made; `null` when it deleted.
-pub(crate) fn value(change: &Change) -> Value {
+pub(crate) fn value(change: &Change) -> Option<Value> {
     let parsed = change.value.as_ref().map(|text| serde_json::from_str(text));
     // Every value was parsed before it was stored.
-    parsed.and_then(Result::ok).unwrap_or(Value::Null)
+    parsed.and_then(Result::ok)
 }
 
 /// Whether no change of an object after `at` can have been trimmed; so had the object been there at
@@ -129,7 +128,7 @@ const ELSEWHERE: &str = "A backup of that time has it; how much is kept is the s
 /// What is known of an object at a version.
 enum AsOf {
     /// It was there.
-    There(Version, Value),
+    There(Version, api::Object),
     /// This change had deleted it.
     Deleted(Change),
     /// It was not there, and had not been.
@@ -170,7 +169,7 @@ impl AsOf {
         Self::There(now.version, shown(object.key(), now))
     }
 
-    fn answer(self, object: &ObjectId, at: Version) -> Result<(Version, Value), Problem> {
+    fn answer(self, object: &ObjectId, at: Version) -> Result<(Version, api::Object), Problem> {
         let (slug, detail) = match &self {
             Self::There(version, value) => return Ok((*version, value.clone())),
             Self::Deleted(change) => (
@@ -196,17 +195,22 @@ impl AsOf {
                 format!("what {object} was at version {at} is not kept any more. {ELSEWHERE}"),
             ),
         };
-        let mut problem = Problem::new(slug, detail).with("at", at.get());
-        problem = match slug {
-            Slug::NotFound => problem.with("missing", named(object)),
-            _ => problem.with("object", named(object)),
-        };
+        let problem = Problem::new(slug, detail);
+        let mut absent = build!(api::NotFoundProblem {
+            at: Some(at),
+            missing: Some(named(object))
+        });
+        if let Self::Deleted(change) = &self {
+            absent.deleted_version = Some(change.version);
+            absent.deleted_by = Some(change.origin.actor.to_string());
+        }
         Err(match self {
-            Self::Deleted(change) => problem
-                .with("deleted_version", change.version.get())
-                .with("deleted_by", &*change.origin.actor),
-            Self::NotRetained(Some(oldest)) => problem.with("oldest_version", oldest.get()),
-            _ => problem,
+            Self::NotRetained(oldest_version) => problem.with(build!(api::NotRetainedProblem {
+                at,
+                object: named(object),
+                oldest_version
+            })),
+            _ => problem.with(absent),
         })
     }
 }

@@ -4,6 +4,7 @@
 //! and column. What JSON is here, the evaluator says.
 
 use pennon_evaluator::{CompactJson, StrictJson, decode_text};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -24,6 +25,12 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     let decoded = decode_text(body);
     serde_json::from_slice(decoded.as_deref().map_or(body, str::as_bytes))
         .map_err(|why| Problem::malformed(&why.to_string(), why.line(), why.column()))
+}
+
+/// Serializes a response body.
+pub(crate) fn text(body: &impl Serialize) -> String {
+    serde_json::to_string(body)
+        .unwrap_or_else(|why| unreachable!("API types have only string keys: {why}"))
 }
 
 #[cfg(test)]

@@ -9,9 +9,19 @@ use crate::auth::AdminTokens;
 use crate::core::Core;
 use crate::metrics::Metrics;
 
+/// A struct expression for a `#[non_exhaustive]` API type. Omitted fields have their defaults.
+macro_rules! build {
+    ($($path:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
+        let mut built = $($path)::+::default();
+        $(built.$field = build!(@value $field $($value)?);)*
+        built
+    }};
+    (@value $field:ident) => { $field };
+    (@value $field:ident $value:expr) => { $value };
+}
+
 mod access;
 mod answer;
-mod applications;
 mod audit;
 mod backup;
 mod bare;
@@ -20,10 +30,8 @@ mod changes;
 mod cluster;
 mod console;
 mod dispatch;
-mod environments;
 mod evaluate;
 mod exposures;
-mod flags;
 pub(crate) mod health;
 mod history;
 mod hosts;
@@ -32,25 +40,27 @@ mod objects;
 mod openapi;
 mod openfeature;
 mod parse;
-mod policies;
 mod problem;
 mod read;
 mod receipts;
 mod route;
 mod routes;
 mod schemas;
-mod segments;
 pub mod serve;
 mod settings;
 mod snapshots;
 mod states;
 mod stream;
-mod tokens;
 mod warnings;
 mod write;
 
 pub(crate) use self::hosts::AllowedHosts;
-pub(crate) use self::problem::named;
+pub(crate) use self::schemas::json_schema;
+
+/// An object's name as JSON: `{kind, environment?, key}`.
+pub(crate) fn named(object: &pennon_raft_store::command::ObjectId) -> serde_json::Value {
+    serde_json::json!(problem::named(object))
+}
 
 /// What the HTTP layer serves from. It exists before the node belongs to a cluster, and says what
 /// is waited for until then.

@@ -8,8 +8,9 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use http::StatusCode;
+use pennon_client::api;
 use pennon_evaluator::{ApplicationKey, EnvironmentKey, FlagKey, SegmentKey, Setting, TokenId};
-use pennon_raft_store::command::{Change, ObjectId, ObjectKind};
+use pennon_raft_store::command::{Change, Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Object, View};
 use pennon_raft_store::plan::Ask;
 use serde_json::Value;
@@ -17,9 +18,10 @@ use serde_json::Value;
 use super::answer::Answer;
 use super::call::Call;
 use super::json;
-use super::problem::Problem;
+use super::problem::{Problem, Slug};
 use super::read::{self, Consistency};
 use super::write;
+use crate::kinds::KindSpec;
 
 /// Names an object by what somebody wrote, or says what is wrong with the key. `None` when the
 /// kind needs an environment and there is none.
@@ -57,16 +59,47 @@ pub(crate) fn id_of(
     Some(object.map_err(|why| why.to_string()))
 }
 
+fn kind_of(call: &Call) -> Result<&'static KindSpec, Problem> {
+    call.route
+        .kind
+        .ok_or_else(|| Problem::internal("the route has no object kind"))
+}
+
+/// The object in the request path.
+pub(crate) fn requested(call: &Call) -> Result<ObjectId, Problem> {
+    let spec = kind_of(call)?;
+    let environment = spec.kind.is_scoped().then(|| call.environment());
+    let key = call.segment(spec.key_parameter).unwrap_or_default();
+    let object = id_of(spec.kind, environment.transpose()?, key.to_owned())
+        .ok_or_else(|| Problem::internal("the route has no environment"))?;
+    object.map_err(|why| match spec.kind {
+        // Settings have fixed names.
+        ObjectKind::Setting => Problem::new(Slug::NotFound, why),
+        _ => Problem::parameter(spec.key_parameter, why),
+    })
+}
+
+/// The same, if the caller may write it. The route's permission cannot depend on the key.
+fn writable(call: &Call) -> Result<ObjectId, Problem> {
+    let object = requested(call)?;
+    if kind_of(call)?.write_requires_admin(object.key()) && !call.caller.may_write(&object) {
+        let detail = format!("changing the {object} requires an admin token");
+        return Err(Problem::forbidden(detail));
+    }
+    Ok(object)
+}
+
 /// Lists the objects of a kind.
-pub(crate) async fn list(call: &Call, kind: ObjectKind) -> Result<Answer, Problem> {
+pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
+    let kind = kind_of(&call)?.kind;
     let limit = call.limit()?;
     let (view, decided, environment) = match kind.is_scoped() {
         true => {
-            let read = read::environment(call, Consistency::Linearizable, None).await?;
+            let read = read::environment(&call, Consistency::Linearizable, None).await?;
             (read.view, read.decided, Some(read.key))
         }
         false => {
-            let read = read::global(call, Consistency::Linearizable).await?;
+            let read = read::global(&call, Consistency::Linearizable).await?;
             (read.view, read.decided, None)
         }
     };
@@ -108,14 +141,15 @@ fn page<'a>(
 }
 
 /// Reads one object. For scoped kinds the environment is in the path.
-pub(crate) async fn get(call: &Call, object: ObjectId) -> Result<Answer, Problem> {
+pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
+    let object = requested(&call)?;
     let (view, decided) = match object.kind().is_scoped() {
         true => {
-            let read = read::environment(call, Consistency::Linearizable, None).await?;
+            let read = read::environment(&call, Consistency::Linearizable, None).await?;
             (read.view, read.decided)
         }
         false => {
-            let read = read::global(call, Consistency::Linearizable).await?;
+            let read = read::global(&call, Consistency::Linearizable).await?;
             (read.view, read.decided)
         }
     };
@@ -133,28 +167,41 @@ pub(crate) async fn get(call: &Call, object: ObjectId) -> Result<Answer, Problem
 }
 
 /// Creates or replaces one object.
-pub(crate) async fn put(call: &Call, object: ObjectId) -> Result<Answer, Problem> {
-    let expected = write::required(call)?;
+pub(crate) async fn put(call: Call) -> Result<Answer, Problem> {
+    let object = writable(&call)?;
+    let expected = write::required(&call)?;
     let value = json::compact(&call.body)?;
-    write::one(call, object, Ask::Put(value.into()), expected).await
+    write::one(&call, object, Ask::Put(value.into()), expected).await
 }
 
 /// Deletes one object.
-pub(crate) async fn delete(call: &Call, object: ObjectId) -> Result<Answer, Problem> {
-    let expected = write::required(call)?;
-    write::one(call, object, Ask::Delete, expected).await
+pub(crate) async fn delete(call: Call) -> Result<Answer, Problem> {
+    let object = writable(&call)?;
+    let expected = write::required(&call)?;
+    write::one(&call, object, Ask::Delete, expected).await
+}
+
+/// Enables or disables a flag. As the kill switch, it is idempotent and needs no precondition.
+pub(crate) async fn set_enabled(call: Call, enabled: bool) -> Result<Answer, Problem> {
+    let expected = call.expected()?.unwrap_or(Expected::Any);
+    let policy = ObjectId::policy(call.environment()?, call.flag()?.shared());
+    write::one(&call, policy, Ask::Enable(enabled), expected).await
 }
 
 /// An object as it is shown: `{key, version, value, updated_at, updated_by}`.
-pub(crate) fn shown(key: &str, object: &Object) -> Value {
-    let mut text = String::new();
-    write_object(&mut text, key, object);
-    // Every value was parsed before it was stored.
-    serde_json::from_str(&text).unwrap_or(Value::Null)
+pub(crate) fn shown(key: &str, object: &Object) -> api::Object {
+    api::Object {
+        key: key.into(),
+        version: object.version,
+        // Every value was parsed before it was stored.
+        value: serde_json::from_str(&object.value).unwrap_or_default(),
+        updated_at: Some(time(object.updated_ms)),
+        updated_by: Some(object.updated_by.to_string()),
+    }
 }
 
 /// The object that a change made; `None` when it deleted it.
-pub(crate) fn as_of(change: &Change) -> Option<Value> {
+pub(crate) fn as_of(change: &Change) -> Option<api::Object> {
     let object = Object {
         version: change.version,
         updated_ms: change.time_ms,
@@ -164,7 +211,7 @@ pub(crate) fn as_of(change: &Change) -> Option<Value> {
     Some(shown(change.object.key(), &object))
 }
 
-/// Writes an object with its value as it is stored.
+/// Serializes an [`api::Object`] without parsing its value, which can be megabytes long.
 fn write_object(text: &mut String, key: &str, object: &Object) {
     // Writing to a String cannot fail.
     let _ = write!(
@@ -203,6 +250,6 @@ mod tests {
         write_object(&mut text, "k/1", &object);
         let expected = r#"{"key":"k/1","version":7,"value":{"z":1,"a":[2]},"updated_at":"2026-01-01T00:00:00.123Z","updated_by":"a \"b\""}"#;
         assert_eq!(text, expected);
-        assert_eq!(shown("k/1", &object).to_string(), expected);
+        assert_eq!(json::text(&shown("k/1", &object)), expected);
     }
 }

@@ -16,6 +16,7 @@ use super::exposures::{MEDIA_TYPE_LINES, TRIED_FOR};
 use super::problem::{Problem, Slug};
 use super::route::{Conditions, Gives, Param, ParamKind, Permission, Route, Verb, template_names};
 use super::routes::ROUTES;
+use super::schemas::reference;
 use super::{read, schemas, write};
 use pennon_evaluator::Setting;
 use pennon_evaluator::wire::{
@@ -39,7 +40,7 @@ const TOKEN_SCHEME: &str = "token";
 /// The document.
 pub(crate) async fn get(_call: Call) -> Result<Answer, Problem> {
     static TEXT: OnceLock<String> = OnceLock::new();
-    let text = TEXT.get_or_init(|| document(ROUTES).to_string());
+    let text = TEXT.get_or_init(|| document(&ROUTES).to_string());
     Ok(Answer::text(
         StatusCode::OK,
         "application/json",
@@ -95,12 +96,13 @@ pub(crate) fn document(table: &[Route]) -> Value {
             )
         })
         .collect();
+    let schemas = schemas::used_by(&json!(paths), &schemas::all());
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Pennon", "version": env!("CARGO_PKG_VERSION"), "description": ABOUT },
         "paths": paths,
         "components": {
-            "schemas": schemas::all(),
+            "schemas": schemas,
             "headers": headers,
             "securitySchemes": { TOKEN_SCHEME: {
                 "type": "http", "scheme": "bearer", "bearerFormat": "pn_<kind>_<id>_<secret>",
@@ -137,10 +139,6 @@ fn security(route: &Route) -> Value {
         Permission::Public => json!([]),
         _ => json!([{ TOKEN_SCHEME: [] }, {}]),
     }
-}
-
-fn reference(schema: &str) -> Value {
-    json!({ "$ref": format!("#/components/schemas/{schema}") })
 }
 
 fn parameters(route: &Route) -> Vec<Value> {
@@ -250,7 +248,7 @@ fn path_parameter(name: &str) -> Value {
     let schema = match name {
         "version" => json!({ "$ref": "#/components/schemas/Version" }),
         "slug" | "part" => json!({ "type": "string" }),
-        "setting" => json!({ "enum": Setting::ALL.map(Setting::as_str) }),
+        "setting" => json!({ "type": "string", "enum": Setting::ALL.map(Setting::as_str) }),
         _ => reference("Key"),
     };
     json!({ "name": name, "in": "path", "required": true, "schema": schema })
@@ -432,30 +430,19 @@ mod tests {
     }
 
     #[test]
-    fn every_reference_resolves_and_every_schema_is_used() {
-        let document = document(ROUTES);
+    fn every_reference_resolves() {
+        let document = document(&ROUTES);
         let mut found = Vec::new();
         references(&document, &mut found);
         for reference in &found {
             let pointer = reference.strip_prefix('#').unwrap();
             assert!(document.pointer(pointer).is_some(), "{reference}");
         }
-        for name in document["components"]["schemas"]
-            .as_object()
-            .unwrap()
-            .keys()
-        {
-            let reference = format!("#/components/schemas/{name}");
-            assert!(
-                found.contains(&reference.as_str()),
-                "{name} is used nowhere"
-            );
-        }
     }
 
     #[test]
     fn the_document_has_the_rows_of_the_table() {
-        let document = document(ROUTES);
+        let document = document(&ROUTES);
         let paths = document["paths"].as_object().unwrap();
         let documented: usize = paths
             .values()

@@ -13,10 +13,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use http::StatusCode;
 use http::header::{ETAG, HeaderValue, IF_NONE_MATCH};
+use pennon_client::api;
 use pennon_evaluator::{
     Detail, Evaluation, Fault, FlagKey, Freshness, Limits, OnStale, Reason, Subject, json_kind,
 };
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::answer::{Answer, Decided};
 use super::call::Call;
@@ -36,7 +37,7 @@ const GENERAL: Code = "GENERAL";
 /// Evaluates one flag.
 pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
     let key = call.segment("flag").unwrap_or_default().to_owned();
-    let told = |(problem, code)| told(problem, code).with("key", key.clone());
+    let told = |(problem, code)| told(problem, code, Some(key.clone()));
     let flag = call.flag().map_err(|why| told((why, FLAG_NOT_FOUND)))?;
     let caller = call.caller.clone();
     let decide = move |asked: Asked<'_>| {
@@ -46,13 +47,12 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
                 Err(format!("the flag {flag} is archived"))
             }
             (Reason::FlagNotFound, _) => Err(evaluate::why_not_found(&caller, &asked, &flag)),
-            _ => Ok(value_of(
+            _ => Ok(json::text(&value_of(
                 &flag,
                 &evaluation,
                 asked.freshness,
                 asked.snapshot.has_float_variant(flag.as_str()),
-            )
-            .to_string()),
+            ))),
         }
     };
     let (decided, found) = decided(&call, decide).await.map_err(told)?;
@@ -69,27 +69,19 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
 /// whether anything is different.
 pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
     let decide = move |asked: Asked<'_>| {
-        let mut text = String::from(r#"{"flags":["#);
-        for flag in asked.snapshot.flags() {
+        let flags = asked.snapshot.flags().filter_map(|flag| {
             let evaluation = asked.snapshot.evaluate(flag.as_str(), asked.subject);
+            let as_float = asked.snapshot.has_float_variant(flag.as_str());
             // Of the flags that are there, only archived ones are not found.
-            if evaluation.reason != Reason::FlagNotFound {
-                if !text.ends_with('[') {
-                    text.push(',');
-                }
-                text += &value_of(
-                    flag,
-                    &evaluation,
-                    asked.freshness,
-                    asked.snapshot.has_float_variant(flag.as_str()),
-                )
-                .to_string();
-            }
-        }
-        text + "]}"
+            (evaluation.reason != Reason::FlagNotFound)
+                .then(|| value_of(flag, &evaluation, asked.freshness, as_float))
+        });
+        json::text(&build!(api::OpenFeatureEvaluations {
+            flags: flags.collect()
+        }))
     };
     let answered = decided(&call, decide).await;
-    let (decided, text) = answered.map_err(|(problem, code)| told(problem, code))?;
+    let (decided, text) = answered.map_err(|(problem, code)| told(problem, code, None))?;
     let mut hasher = DefaultHasher::new();
     text.hash(&mut hasher);
     let tag = format!("\"{:016x}\"", hasher.finish());
@@ -118,12 +110,14 @@ async fn decided<T: Send + 'static>(
 }
 
 /// What a provider reads of a problem. Some look for metadata in every answer.
-fn told(problem: Problem, code: Code) -> Problem {
+fn told(problem: Problem, code: Code, key: Option<String>) -> Problem {
     let details = problem.detail().to_owned();
-    let problem = problem.with("errorCode", code);
-    problem
-        .with("errorDetails", details)
-        .with("metadata", json!({}))
+    problem.with(build!(api::OpenFeatureError {
+        error_code: Some(code.into()),
+        error_details: Some(details),
+        metadata: Some(Map::new()),
+        key
+    }))
 }
 
 /// Reads `{context: {targetingKey?, …}}`; what else is in the context are attributes.
@@ -182,28 +176,26 @@ fn value_of(
     evaluation: &Evaluation<'_>,
     freshness: Freshness,
     as_float: bool,
-) -> Value {
-    let mut metadata = json!({ "config_version": evaluation.config_version });
-    if let Some(experiment) = evaluation.experiment {
-        metadata["experiment"] = json!(experiment);
-    }
-    if let Some(detail) = evaluation.detail {
-        metadata["detail"] = json!(detail.as_str());
-    }
-    let mut told = json!({
-        "key": flag,
-        "reason": reason(evaluation.reason, freshness),
-        "variant": evaluation.variant,
-        "metadata": metadata,
+) -> api::OpenFeatureEvaluation {
+    let metadata = build!(api::OpenFeatureMetadata {
+        config_version: evaluation.config_version,
+        experiment: evaluation.experiment.map(Into::into),
+        detail: evaluation.detail.map(|detail| detail.as_str().into())
+    });
+    let mut told = build!(api::OpenFeatureEvaluation {
+        key: flag.to_string(),
+        reason: reason(evaluation.reason, freshness).into(),
+        variant: evaluation.variant.map(Into::into),
+        metadata
     });
     // I5: without a value the default in the code holds.
     let is_served = freshness == Freshness::Fresh || evaluation.on_stale == OnStale::Serve;
     if let Some(value) = evaluation.value.filter(|_| is_served) {
         // Some SDKs tell `1` from `1.0`, so all variants of a flag are the same kind of number.
-        told["value"] = match value.as_f64() {
-            Some(number) if as_float => json!(number),
+        told.value = Some(match value.as_f64() {
+            Some(number) if as_float => number.into(),
             _ => value.to_json(),
-        };
+        });
     }
     told
 }
@@ -225,6 +217,7 @@ mod tests {
         ConfigSnapshot, EncodedState, FlagConfig, NoReferences, Snapshot, TargetingPolicy, Version,
         compile_flag,
     };
+    use serde_json::json;
 
     use super::*;
 
@@ -271,8 +264,7 @@ mod tests {
             let snapshot = Snapshot::load(&snapshot).unwrap();
             let evaluation = snapshot.evaluate("a", &Subject::default());
             let told = value_of(&flag, &evaluation, freshness, false);
-            let reason = told["reason"].as_str().unwrap().to_owned();
-            (told.get("value").is_some(), reason)
+            (told.value.is_some(), told.reason)
         };
         let stale = Freshness::Stale;
         assert_eq!(served("serve", stale), (true, "STALE".into()));

@@ -15,8 +15,10 @@ use std::time::Duration;
 
 use http::StatusCode;
 use http::header::{ALLOW, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use pennon_client::api;
 use pennon_evaluator::{Fault, Version};
 use pennon_raft_store::command::{Expected, ObjectId, Refusal};
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::answer::{Answer, Decided};
@@ -371,9 +373,11 @@ impl Problem {
         }))
     }
 
-    /// Adds a field that the slug promises.
-    pub(crate) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
-        self.0.fields.insert(name.to_owned(), value.into());
+    /// Adds the fields of this problem type.
+    pub(crate) fn with(mut self, fields: impl Serialize) -> Self {
+        if let Value::Object(fields) = json!(fields) {
+            self.0.fields.extend(fields);
+        }
         self
     }
 
@@ -421,13 +425,17 @@ impl Problem {
     pub(crate) fn into_answer(self) -> Answer {
         let parts = *self.0;
         let slug = parts.slug;
-        let mut body = Map::new();
-        body.insert("type".into(), format!("/problems/{}", slug.as_str()).into());
-        body.insert("title".into(), slug.title().into());
-        body.insert("status".into(), parts.status.as_u16().into());
-        body.insert("detail".into(), parts.detail.into());
-        body.extend(parts.fields);
-        let text = Value::Object(body).to_string();
+        let head = build!(api::Problem {
+            r#type: format!("/problems/{}", slug.as_str()),
+            title: slug.title().into(),
+            status: parts.status.as_u16(),
+            detail: parts.detail
+        });
+        let mut body = json!(head);
+        for (name, value) in parts.fields {
+            body[name] = value;
+        }
+        let text = body.to_string();
         let mut answer = Answer::text(parts.status, "application/problem+json", text);
         for (name, value) in parts.headers {
             answer = answer.header(name, value);
@@ -463,40 +471,62 @@ impl Problem {
             [first, rest @ ..] => format!("{first} (and {} more; see faults)", rest.len()),
             [] => "the request cannot be accepted".into(),
         };
-        let faults: Vec<Value> = faults
+        let faults = faults
             .iter()
-            .map(|fault| json!({ "pointer": fault.pointer, "message": fault.message }))
+            .map(|fault| {
+                build!(api::Fault {
+                    pointer: fault.pointer.clone(),
+                    message: fault.message.clone()
+                })
+            })
             .collect();
-        Self::new(Slug::Validation, detail).with("faults", faults)
+        Self::new(Slug::Validation, detail).with(build!(api::ValidationProblem { faults }))
     }
 
     pub(crate) fn malformed(why: &str, line: usize, column: usize) -> Self {
         let message = format!("the body is not valid JSON: {why}");
-        Self::faults(&[Fault::new("", message)])
-            .with("line", line)
-            .with("column", column)
+        Self::new(Slug::Validation, message.clone()).with(build!(api::ValidationProblem {
+            faults: vec![build!(api::Fault { message })],
+            line: Some(line),
+            column: Some(column)
+        }))
     }
 
     /// A fault in the path or the query.
     pub(crate) fn parameter(name: &str, message: impl Into<String>) -> Self {
-        Self::elsewhere("parameter", name, message.into())
+        Self::elsewhere(
+            name,
+            build!(api::Fault {
+                parameter: Some(name.into()),
+                message: message.into()
+            }),
+        )
     }
 
     /// A fault in a header.
     pub(crate) fn in_header(name: &str, message: impl Into<String>) -> Self {
-        Self::elsewhere("header", name, message.into())
+        Self::elsewhere(
+            name,
+            build!(api::Fault {
+                header: Some(name.into()),
+                message: message.into()
+            }),
+        )
     }
 
-    fn elsewhere(place: &str, name: &str, message: String) -> Self {
-        let fault = json!({ "pointer": "", place: name, "message": message });
-        Self::new(Slug::Validation, format!("{name}: {message}")).with("faults", vec![fault])
+    fn elsewhere(name: &str, fault: api::Fault) -> Self {
+        Self::new(Slug::Validation, format!("{name}: {}", fault.message)).with(build!(
+            api::ValidationProblem {
+                faults: vec![fault]
+            }
+        ))
     }
 
     pub(crate) fn too_large(limit: usize) -> Self {
         let detail = format!(
             "the body is longer than the {limit} bytes that this path takes; send less, or split it"
         );
-        Self::new(Slug::TooLarge, detail).with("limit_bytes", limit)
+        Self::new(Slug::TooLarge, detail).with(build!(api::TooLargeProblem { limit_bytes: limit }))
     }
 
     /// Nobody is known by what the request shows.
@@ -530,8 +560,10 @@ impl Problem {
     pub(crate) fn not_ready(purpose: &str, reasons: Vec<String>) -> Self {
         let detail = format!("not ready for {purpose}: {}", reasons.join("; "));
         Self::new(Slug::NotReady, detail)
-            .with("for", purpose)
-            .with("reasons", reasons)
+            .with(build!(api::NotReadyProblem {
+                r#for: purpose.into(),
+                reasons
+            }))
             .retry()
     }
 
@@ -542,8 +574,10 @@ impl Problem {
         );
         let problem = Self::new(Slug::NotFreshEnough, detail);
         problem
-            .with("staleness_ms", staleness_ms)
-            .with("bound_ms", bound_ms)
+            .with(build!(api::NotFreshEnoughProblem {
+                staleness_ms: Some(staleness_ms),
+                bound_ms: Some(bound_ms)
+            }))
             .retry()
     }
 
@@ -566,7 +600,7 @@ impl Problem {
                      another node"
                 );
                 let problem = Self::new(Slug::NotFreshEnough, detail);
-                problem.with("wanted_version", wanted.get()).with("have_version", have.get()).retry()
+                problem.with(build!(api::NotFreshEnoughProblem {wanted_version: Some(*wanted), have_version: Some(*have)})).retry()
             }
             ReadError::NotFormed => Self::not_formed("a cluster"),
         }
@@ -586,11 +620,13 @@ impl Problem {
                 Slug::QuotaExceeded,
                 format!("{why}; free space there, and write again: nothing has to be restarted"),
             )
-            .with("quota", "disk")
-            .with("max", 0)
-            .with("nodes", shortage.nodes.clone())
-            .with("free_bytes", shortage.free_bytes)
-            .with("min_free_bytes", shortage.min_free_bytes)
+            .with(build!(api::QuotaExceededProblem {
+                quota: "disk".into(),
+                max: 0,
+                nodes: Some(shortage.nodes.clone()),
+                free_bytes: Some(shortage.free_bytes),
+                min_free_bytes: Some(shortage.min_free_bytes)
+            }))
             .retry(),
             WriteError::Unknown => {
                 let next = match repeatable {
@@ -635,7 +671,7 @@ impl Problem {
         object: &ObjectId,
         expected: Expected,
         found: Option<Version>,
-        current: Value,
+        current: Option<api::Object>,
     ) -> Self {
         let is = match found {
             Some(version) => format!("it is at version {version}"),
@@ -650,21 +686,32 @@ impl Problem {
         let detail = format!(
             "{object} {wanted} and {is}; look at `current`, and write again against `current_version`"
         );
-        Self::new(Slug::VersionConflict, detail)
-            .with("current_version", found.unwrap_or(Version::ZERO).get()) // I2
-            .with("current", current)
-            .with("object", named(object))
+        Self::new(Slug::VersionConflict, detail).with(build!(api::VersionConflictProblem {
+            current_version: found.unwrap_or(Version::ZERO), // I2
+            current,
+            object: named(object)
+        }))
+    }
+
+    pub(crate) fn state_moved() -> Self {
+        let detail = "the configuration changed after the dry run; nothing was restored; repeat the dry run \
+            (dry_run=true) and pass the digest it returns as onto";
+        Self::new(Slug::StateMoved, detail)
     }
 
     pub(crate) fn missing(object: &ObjectId) -> Self {
-        Self::new(Slug::NotFound, format!("there is no {object}")).with("missing", named(object))
+        Self::new(Slug::NotFound, format!("there is no {object}")).with(build!(
+            api::NotFoundProblem {
+                missing: Some(named(object))
+            }
+        ))
     }
 
     /// Everything but a conflict, which needs the object as it was. `in_list`: the body is a list
     /// of writes with their values.
     pub(crate) fn refusal(refusal: &Refusal, in_list: bool) -> Self {
         match refusal {
-            Refusal::Conflict { object, expected, found } => Self::conflict(object, *expected, *found, Value::Null),
+            Refusal::Conflict { object, expected, found } => Self::conflict(object, *expected, *found, None),
             Refusal::NotFound { object } => Self::missing(object),
             Refusal::Invalid { write, faults } if in_list => {
                 let located = faults.iter().map(|fault| {
@@ -679,7 +726,7 @@ impl Problem {
                 let detail = format!(
                     "{object} is still used by {some}{more}; change those first, or in the same change set (POST /v1/changes)"
                 );
-                Self::new(Slug::ReferenceInUse, detail).with("users", users.clone()).with("object", named(object))
+                Self::new(Slug::ReferenceInUse, detail).with(build!(api::ReferenceInUseProblem {users: users.clone(), object: named(object)}))
             }
             Refusal::IdempotencyMismatch { key } => Self::new(
                 Slug::IdempotencyMismatch,
@@ -689,9 +736,8 @@ impl Problem {
                 Slug::QuotaExceeded,
                 format!("there can be at most {max} {what}; delete what is no longer used, or send less at once"),
             )
-            .with("quota", what.clone())
-            .with("max", *max),
-            Refusal::Moved => super::backup::moved(),
+            .with(build!(api::QuotaExceededProblem {quota: what.clone(), max: *max})),
+            Refusal::Moved => Self::state_moved(),
             Refusal::NotEnabled { needs, level } => Self::new(
                 Slug::FeatureNotEnabled,
                 format!(
@@ -699,21 +745,18 @@ impl Problem {
                      GET /v1/cluster says which. It is allowed when every member is upgraded"
                 ),
             )
-            .with("needs_level", *needs)
-            .with("feature_level", *level),
+            .with(build!(api::FeatureNotEnabledProblem {needs_level: *needs, feature_level: *level})),
         }
     }
 }
 
 /// An object's name as JSON: `{kind, environment?, key}`.
-pub(crate) fn named(object: &ObjectId) -> Value {
-    let mut name = Map::new();
-    name.insert("kind".into(), object.kind().as_str().into());
-    if let Some(environment) = object.environment() {
-        name.insert("environment".into(), environment.as_str().into());
-    }
-    name.insert("key".into(), object.key().into());
-    Value::Object(name)
+pub(crate) fn named(object: &ObjectId) -> api::ObjectName {
+    build!(api::ObjectName {
+        kind: object.kind().as_str().into(),
+        environment: object.environment().map(ToString::to_string),
+        key: object.key().into()
+    })
 }
 
 #[cfg(test)]

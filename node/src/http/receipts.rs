@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::StatusCode;
+use pennon_client::api;
 use pennon_evaluator::{Subject, Version, json_kind};
 use pennon_raft_store::command::{Change, ObjectId};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::answer::Answer;
 use super::call::Call;
@@ -66,20 +67,27 @@ pub(crate) async fn waited(
     written: &[ObjectId],
     version: Version,
     within: Duration,
-) -> Option<Value> {
+) -> Option<api::WriteDelivery> {
     match ack {
         Ack::Committed => None,
         Ack::Applied => {
             let nodes = core.applied_everywhere(version, within).await;
             let complete = nodes.iter().all(|node| node.applied);
-            Some(json!({ "for": "applied", "complete": complete, "nodes": shown_nodes(&nodes) }))
+            Some(build!(api::WriteDelivery {
+                r#for: "applied".into(),
+                complete,
+                delivery: build!(api::Delivery {
+                    nodes: shown_nodes(&nodes)
+                })
+            }))
         }
         Ack::Delivered => {
             let delivery = core.delivery_of(written, version, within).await;
-            let mut shown = shown(&delivery);
-            shown["for"] = json!("delivered");
-            shown["complete"] = json!(delivery.is_delivered() && delivery.is_applied());
-            Some(shown)
+            Some(build!(api::WriteDelivery {
+                delivery: shown(&delivery),
+                r#for: "delivered".into(),
+                complete: delivery.is_delivered() && delivery.is_applied()
+            }))
         }
     }
 }
@@ -155,11 +163,13 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
         .core()?
         .delivery(std::slice::from_ref(&read.key), version, wait);
     let delivery = delivery.await;
-    let mut body = shown(&delivery);
-    body["environment"] = json!(read.key);
-    body["version"] = json!(version);
-    body["complete"] = json!(delivery.is_delivered() && delivery.is_applied());
-    Ok(Answer::json(read.decided, body.to_string()))
+    let body = build!(api::Receipts {
+        delivery: shown(&delivery),
+        environment: read.key.to_string(),
+        version,
+        complete: delivery.is_delivered() && delivery.is_applied()
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
 }
 
 /// Says how an environment is: what is served, and to whom.
@@ -169,19 +179,22 @@ pub(crate) async fn status(call: Call) -> Result<Answer, Problem> {
     let changed_at = compiled.map_or(Version::ZERO, |compiled| compiled.changed_at());
     let core = call.core()?;
     let delivery = core.delivery(std::slice::from_ref(&read.key), changed_at, LOOK_TIME);
-    let mut body = shown(&delivery.await);
-    body["environment"] = json!(read.key);
-    body["version"] = json!(read.decided.version);
-    body["changed_at"] = json!(changed_at);
-    body["digest"] = json!(
-        compiled
-            .map(|compiled| compiled.digest())
-            .unwrap_or_default()
-    );
-    body["staleness_bound_ms"] = json!(read.environment.staleness_bound_ms);
+    let delivery = shown(&delivery.await);
+    let digest = compiled.map(|compiled| compiled.digest());
     let here = core.hub().receipts().count(&read.key, core.now());
-    body["here"] = json!({ "node": core.name(), "versions": by_version(&here.evaluators) });
-    Ok(Answer::json(read.decided, body.to_string()))
+    let body = build!(api::EnvironmentStatus {
+        delivery,
+        environment: read.key.to_string(),
+        version: read.decided.version,
+        changed_at,
+        digest: digest.unwrap_or_default().to_string(),
+        staleness_bound_ms: Some(read.environment.staleness_bound().as_millis() as u64),
+        here: build!(api::LocalClients {
+            node: core.name().into(),
+            versions: by_version(&here.evaluators)
+        })
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
 }
 
 /// Says how a flag is: when it last changed, and who has that.
@@ -200,18 +213,23 @@ pub(crate) async fn flag_status(call: Call) -> Result<Answer, Problem> {
     };
     let (enabled, version) = (found.enabled, found.config_version);
     let delivery = core.delivery(std::slice::from_ref(&read.key), version, LOOK_TIME);
-    let mut body = shown(&delivery.await);
-    body["flag"] = json!(flag);
-    body["environment"] = json!(read.key);
-    body["enabled"] = json!(enabled);
-    body["config_version"] = json!(version);
-    body["exposures"] = exposures::of_flag(core, &read.key, &flag);
-    body["last_change"] = last_change(core, [policy, ObjectId::flag(flag.shared())]).await?;
-    Ok(Answer::json(read.decided, body.to_string()))
+    let body = build!(api::FlagStatus {
+        delivery: shown(&delivery.await),
+        flag: flag.to_string(),
+        environment: read.key.to_string(),
+        enabled,
+        config_version: version,
+        exposures: exposures::of_flag(core, &read.key, &flag),
+        last_change: last_change(core, [policy, ObjectId::flag(flag.shared())]).await?
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
 }
 
 /// The newest change of any of these objects; `null` when the history has none of them any more.
-async fn last_change(core: &Core, objects: [ObjectId; 2]) -> Result<Value, Problem> {
+async fn last_change(
+    core: &Core,
+    objects: [ObjectId; 2],
+) -> Result<Option<api::LastChange>, Problem> {
     let mut newest: Option<Change> = None;
     for object in objects {
         let found = core.history(&object, None, 1).await;
@@ -222,71 +240,69 @@ async fn last_change(core: &Core, objects: [ObjectId; 2]) -> Result<Value, Probl
             .chain(found)
             .max_by_key(|change| change.version);
     }
-    let Some(change) = newest else {
-        return Ok(Value::Null);
-    };
-    let mut shown = json!({
-        "kind": change.object.kind().as_str(),
-        "version": change.version,
-        "updated_at": time(change.time_ms),
-        "updated_by": &*change.origin.actor,
-    });
-    if let Some(reason) = &change.origin.reason {
-        shown["reason"] = json!(&**reason);
-    }
-    Ok(shown)
+    Ok(newest.map(|change| api::LastChange {
+        kind: change.object.kind().as_str().into(),
+        version: change.version,
+        updated_at: time(change.time_ms),
+        updated_by: change.origin.actor.to_string(),
+        reason: change.origin.reason.as_deref().map(Into::into),
+    }))
 }
 
 /// How many evaluators that are connected have which version, from newest.
-fn by_version(evaluators: &[Known]) -> Vec<Value> {
+fn by_version(evaluators: &[Known]) -> Vec<api::VersionCount> {
     let mut counts: BTreeMap<Version, usize> = BTreeMap::new();
     for known in evaluators.iter().filter(|known| known.connected) {
         *counts.entry(known.version).or_default() += 1;
     }
     let newest = counts.into_iter().rev().take(VERSIONS_MAX);
     newest
-        .map(|(version, evaluators)| json!({ "version": version, "evaluators": evaluators }))
+        .map(|(version, evaluators)| {
+            build!(api::VersionCount {
+                version,
+                evaluators
+            })
+        })
         .collect()
 }
 
 /// A delivery as it is shown.
-fn shown(delivery: &Delivery) -> Value {
+fn shown(delivery: &Delivery) -> api::Delivery {
     let named = delivery.laggards.iter().take(NAMED_MAX);
     let mut nodes = shown_nodes(&delivery.nodes);
     for (shown, node) in nodes.iter_mut().zip(&delivery.nodes) {
-        shown["doubt_ms"] = json!(node.doubt_ms);
+        shown.doubt = Some(Duration::from_millis(node.doubt_ms));
     }
-    json!({
-        "connected": delivery.connected,
-        "acknowledged": delivery.acknowledged,
-        "unnamed": delivery.unnamed,
-        "laggards": named.map(shown_laggard).collect::<Vec<_>>(),
-        "laggards_total": delivery.laggards.len(),
-        "nodes": nodes,
-        "settled_in_ms": delivery.settled_ms,
+    build!(api::Delivery {
+        connected: Some(delivery.connected as u64),
+        acknowledged: Some(delivery.acknowledged as u64),
+        unnamed: Some(delivery.unnamed),
+        laggards: Some(named.map(shown_laggard).collect()),
+        laggards_total: Some(delivery.laggards.len() as u64),
+        nodes,
+        settled_in_ms: Some(delivery.settled_ms)
     })
 }
 
-fn shown_laggard(laggard: &Laggard) -> Value {
-    json!({
-        "id": laggard.id,
-        "environment": laggard.environment,
-        "node": laggard.node,
-        "version": laggard.version,
-        "last_seen_ms": laggard.seen_ms,
-        "state": laggard.lag.as_str(),
-        "fresh_for_ms": laggard.fresh_ms,
-    })
+fn shown_laggard(laggard: &Laggard) -> api::Laggard {
+    api::Laggard {
+        id: laggard.id.clone(),
+        environment: laggard.environment.to_string(),
+        node: laggard.node.clone(),
+        version: laggard.version,
+        last_seen: laggard.seen_ms.map(Duration::from_millis),
+        state: laggard.lag.as_str().to_owned().into(),
+        fresh_for: Some(Duration::from_millis(laggard.fresh_ms)),
+    }
 }
 
-fn shown_nodes(nodes: &[NodePart]) -> Vec<Value> {
-    let shown = |node: &NodePart| {
-        json!({
-            "name": node.name,
-            "answers": node.answers,
-            "applied": node.applied,
-            "connected": node.connected,
-        })
+fn shown_nodes(nodes: &[NodePart]) -> Vec<api::NodePart> {
+    let shown = |node: &NodePart| api::NodePart {
+        name: node.name.clone(),
+        answers: node.answers,
+        applied: node.applied,
+        connected: node.connected as u64,
+        doubt: None,
     };
     nodes.iter().map(shown).collect()
 }
@@ -294,6 +310,7 @@ fn shown_nodes(nodes: &[NodePart]) -> Vec<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn a_receipt_is_read_and_every_fault_in_it_named() {
@@ -332,6 +349,6 @@ mod tests {
             json!({"version": 9, "evaluators": 1}),
             json!({"version": 7, "evaluators": 2}),
         ];
-        assert_eq!(by_version(&all), expected);
+        assert_eq!(json!(by_version(&all)), json!(expected));
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::answer::Answer;
 use super::call::Call;
 use super::problem::{Problem, Slug};
+use crate::kinds::KindSpec;
 use crate::net::BoxFuture;
 
 /// How long a read waits for freshness unless asked otherwise.
@@ -159,6 +160,7 @@ pub(crate) enum Gives {
 }
 
 /// One row.
+#[derive(Clone, Copy)]
 pub(crate) struct Route {
     pub(crate) method: Verb,
     pub(crate) path: &'static str,
@@ -173,6 +175,8 @@ pub(crate) struct Route {
     pub(crate) conditions: Conditions,
     pub(crate) gives: Gives,
     pub(crate) errors: &'static [Slug],
+    /// The object kind, for the routes that every kind has.
+    pub(crate) kind: Option<&'static KindSpec>,
     pub(crate) handler: Handler,
 }
 

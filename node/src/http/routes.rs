@@ -4,10 +4,11 @@
 //! path that is not here does not exist. Keys in paths may hold `/` (as `%2F`) and `:`; an action
 //! is what follows the last colon. What rows have in common is in `routes/`.
 
+mod kinds;
 mod params;
 mod rows;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use self::params::*;
 use self::rows::*;
@@ -15,216 +16,36 @@ use super::App;
 use super::problem::Slug;
 use super::route::{Body, Conditions, Gives, Permission, Route, Verb};
 use super::{
-    applications, audit, backup, changes, cluster, console, dispatch, environments, evaluate,
-    exposures, flags, health, openapi, openfeature, policies, receipts, segments, settings,
-    snapshots, states, stream, tokens,
+    audit, backup, changes, cluster, console, dispatch, evaluate, exposures, health, objects,
+    openapi, openfeature, receipts, settings, snapshots, states, stream,
 };
+use crate::kinds::KINDS;
 use crate::metrics;
 
 /// Every path and method.
-pub(crate) static ROUTES: &[Route] = &[
-    list(&FLAG, "/v1/flags", "listFlags", |call| {
-        Box::pin(flags::list(call))
-    }),
-    get(&FLAG, "/v1/flags/{flag}", "getFlag", |call| {
-        Box::pin(flags::get(call))
-    }),
-    put(&FLAG, "/v1/flags/{flag}", "putFlag", |call| {
-        Box::pin(flags::put(call))
-    }),
-    delete(&FLAG, "/v1/flags/{flag}", "deleteFlag", |call| {
-        Box::pin(flags::delete(call))
-    }),
-    history(&FLAG, "/v1/flags/{flag}/history", "flagHistory", |call| {
-        Box::pin(flags::history(call))
-    }),
-    list(
-        &ENVIRONMENT,
-        "/v1/environments",
-        "listEnvironments",
-        |call| Box::pin(environments::list(call)),
-    ),
-    get(
-        &ENVIRONMENT,
-        "/v1/environments/{environment}",
-        "getEnvironment",
-        |call| Box::pin(environments::get(call)),
-    ),
-    put(
-        &ENVIRONMENT,
-        "/v1/environments/{environment}",
-        "putEnvironment",
-        |call| Box::pin(environments::put(call)),
-    ),
-    delete(
-        &ENVIRONMENT,
-        "/v1/environments/{environment}",
-        "deleteEnvironment",
-        |call| Box::pin(environments::delete(call)),
-    ),
-    history(
-        &ENVIRONMENT,
-        "/v1/environments/{environment}/history",
-        "environmentHistory",
-        |call| Box::pin(environments::history(call)),
-    ),
-    list(
-        &POLICY,
-        "/v1/environments/{environment}/policies",
-        "listPolicies",
-        |call| Box::pin(policies::list(call)),
-    ),
-    get(
-        &POLICY,
-        "/v1/environments/{environment}/policies/{flag}",
-        "getPolicy",
-        |call| Box::pin(policies::get(call)),
-    ),
-    put(
-        &POLICY,
-        "/v1/environments/{environment}/policies/{flag}",
-        "putPolicy",
-        |call| Box::pin(policies::put(call)),
-    ),
-    delete(
-        &POLICY,
-        "/v1/environments/{environment}/policies/{flag}",
-        "deletePolicy",
-        |call| Box::pin(policies::delete(call)),
-    ),
-    history(
-        &POLICY,
-        "/v1/environments/{environment}/policies/{flag}/history",
-        "policyHistory",
-        |call| Box::pin(policies::history(call)),
-    ),
-    list(
-        &SEGMENT,
-        "/v1/environments/{environment}/segments",
-        "listSegments",
-        |call| Box::pin(segments::list(call)),
-    ),
-    get(
-        &SEGMENT,
-        "/v1/environments/{environment}/segments/{segment}",
-        "getSegment",
-        |call| Box::pin(segments::get(call)),
-    ),
-    put(
-        &SEGMENT,
-        "/v1/environments/{environment}/segments/{segment}",
-        "putSegment",
-        |call| Box::pin(segments::put(call)),
-    ),
-    delete(
-        &SEGMENT,
-        "/v1/environments/{environment}/segments/{segment}",
-        "deleteSegment",
-        |call| Box::pin(segments::delete(call)),
-    ),
-    history(
-        &SEGMENT,
-        "/v1/environments/{environment}/segments/{segment}/history",
-        "segmentHistory",
-        |call| Box::pin(segments::history(call)),
-    ),
-    list(
-        &APPLICATION,
-        "/v1/applications",
-        "listApplications",
-        |call| Box::pin(applications::list(call)),
-    ),
-    get(
-        &APPLICATION,
-        "/v1/applications/{application}",
-        "getApplication",
-        |call| Box::pin(applications::get(call)),
-    ),
-    put(
-        &APPLICATION,
-        "/v1/applications/{application}",
-        "putApplication",
-        |call| Box::pin(applications::put(call)),
-    ),
-    delete(
-        &APPLICATION,
-        "/v1/applications/{application}",
-        "deleteApplication",
-        |call| Box::pin(applications::delete(call)),
-    ),
-    history(
-        &APPLICATION,
-        "/v1/applications/{application}/history",
-        "applicationHistory",
-        |call| Box::pin(applications::history(call)),
-    ),
-    list(&SETTING, "/v1/settings", "listSettings", |call| {
-        Box::pin(settings::list(call))
-    }),
-    get(&SETTING, "/v1/settings/{setting}", "getSetting", |call| {
-        Box::pin(settings::get(call))
-    }),
-    put(&SETTING, "/v1/settings/{setting}", "putSetting", |call| {
-        Box::pin(settings::put(call))
-    }),
-    delete(
-        &SETTING,
-        "/v1/settings/{setting}",
-        "deleteSetting",
-        |call| Box::pin(settings::delete(call)),
-    ),
-    history(
-        &SETTING,
-        "/v1/settings/{setting}/history",
-        "settingHistory",
-        |call| Box::pin(settings::history(call)),
-    ),
+pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
+    let of_kinds = KINDS.iter().flat_map(kinds::routes);
+    of_kinds.chain(OTHER_ROUTES.iter().copied()).collect()
+});
+
+/// The routes that do not follow from the table of object kinds.
+static OTHER_ROUTES: &[Route] = &[
     Route {
-        summary: "What is in force, field by field, stored or not; its default, and how far it goes.",
+        tag: "settings",
         conditions: Conditions::Nothing,
-        gives: Gives::Json {
-            schema: "EffectiveSetting",
-            etag: false,
-        },
-        ..get(
-            &SETTING,
+        gives: json("EffectiveSetting"),
+        ..derived(
             "/v1/settings/{setting}/effective",
             "effectiveSetting",
+            "Get the effective, default and maximum values of a setting.",
             |call| Box::pin(settings::effective(call)),
         )
     },
-    list(&TOKEN, "/v1/tokens", "listTokens", |call| {
-        Box::pin(tokens::list(call))
-    }),
-    get(&TOKEN, "/v1/tokens/{token}", "getToken", |call| {
-        Box::pin(tokens::get(call))
-    }),
-    Route {
-        summary: "Makes a token, of whose text only the hash is sent; or changes its description, and nothing else of it.",
-        ..put(&TOKEN, "/v1/tokens/{token}", "putToken", |call| {
-            Box::pin(tokens::put(call))
-        })
-    },
-    Route {
-        summary: "Revokes a token: its open streams end, and what it sends is refused.",
-        ..delete(&TOKEN, "/v1/tokens/{token}", "deleteToken", |call| {
-            Box::pin(tokens::delete(call))
-        })
-    },
-    history(
-        &TOKEN,
-        "/v1/tokens/{token}/history",
-        "tokenHistory",
-        |call| Box::pin(tokens::history(call)),
-    ),
     Route {
         tag: "history",
         query: &[AUDIT, READ],
         conditions: Conditions::Nothing,
-        gives: Gives::Json {
-            schema: "Audit",
-            etag: false,
-        },
+        gives: json("Audit"),
         errors: &[Slug::NoQuorum, Slug::NotFreshEnough, Slug::NotReady],
         ..derived(
             "/v1/audit",
@@ -237,13 +58,13 @@ pub(crate) static ROUTES: &[Route] = &[
         "/v1/environments/{environment}/flags/{flag}:enable",
         "enableFlag",
         "Switches the flag on here. Without a policy yet it gets one: of two variants it serves the other one than the off variant, of more that one. Idempotent.",
-        |call| Box::pin(policies::enable(call)),
+        |call| Box::pin(objects::set_enabled(call, true)),
     ),
     switch(
         "/v1/environments/{environment}/flags/{flag}:disable",
         "disableFlag",
         "The kill switch: the flag serves its off variant here. Idempotent.",
-        |call| Box::pin(policies::disable(call)),
+        |call| Box::pin(objects::set_enabled(call, false)),
     ),
     Route {
         body: Some(Body {
@@ -252,10 +73,7 @@ pub(crate) static ROUTES: &[Route] = &[
         }),
         conditions: Conditions::WriteInBody,
         permission: Permission::WriteEach,
-        gives: Gives::Json {
-            schema: "ChangesWritten",
-            etag: false,
-        },
+        gives: json("ChangesWritten"),
         tag: "changes",
         ..switch(
             "/v1/changes",
@@ -267,10 +85,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route {
         query: &[PAGE, READ],
         conditions: Conditions::Nothing,
-        gives: Gives::Json {
-            schema: "StateList",
-            etag: false,
-        },
+        gives: json("StateList"),
         ..derived(
             "/v1/environments/{environment}/states",
             "listStates",
@@ -279,10 +94,7 @@ pub(crate) static ROUTES: &[Route] = &[
         )
     },
     Route {
-        gives: Gives::Json {
-            schema: "EvaluationState",
-            etag: true,
-        },
+        gives: tagged_json("EvaluationState"),
         ..derived(
             "/v1/environments/{environment}/states/{flag}",
             "getState",
@@ -359,10 +171,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route {
         query: &[RECEIPTS],
         min_version: false,
-        gives: Gives::Json {
-            schema: "Receipts",
-            etag: false,
-        },
+        gives: json("Receipts"),
         ..derived(
             "/v1/environments/{environment}/receipts",
             "getReceipts",
@@ -373,10 +182,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route {
         query: &[],
         min_version: false,
-        gives: Gives::Json {
-            schema: "EnvironmentStatus",
-            etag: false,
-        },
+        gives: json("EnvironmentStatus"),
         ..derived(
             "/v1/environments/{environment}/status",
             "getStatus",
@@ -387,10 +193,7 @@ pub(crate) static ROUTES: &[Route] = &[
     Route {
         query: &[],
         min_version: false,
-        gives: Gives::Json {
-            schema: "FlagStatus",
-            etag: false,
-        },
+        gives: json("FlagStatus"),
         errors: &[Slug::NotFound, Slug::NotReady],
         ..derived(
             "/v1/environments/{environment}/status/{flag}",
@@ -410,10 +213,7 @@ pub(crate) static ROUTES: &[Route] = &[
         query: &[],
         min_version: false,
         conditions: Conditions::Nothing,
-        gives: Gives::Json {
-            schema: "ExposuresTaken",
-            etag: false,
-        },
+        gives: json("ExposuresTaken"),
         errors: EXPOSURE_ERRORS,
         ..derived(
             "/v1/environments/{environment}/exposures",
@@ -443,10 +243,7 @@ pub(crate) static ROUTES: &[Route] = &[
         query: &[EXPOSURE_COUNTS],
         min_version: false,
         conditions: Conditions::Nothing,
-        gives: Gives::Json {
-            schema: "ExposureCounts",
-            etag: false,
-        },
+        gives: json("ExposureCounts"),
         errors: &[Slug::NotFound, Slug::NotReady],
         ..derived(
             "/v1/environments/{environment}/exposures/counts",
@@ -502,10 +299,7 @@ pub(crate) static ROUTES: &[Route] = &[
     ),
     Route {
         permission: Permission::Read,
-        gives: Gives::Json {
-            schema: "Cluster",
-            etag: false,
-        },
+        gives: json("Cluster"),
         errors: &[Slug::NoQuorum],
         ..node(
             "/v1/cluster",
@@ -569,10 +363,7 @@ pub(crate) static ROUTES: &[Route] = &[
         }),
         query: &[RESTORE, WRITE],
         conditions: Conditions::WriteInBody,
-        gives: Gives::Json {
-            schema: "Restored",
-            etag: false,
-        },
+        gives: json("Restored"),
         errors: RESTORE_ERRORS,
         ..node(
             "/v1/cluster:restore",
@@ -582,10 +373,7 @@ pub(crate) static ROUTES: &[Route] = &[
         )
     },
     Route {
-        gives: Gives::Json {
-            schema: "Alive",
-            etag: false,
-        },
+        gives: json("Alive"),
         ..node("/livez", "livez", "Whether the process answers.", |call| {
             Box::pin(health::live(call))
         })
@@ -601,10 +389,7 @@ pub(crate) static ROUTES: &[Route] = &[
     },
     Route {
         query: &[PURPOSE],
-        gives: Gives::Json {
-            schema: "Ready",
-            etag: false,
-        },
+        gives: json("Ready"),
         errors: &[Slug::NotReady],
         ..node(
             "/readyz",
@@ -614,10 +399,7 @@ pub(crate) static ROUTES: &[Route] = &[
         )
     },
     Route {
-        gives: Gives::Json {
-            schema: "OpenApi",
-            etag: false,
-        },
+        gives: json("OpenApi"),
         ..node("/openapi.json", "openapi", "This document.", |call| {
             Box::pin(openapi::get(call))
         })
@@ -673,7 +455,7 @@ pub(crate) static ROUTES: &[Route] = &[
 
 /// The router of the API.
 pub(crate) fn router(app: Arc<App>) -> axum::Router {
-    dispatch::router(ROUTES, app)
+    dispatch::router(&ROUTES, app)
 }
 
 #[cfg(test)]
@@ -685,7 +467,7 @@ mod tests {
     fn a_method_of_a_path_is_in_the_table_once() {
         let mut seen = BTreeSet::new();
         let mut operations = BTreeSet::new();
-        for route in ROUTES {
+        for route in ROUTES.iter() {
             assert!(
                 seen.insert((route.method.as_str(), route.path)),
                 "{} {}",
@@ -698,7 +480,7 @@ mod tests {
 
     #[test]
     fn writes_take_what_a_write_takes() {
-        for route in ROUTES {
+        for route in ROUTES.iter() {
             let writes = matches!(
                 route.permission,
                 Permission::Write { .. } | Permission::WriteEach

@@ -5,13 +5,13 @@
 //! not found, like any other object, and what is in force then is said by `effective`, for every
 //! field. What a value means is decided by the leader, not here.
 
+use pennon_client::api;
 use pennon_evaluator::{Limit, Limits, Retention, Setting};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::answer::Answer;
 use super::call::Call;
-use super::history;
+use super::json;
 use super::objects;
 use super::problem::{Problem, Slug};
 use super::read::{self, Consistency};
@@ -22,69 +22,35 @@ fn setting(call: &Call) -> Result<Setting, Problem> {
         .map_err(|why| Problem::new(Slug::NotFound, why.to_string()))
 }
 
-fn named(call: &Call) -> Result<ObjectId, Problem> {
-    Ok(ObjectId::setting(setting(call)?.as_str()))
-}
-
-fn writable(call: &Call) -> Result<ObjectId, Problem> {
-    let object = named(call)?;
-    match call.caller.may_write(&object) {
-        true => Ok(object),
-        false => Err(Problem::forbidden(format!(
-            "changing the {object} requires an admin token"
-        ))),
-    }
-}
-
-/// One page of those that are stored, by key.
-pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
-    objects::list(&call, ObjectKind::Setting).await
-}
-
-/// One of them.
-pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
-    objects::get(&call, named(&call)?).await
-}
-
-/// Creates or replaces one.
-pub(crate) async fn put(call: Call) -> Result<Answer, Problem> {
-    objects::put(&call, writable(&call)?).await
-}
-
-/// Deletes one: its defaults hold again.
-pub(crate) async fn delete(call: Call) -> Result<Answer, Problem> {
-    objects::delete(&call, writable(&call)?).await
-}
-
-/// Who changed it, when and why, from newest.
-pub(crate) async fn history(call: Call) -> Result<Answer, Problem> {
-    history::of(&call, named(&call)?).await
-}
-
 /// What is in force, what would be without the setting, and how far it can go.
 pub(crate) async fn effective(call: Call) -> Result<Answer, Problem> {
-    let (setting, object) = (setting(&call)?, named(&call)?);
+    let (setting, object) = (setting(&call)?, objects::requested(&call)?);
     let read = read::global(&call, Consistency::Linearizable).await?;
-    let mut body = json!({ "key": setting.as_str(), "version": read.decided.version });
-    match setting {
-        Setting::Limits => {
-            body["effective"] = fields(read.view.limits().list());
-            body["default"] = fields(Limits::DEFAULT.list());
-            body["greatest"] = fields(Limits::GREATEST.list());
-        }
-        Setting::History => {
-            body["effective"] = fields(read.view.retention().list());
-            body["default"] = fields(Retention::DEFAULT.list());
-            body["greatest"] = fields(Retention::GREATEST.list());
-        }
-    }
-    if let Some(found) = read.view.object(&object) {
-        body["stored"] = objects::shown(object.key(), found);
-    }
-    Ok(Answer::json(read.decided, body.to_string()))
+    let (effective, default, greatest) = match setting {
+        Setting::Limits => (
+            fields(read.view.limits().list()),
+            fields(Limits::DEFAULT.list()),
+            fields(Limits::GREATEST.list()),
+        ),
+        Setting::History => (
+            fields(read.view.retention().list()),
+            fields(Retention::DEFAULT.list()),
+            fields(Retention::GREATEST.list()),
+        ),
+    };
+    let stored = read.view.object(&object);
+    let body = build!(api::EffectiveSetting {
+        key: setting.as_str().into(),
+        version: read.decided.version,
+        effective,
+        default,
+        greatest,
+        stored: stored.map(|found| objects::shown(object.key(), found))
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
 }
 
-fn fields(fields: impl Iterator<Item = Limit>) -> Value {
-    let fields = fields.map(|limit| (limit.name.to_owned(), json!(limit.value)));
-    Value::Object(fields.collect::<Map<_, _>>())
+fn fields(fields: impl Iterator<Item = Limit>) -> Map<String, Value> {
+    let fields = fields.map(|limit| (limit.name.to_owned(), limit.value.into()));
+    fields.collect()
 }

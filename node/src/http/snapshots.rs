@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
+use pennon_client::api;
 use pennon_evaluator::wire::{HEADER_CLUSTER, HEADER_STALENESS_BOUND_MS};
 use pennon_evaluator::{ConfigSnapshot, StateKey, Version};
 use pennon_raft_store::command::ObjectId;
@@ -133,7 +134,11 @@ impl Part {
             return Ok(whole()?.to_string());
         };
         let with_intent = |intent: &str, rest: Value| {
-            let mut body = json!({ "intent": intent, "environment": read.key, "version": read.view.version() });
+            let mut body = json!(build!(api::SnapshotHead {
+                intent: intent.into(),
+                environment: read.key.to_string(),
+                version: read.view.version()
+            }));
             if let (Some(body), Value::Object(rest)) = (body.as_object_mut(), rest) {
                 body.extend(rest);
             }
@@ -170,9 +175,12 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
             "this node can give this environment at the versions {oldest} to {newest}, not at {wanted}; take the newest \
              (…/snapshot), or what changed since then (…/snapshot?since={wanted})"
         );
-        let available = json!({ "from": oldest, "to": newest });
+        let available = Some(build!(api::VersionRange {
+            from: oldest,
+            to: newest
+        }));
         return Err(Problem::new(Slug::NotFound, detail)
-            .with("available", available)
+            .with(build!(api::NotFoundProblem { available }))
             .decided(read.decided));
     }
     let decided = super::answer::Decided {

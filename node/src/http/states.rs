@@ -2,13 +2,15 @@
 //! versions. Derived, shown for understanding; applications take snapshots and streams.
 
 use http::StatusCode;
+use pennon_client::api;
 use pennon_evaluator::{EvaluationState, StateKey, StateKind};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::CompiledState;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::answer::Answer;
 use super::call::Call;
+use super::json;
 use super::problem::Problem;
 use super::read::{self, Consistency};
 
@@ -31,11 +33,15 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         let digest = compiled
             .map(|compiled| compiled.digest())
             .unwrap_or_default();
-        let mut body = json!({ "items": items, "version": read.decided.version, "digest": digest });
-        if let Some(last) = last.filter(|_| rest.next().is_some()) {
-            body["next"] = json!(last.to_string());
-        }
-        Ok::<_, String>(body.to_string())
+        let body = build!(api::StateList {
+            items,
+            version: read.decided.version,
+            digest: digest.to_string(),
+            next: last
+                .filter(|_| rest.next().is_some())
+                .map(ToString::to_string)
+        });
+        Ok::<_, String>(json::text(&body))
     };
     let text = call.core()?.compute(page).await.flatten();
     Ok(Answer::json(

@@ -8,20 +8,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_client::api;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Digest, Version};
 use pennon_raft_store::command::{
     Expected, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
 use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
-use serde::Serialize;
-use serde_json::Value;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::access;
 use super::answer::{Answer, Decided};
 use super::call::Call;
+use super::json;
 use super::objects;
 use super::problem::Problem;
 use super::receipts;
@@ -48,24 +48,11 @@ pub(crate) struct Done {
     pub(crate) decided: Decided,
     pub(crate) results: Vec<WriteResult>,
     /// What came of waiting for more than the commit, if that was asked for.
-    pub(crate) delivery: Option<Value>,
+    pub(crate) delivery: Option<api::WriteDelivery>,
     pub(crate) warnings: Vec<Warning>,
 }
 
-/// What is answered to a write of one object.
-#[derive(Serialize)]
-struct One<'a> {
-    key: &'a str,
-    version: Version,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    previous_version: Option<Version>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    delivery: Option<Value>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<Warning>,
-}
-
-/// Writes one object and answers [`One`].
+/// Writes one object and answers [`api::Written`].
 pub(crate) async fn one(
     call: &Call,
     object: ObjectId,
@@ -85,14 +72,13 @@ pub(crate) async fn one(
     let Some(result) = done.results.first() else {
         return Err(Problem::internal("a write of one object has no result"));
     };
-    let body = serde_json::to_string(&One {
-        key: object.key(),
+    let body = json::text(&build!(api::Written {
+        key: object.key().into(),
         version: result.version,
         previous_version: result.previous,
         delivery: done.delivery,
         warnings: done.warnings,
-    });
-    let body = body.map_err(|why| Problem::internal(&why.to_string()))?;
+    }));
     let answer = Answer::json(done.decided, body);
     Ok(if gone {
         answer
@@ -205,15 +191,11 @@ async fn current(
     object: &ObjectId,
     found: Option<Version>,
     decided: Version,
-) -> Value {
-    let Some(found) = found else {
-        return Value::Null;
-    };
-    let Ok(view) = core.at_least(decided, CURRENT_WAIT_MAX).await else {
-        return Value::Null;
-    };
+) -> Option<api::Object> {
+    let found = found?;
+    let view = core.at_least(decided, CURRENT_WAIT_MAX).await.ok()?;
     if let Some(have) = view.object(object).filter(|have| have.version == found) {
-        return objects::shown(object.key(), have);
+        return Some(objects::shown(object.key(), have));
     }
     let before = found.checked_add(1);
     let history = core.history(object, before, 1).await.unwrap_or_default();
@@ -221,9 +203,7 @@ async fn current(
         .into_iter()
         .next()
         .filter(|change| change.version == found);
-    change.map_or(Value::Null, |change| {
-        objects::as_of(&change).unwrap_or(Value::Null)
-    })
+    objects::as_of(&change?)
 }
 
 /// Who writes, under which request id, and why.

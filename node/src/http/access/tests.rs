@@ -50,7 +50,7 @@ fn who(route: &Route) -> String {
 #[test]
 fn every_row_lets_in_whom_it_should() {
     let mut found = String::new();
-    for route in ROUTES {
+    for route in ROUTES.iter() {
         let who = match route.permission {
             Permission::Public => "everybody".to_owned(),
             _ => who(route),

@@ -1,5 +1,4 @@
-//! The shapes of rows: what reading, writing, listing have in common whatever they are about, and the
-//! kinds of ground state that they are about.
+//! The shapes of rows: what reading, writing, listing have in common whatever they are about.
 
 use super::super::problem::Slug;
 use super::super::route::{Body, Conditions, Gives, Handler, Permission, Route, Verb};
@@ -7,214 +6,16 @@ use super::params::*;
 
 pub(super) const MIB: usize = 1 << 20;
 
-/// What the rows of one kind of ground state have in common.
-pub(super) struct Kind {
-    tag: &'static str,
-    value: &'static str,
-    object: &'static str,
-    list: &'static str,
-    read: Permission,
-    write: Permission,
-    value_len_max: usize,
-}
-
-pub(super) const FLAG: Kind = Kind {
-    tag: "flags",
-    value: "FlagConfig",
-    object: "FlagObject",
-    list: "FlagList",
-    read: Permission::Read,
-    write: Permission::Write { scoped: false },
-    value_len_max: 16 * MIB,
-};
-pub(super) const ENVIRONMENT: Kind = Kind {
-    tag: "environments",
-    value: "Environment",
-    object: "EnvironmentObject",
-    list: "EnvironmentList",
-    read: Permission::Read,
-    write: Permission::Write { scoped: false },
-    value_len_max: 64 << 10,
-};
-pub(super) const POLICY: Kind = Kind {
-    tag: "policies",
-    value: "TargetingPolicy",
-    object: "PolicyObject",
-    list: "PolicyList",
-    read: Permission::Read,
-    write: Permission::Write { scoped: true },
-    value_len_max: 16 * MIB,
-};
-pub(super) const SEGMENT: Kind = Kind {
-    tag: "segments",
-    value: "SegmentPolicy",
-    object: "SegmentObject",
-    list: "SegmentList",
-    read: Permission::Read,
-    write: Permission::Write { scoped: true },
-    value_len_max: 16 * MIB,
-};
-
-pub(super) const APPLICATION: Kind = Kind {
-    tag: "applications",
-    value: "Application",
-    object: "ApplicationObject",
-    list: "ApplicationList",
-    read: Permission::Read,
-    write: Permission::Write { scoped: false },
-    value_len_max: 256 << 10,
-};
-pub(super) const SETTING: Kind = Kind {
-    tag: "settings",
-    value: "Setting",
-    object: "SettingObject",
-    list: "SettingList",
-    read: Permission::Read,
-    write: Permission::Write { scoped: false },
-    value_len_max: 64 << 10,
-};
-
-pub(super) const TOKEN: Kind = Kind {
-    tag: "tokens",
-    value: "Token",
-    object: "TokenObject",
-    list: "TokenList",
-    read: Permission::Admin,
-    write: Permission::Admin,
-    value_len_max: 64 << 10,
-};
-
-pub(super) const fn list(
-    kind: &Kind,
-    path: &'static str,
-    operation: &'static str,
-    handler: Handler,
-) -> Route {
-    Route {
-        method: Verb::Get,
-        path,
-        permission: kind.read,
-        operation,
-        tag: kind.tag,
-        summary: "Lists them by key, one page.",
-        body: None,
-        query: &[PAGE, READ],
-        min_version: true,
-        conditions: Conditions::Nothing,
-        gives: Gives::Json {
-            schema: kind.list,
-            etag: false,
-        },
-        errors: READ_ERRORS,
-        handler,
+pub(super) const fn json(schema: &'static str) -> Gives {
+    Gives::Json {
+        schema,
+        etag: false,
     }
 }
 
-pub(super) const fn get(
-    kind: &Kind,
-    path: &'static str,
-    operation: &'static str,
-    handler: Handler,
-) -> Route {
-    Route {
-        method: Verb::Get,
-        path,
-        permission: kind.read,
-        operation,
-        tag: kind.tag,
-        summary: "Reads one.",
-        body: None,
-        query: &[READ],
-        min_version: true,
-        conditions: Conditions::Read,
-        gives: Gives::Json {
-            schema: kind.object,
-            etag: true,
-        },
-        errors: READ_ERRORS,
-        handler,
-    }
-}
-
-pub(super) const fn put(
-    kind: &Kind,
-    path: &'static str,
-    operation: &'static str,
-    handler: Handler,
-) -> Route {
-    Route {
-        method: Verb::Put,
-        path,
-        permission: kind.write,
-        operation,
-        tag: kind.tag,
-        summary: "Creates or replaces one.",
-        body: Some(Body {
-            schema: kind.value,
-            max: kind.value_len_max,
-        }),
-        query: &[WRITE],
-        min_version: false,
-        conditions: Conditions::WriteRequired,
-        gives: Gives::Json {
-            schema: "Written",
-            etag: true,
-        },
-        errors: WRITE_ERRORS,
-        handler,
-    }
-}
-
-pub(super) const fn delete(
-    kind: &Kind,
-    path: &'static str,
-    operation: &'static str,
-    handler: Handler,
-) -> Route {
-    Route {
-        method: Verb::Delete,
-        path,
-        permission: kind.write,
-        operation,
-        tag: kind.tag,
-        summary: "Deletes one that nothing refers to any more. The version answered is that of the deletion.",
-        body: None,
-        query: &[WRITE],
-        min_version: false,
-        conditions: Conditions::WriteRequired,
-        gives: Gives::Json {
-            schema: "Written",
-            etag: false,
-        },
-        errors: WRITE_ERRORS,
-        handler,
-    }
-}
-
-pub(super) const fn history(
-    kind: &Kind,
-    path: &'static str,
-    operation: &'static str,
-    handler: Handler,
-) -> Route {
-    Route {
-        method: Verb::Get,
-        path,
-        permission: kind.read,
-        operation,
-        tag: kind.tag,
-        summary: "Who changed it, when and why, from newest; with ?at=V the object as of that version.",
-        body: None,
-        query: &[HISTORY, READ],
-        min_version: true,
-        conditions: Conditions::Nothing,
-        gives: Gives::Json {
-            schema: "History",
-            etag: false,
-        },
-        errors: HISTORY_ERRORS,
-        handler,
-    }
+/// JSON with an ETag.
+pub(super) const fn tagged_json(schema: &'static str) -> Gives {
+    Gives::Json { schema, etag: true }
 }
 
 pub(super) const fn switch(
@@ -234,11 +35,9 @@ pub(super) const fn switch(
         query: &[WRITE],
         min_version: false,
         conditions: Conditions::WriteOptional,
-        gives: Gives::Json {
-            schema: "Written",
-            etag: true,
-        },
+        gives: tagged_json("Written"),
         errors: WRITE_ERRORS,
+        kind: None,
         handler,
     }
 }
@@ -262,16 +61,14 @@ pub(super) const fn membership(
         query: &[TIMEOUT],
         min_version: false,
         conditions: Conditions::Nothing,
-        gives: Gives::Json {
-            schema: "MemberChanged",
-            etag: false,
-        },
+        gives: json("MemberChanged"),
         errors: &[
             Slug::NotFound,
             Slug::MembershipRefused,
             Slug::NoQuorum,
             Slug::OutcomeUnknown,
         ],
+        kind: None,
         handler,
     }
 }
@@ -296,6 +93,7 @@ pub(super) const fn derived(
         conditions: Conditions::Read,
         gives: Gives::Text,
         errors: READ_ERRORS,
+        kind: None,
         handler,
     }
 }
@@ -379,6 +177,7 @@ pub(super) const fn node(
         conditions: Conditions::Nothing,
         gives: Gives::Text,
         errors: &[],
+        kind: None,
         handler,
     }
 }
