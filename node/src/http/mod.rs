@@ -1,5 +1,5 @@
-//! The HTTP surface of CONTRACT: one route table (`routes`), one file per resource, one place
-//! that chooses a status for an error (`problem`).
+//! The HTTP API. `routes` lists every endpoint, `framework` dispatches requests to `handlers`, `openapi` documents
+//! the routes, and `serve` accepts connections.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -20,46 +20,19 @@ macro_rules! build {
     (@value $field:ident $value:expr) => { $value };
 }
 
-mod access;
-mod answer;
-mod audit;
-mod backup;
-mod bare;
-mod call;
-mod changes;
-mod cluster;
-mod console;
-mod dispatch;
-mod evaluate;
-mod exposures;
-pub(crate) mod health;
-mod history;
-mod hosts;
-mod json;
-mod objects;
+mod framework;
+mod handlers;
 mod openapi;
-mod openfeature;
-mod parse;
-mod problem;
-mod read;
-mod receipts;
-mod route;
 mod routes;
-mod schemas;
 pub mod serve;
-mod settings;
-mod snapshots;
-mod states;
-mod stream;
-mod warnings;
-mod write;
 
-pub(crate) use self::hosts::AllowedHosts;
-pub(crate) use self::schemas::json_schema;
+pub(crate) use self::framework::hosts::AllowedHosts;
+pub(crate) use self::handlers::health;
+pub(crate) use self::openapi::json_schema;
 
 /// An object's name as JSON: `{kind, environment?, key}`.
 pub(crate) fn named(object: &pennon_raft_store::command::ObjectId) -> serde_json::Value {
-    serde_json::json!(problem::named(object))
+    serde_json::json!(framework::problem::named(object))
 }
 
 /// What the HTTP layer serves from. It exists before the node belongs to a cluster, and says what

@@ -25,11 +25,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
-use super::bare::{self, Switch};
 use crate::http::App;
-use crate::hub::Streaming;
+use crate::http::framework::bare::{self, Switch};
 use crate::net::{BoxedIo, Listen, Stalling};
 use crate::peer::{self, Answering, BODY_LEN_MAX, line};
+use crate::streams::hub::Streaming;
 
 /// Open connections to the API at most; more wait to be accepted. Of the files that this process may open they take
 /// three quarters at most: without any left, no log and no snapshot can be written.

@@ -1,5 +1,5 @@
 //! Tokens over HTTP (I12): on no path does anybody see or change what his token does not allow, and what is revoked
-//! ends. Who may use which row is in `src/http/access/expected.txt`; here is what only a running node shows.
+//! ends. Who may use which row is in `src/http/framework/access/expected.txt`; here is what only a running node shows.
 
 use std::time::Duration;
 

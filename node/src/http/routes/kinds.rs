@@ -1,9 +1,9 @@
 //! The five routes of every object kind.
 
-use super::super::route::{Body, Conditions, Permission, Route, Verb};
-use super::super::{history, objects};
 use super::params::*;
 use super::rows::{json, tagged_json};
+use crate::http::framework::route::{Body, Conditions, Permission, Route, Verb};
+use crate::http::handlers::{history, objects};
 use crate::kinds::KindSpec;
 
 /// List, get, put, delete and history. Called once per process: the names are leaked.

@@ -1,11 +1,11 @@
 //! What rows of the table have in common: query parameters, and the errors of reads and writes.
 
-use super::super::call::LIMIT_MAX;
-use super::super::problem::Slug;
-use super::super::route::{Param, ParamKind, TIMEOUT_MAX, WAIT_MAX};
+use crate::http::framework::call::LIMIT_MAX;
+use crate::http::framework::problem::Slug;
+use crate::http::framework::route::{Param, ParamKind, TIMEOUT_MAX, WAIT_MAX};
 use pennon_raft_store::exposures::PAGE_LEN_MAX;
 
-use super::super::{audit, health, receipts, stream, write};
+use crate::http::handlers::{audit, health, receipts, stream, write};
 
 const fn param(name: &'static str, kind: ParamKind, about: &'static str) -> Param {
     Param { name, kind, about }

@@ -1,8 +1,8 @@
 //! The shapes of rows: what reading, writing, listing have in common whatever they are about.
 
-use super::super::problem::Slug;
-use super::super::route::{Body, Conditions, Gives, Handler, Permission, Route, Verb};
 use super::params::*;
+use crate::http::framework::problem::Slug;
+use crate::http::framework::route::{Body, Conditions, Gives, Handler, Permission, Route, Verb};
 
 pub(super) const MIB: usize = 1 << 20;
 

@@ -1,0 +1,13 @@
+//! What every route shares: dispatch, authorization, request parsing, read consistency, responses and errors.
+
+pub(super) mod access;
+pub(super) mod answer;
+pub(super) mod bare;
+pub(super) mod call;
+pub(super) mod dispatch;
+pub(super) mod hosts;
+pub(super) mod json;
+pub(super) mod parse;
+pub(super) mod problem;
+pub(super) mod read;
+pub(super) mod route;

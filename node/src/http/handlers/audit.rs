@@ -1,0 +1,215 @@
+//! The audit list: every change of every object, newest first, and filters over it.
+//!
+//! What must hold: every node that has a version says the same of it; a page ends with a whole
+//! version, so that paging by `before` skips nothing and repeats nothing; one request looks at a
+//! bounded number of changes and bytes, whatever it filters, and `next` says where to go on.
+//!
+//! Left out: the history of one object under its own path (`history.rs`).
+
+use std::io;
+
+use pennon_client::api;
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::changes::Changes;
+use pennon_raft_store::command::{Change, ObjectId, ObjectKind};
+
+use super::history::{before, origin, upper, value};
+use super::objects;
+use crate::auth::Caller;
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::parse;
+use crate::http::framework::problem::{Problem, named};
+use crate::http::framework::read::{self, Consistency};
+
+/// Changes that one request looks at, and the rest of the last version among them.
+pub(crate) const SCAN_MAX: usize = 10_000;
+/// Bytes of values that a page shows before it ends.
+const PAGE_BYTES_MAX: usize = 8 << 20;
+/// Changes read at a time.
+const CHUNK: usize = 128;
+
+/// The words for kinds, in the order of [`ObjectKind::ALL`].
+pub(crate) const KINDS: [&str; ObjectKind::ALL.len()] = {
+    let mut words = [""; ObjectKind::ALL.len()];
+    let mut at = 0;
+    while at < words.len() {
+        words[at] = ObjectKind::ALL[at].as_str();
+        at += 1;
+    }
+    words
+};
+
+/// Which changes are wanted.
+#[derive(Debug)]
+struct Filter {
+    actor: Option<String>,
+    kind: Option<ObjectKind>,
+    environment: Option<EnvironmentKey>,
+    key: Option<String>,
+    /// The one object that the three above name.
+    object: Option<ObjectId>,
+    caller: Caller,
+    since: Version,
+    from_ms: u64,
+    to_ms: Option<u64>,
+}
+
+/// One page.
+#[derive(Debug)]
+struct Page {
+    items: Vec<api::AuditLine>,
+    next: Option<Version>,
+    scanned: usize,
+}
+
+/// One page of the changes that the query asks for.
+pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
+    let (filter, before, limit) = (Filter::read(&call)?, call.version("before")?, call.limit()?);
+    let read = read::global(&call, Consistency::Linearizable).await?;
+    let decided = read.decided;
+    // What is newer than the view is left to a later request.
+    let below = before.min(upper(decided)).or(upper(decided));
+    let page = call
+        .core()?
+        .consult(move |changes| filter.page(changes, below, limit));
+    let page = page.await.map_err(|why| Problem::unread(&why))?;
+    let body = build!(api::Audit {
+        items: page.items,
+        version: decided.version,
+        scanned: page.scanned as u64,
+        next: page.next.map(|next| next.to_string())
+    });
+    Ok(Answer::json(decided, json::text(&body)))
+}
+
+impl Filter {
+    fn read(call: &Call) -> Result<Self, Problem> {
+        let text = |name: &str| call.param(name).map(str::to_owned);
+        let moment = |name: &str| {
+            let read = |text| parse::moment(text).map_err(|why| Problem::parameter(name, why));
+            call.param(name).map(read).transpose()
+        };
+        let kind = call.param("kind").and_then(|word| {
+            let mut kinds = ObjectKind::ALL.into_iter();
+            kinds.find(|kind| kind.as_str() == word)
+        });
+        let environment = match call.param("environment") {
+            None => None,
+            Some(key) => Some(
+                EnvironmentKey::try_from(key)
+                    .map_err(|why| Problem::parameter("environment", why.to_string()))?,
+            ),
+        };
+        let key = text("key");
+        let object = match (kind, &key) {
+            (Some(kind), Some(key)) => objects::id_of(kind, environment.clone(), key.clone())
+                .transpose()
+                .map_err(|why| Problem::parameter("key", why))?,
+            _ => None,
+        };
+        Ok(Self {
+            actor: text("actor"),
+            kind,
+            environment,
+            key,
+            object,
+            caller: call.caller.clone(),
+            since: call.version("since_version")?.unwrap_or(Version::ZERO),
+            from_ms: moment("from")?.unwrap_or(0),
+            to_ms: moment("to")?,
+        })
+    }
+
+    /// Whether neither this change nor an older one is wanted. The leader's time never falls from a
+    /// version to the next.
+    fn ends_at(&self, change: &Change) -> bool {
+        change.version <= self.since || change.time_ms < self.from_ms
+    }
+
+    fn takes(&self, change: &Change) -> bool {
+        let object = &change.object;
+        let environment = match object.kind() {
+            ObjectKind::Environment => Some(object.key()),
+            _ => object.environment().map(EnvironmentKey::as_str),
+        };
+        let within = |wanted: &EnvironmentKey| environment == Some(wanted.as_str());
+        let by = |wanted: &String| {
+            let rest = change.origin.actor.strip_prefix(wanted.as_str());
+            // A token's name has behind it what its holder calls himself.
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(" ("))
+                || Caller::claimed_name(&change.origin.actor) == Some(wanted)
+        };
+        self.caller.may_see(object) // I12
+            && self.actor.as_ref().is_none_or(by)
+            && self.kind.is_none_or(|kind| kind == object.kind())
+            && self.environment.as_ref().is_none_or(within)
+            && self.key.as_ref().is_none_or(|key| key == object.key())
+            && self.to_ms.is_none_or(|to| change.time_ms < to)
+    }
+
+    fn some(&self, changes: &Changes, below: Option<Version>) -> io::Result<Vec<Change>> {
+        match &self.object {
+            Some(object) => changes.of(object, below, CHUNK),
+            None => changes.latest(below, CHUNK),
+        }
+    }
+
+    fn page(&self, changes: &Changes, below: Option<Version>, limit: usize) -> io::Result<Page> {
+        let (mut items, mut scanned, mut bytes) = (Vec::new(), 0, 0);
+        let mut reached = below;
+        loop {
+            let some = self.some(changes, reached)?;
+            let ended = some.is_empty();
+            for change in &some {
+                let full = items.len() >= limit || scanned >= SCAN_MAX || bytes >= PAGE_BYTES_MAX;
+                let ended = self.ends_at(change);
+                if ended || (full && reached != Some(change.version)) {
+                    let next = reached.filter(|_| !ended);
+                    return Ok(Page {
+                        items,
+                        next,
+                        scanned,
+                    });
+                }
+                (reached, scanned) = (Some(change.version), scanned + 1);
+                if self.takes(change) {
+                    let older = changes.replaced_by(change)?;
+                    bytes += [Some(change), older.as_ref()]
+                        .into_iter()
+                        .flatten()
+                        .filter_map(|change| change.value.as_ref().map(|value| value.len()))
+                        .sum::<usize>();
+                    items.push(line(change, older.as_ref()));
+                }
+            }
+            if ended {
+                let next = None;
+                return Ok(Page {
+                    items,
+                    next,
+                    scanned,
+                });
+            }
+        }
+    }
+}
+
+/// A change as the list shows it.
+fn line(change: &Change, older: Option<&Change>) -> api::AuditLine {
+    let op = match (&change.value, change.previous) {
+        (None, _) => "delete",
+        (Some(_), None) => "create",
+        (Some(_), Some(_)) => "change",
+    };
+    build!(api::AuditLine {
+        object: named(&change.object),
+        version: change.version,
+        previous_version: change.previous,
+        op: op.into(),
+        origin: origin(change),
+        before: before(change, older),
+        after: value(change)
+    })
+}

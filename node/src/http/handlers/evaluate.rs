@@ -1,0 +1,296 @@
+//! Evaluation by a node, for callers without a client library: one flag, or all of an environment;
+//! and one flag with the way to its answer, for people.
+//!
+//! Bounded by default: this node decides by itself while its proof of freshness is within the
+//! environment's staleness bound, and refuses beyond (I5). With `?consistency=stale` it answers
+//! all the same and says `STALE`. Explaining is under the same rules and gives the same decision;
+//! unlike an evaluation it shows rules, so it needs the permission to read them.
+//!
+//! How large a subject may be is a limit of the cluster; the node's own view of it counts.
+//!
+//! A flag that is unknown is no error: the answer is `FLAG_NOT_FOUND`, so that a caller falls back
+//! to its own default; `detail` says what is missing.
+
+use pennon_client::api;
+use pennon_evaluator::{
+    Evaluation, Fault, FlagKey, Freshness, Limits, Reason, Snapshot, Subject, json_kind, judge,
+};
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::machine::View;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::auth::Caller;
+use crate::http::framework::answer::{Answer, Decided};
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::Problem;
+use crate::http::framework::read::{self, Consistency, EnvironmentRead};
+
+/// Evaluates one flag.
+pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
+    let (flag, caller) = (call.flag()?, call.caller.clone());
+    answer(call, move |asked| {
+        let evaluation = asked.snapshot.evaluate(flag.as_str(), asked.subject);
+        single(&caller, &asked, &flag, &evaluation)
+    })
+    .await
+}
+
+/// Evaluates one flag and says how that came about.
+pub(crate) async fn explain(call: Call) -> Result<Answer, Problem> {
+    let (flag, caller) = (call.flag()?, call.caller.clone());
+    answer(call, move |asked| {
+        let found = asked.snapshot.explain(flag.as_str(), asked.subject); // I7: the same functions decide
+        build!(api::Explanation {
+            evaluation: single(&caller, &asked, &flag, &found.evaluation),
+            trace: api::Trace {
+                steps: found.steps.iter().map(|step| json!(step)).collect(),
+                truncated: found.truncated
+            }
+        })
+    })
+    .await
+}
+
+/// Evaluates every flag that is not archived, by key.
+pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
+    let (limit, after) = (call.limit()?, call.param("after").map(str::to_owned));
+    let caller = call.caller.clone();
+    answer(call, move |asked| {
+        page(asked, after.as_deref(), limit, &caller)
+    })
+    .await
+}
+
+/// An evaluation without what it says of rules, where those are not to be seen (I12).
+fn told(caller: &Caller, flag: &str, found: &Evaluation<'_>) -> api::Evaluation {
+    let rules = caller.may_see_rules();
+    build!(api::Evaluation {
+        flag: flag.into(),
+        enabled: found.enabled,
+        variant: found.variant.map(Into::into),
+        value: found.value.map(|value| value.to_json()),
+        config_version: found.config_version,
+        reason: found.reason.as_str().into(),
+        rule_id: found.rule_id.filter(|_| rules).map(Into::into),
+        bucket: found.bucket.filter(|_| rules),
+        detail: found.detail.map(|detail| detail.as_str().into()),
+        experiment: found.experiment.map(Into::into)
+    })
+}
+
+/// The response for a single flag.
+fn single(
+    caller: &Caller,
+    asked: &Asked<'_>,
+    flag: &FlagKey,
+    found: &Evaluation<'_>,
+) -> api::Evaluation {
+    let mut body = told(caller, flag.as_str(), found);
+    if !asked.snapshot.has_flag(flag.as_str()) {
+        body.detail = Some(why_not_found(caller, asked, flag));
+    }
+    body.snapshot_version = Some(asked.snapshot.version());
+    body.freshness = Some(asked.freshness.as_str().into());
+    body
+}
+
+/// What a decision rests on.
+pub(super) struct Asked<'a> {
+    pub(super) snapshot: &'a Snapshot,
+    /// What the snapshot was made of.
+    view: &'a View,
+    pub(super) subject: &'a Subject,
+    pub(super) freshness: Freshness,
+}
+
+/// Reads whom the request is about and decides for them.
+async fn answer<T: Serialize>(
+    call: Call,
+    decide: impl FnOnce(Asked<'_>) -> T + Send + 'static,
+) -> Result<Answer, Problem> {
+    let limits = *call.core()?.view().limits();
+    let subject =
+        subject(json::parse(&call.body)?, &limits).map_err(|faults| Problem::faults(&faults))?;
+    let (decided, text) = decided(&call, Consistency::Bounded, subject, |asked| {
+        json::text(&decide(asked))
+    })
+    .await?;
+    Ok(Answer::json(decided, text))
+}
+
+/// Decides for somebody on a snapshot that is fresh enough.
+pub(super) async fn decided<T: Send + 'static>(
+    call: &Call,
+    consistency: Consistency,
+    subject: Subject,
+    decide: impl FnOnce(Asked<'_>) -> T + Send + 'static,
+) -> Result<(Decided, T), Problem> {
+    let read = read::environment(call, consistency, None).await?;
+    let (decided, freshness) = (read.decided, freshness(call, &read)?);
+    let core = call.core()?.clone();
+    let work = move || {
+        let snapshot = core
+            .snapshot(&read.view, &read.key)
+            .ok_or("the environment could not be loaded")?;
+        let told = decide(Asked {
+            snapshot: &snapshot,
+            view: &read.view,
+            subject: &subject,
+            freshness,
+        });
+        Ok::<_, String>((told, snapshot.version()))
+    };
+    let done = call.core()?.compute(work).await.flatten();
+    let (told, version) = done.map_err(|why| Problem::internal(&why))?;
+    Ok((Decided { version, ..decided }, told))
+}
+
+fn page(
+    asked: Asked<'_>,
+    after: Option<&str>,
+    limit: usize,
+    caller: &Caller,
+) -> api::EvaluationList {
+    let Asked {
+        snapshot,
+        subject,
+        freshness,
+        ..
+    } = asked;
+    let keys = snapshot.flags().map(FlagKey::as_str);
+    let keys = keys.skip_while(|key| after.is_some_and(|after| *key <= after));
+    let decided = keys.map(|key| (key, snapshot.evaluate(key, subject)));
+    // Of the flags that are there, only archived ones are not found.
+    let mut rest = decided.filter(|(_, evaluation)| evaluation.reason != Reason::FlagNotFound);
+    let items: Vec<_> = rest
+        .by_ref()
+        .take(limit)
+        .map(|(key, evaluation)| told(caller, key, &evaluation))
+        .collect();
+    let last = items.last().map(|item| item.flag.clone());
+    build!(api::EvaluationList {
+        items,
+        version: snapshot.version(),
+        freshness: Some(freshness.as_str().into()),
+        next: last.filter(|_| rest.next().is_some())
+    })
+}
+
+fn freshness(call: &Call, read: &EnvironmentRead) -> Result<Freshness, Problem> {
+    let now = call.core()?.now();
+    let age = read.decided.fresh_at.map(|at| now.saturating_sub(at));
+    Ok(age.map_or(Freshness::Stale, |age| {
+        judge(age, read.environment.staleness_bound())
+    })) // I5
+}
+
+/// Reads `{subject_key, attributes?}`.
+fn subject(body: Value, limits: &Limits) -> Result<Subject, Vec<Fault>> {
+    let Value::Object(mut fields) = body else {
+        return Err(vec![Fault::new(
+            "",
+            format!(
+                "must be an object {{subject_key, attributes}}, not {}",
+                json_kind(&body)
+            ),
+        )]);
+    };
+    let mut faults = Vec::new();
+    let key = match fields.remove("subject_key") {
+        Some(Value::String(key)) => key,
+        Some(other) => {
+            faults.push(Fault::new(
+                "/subject_key",
+                format!("must be a string, not {}", json_kind(&other)),
+            ));
+            String::new()
+        }
+        None => {
+            faults.push(Fault::new(
+                "/subject_key",
+                "the field \"subject_key\" is required",
+            ));
+            String::new()
+        }
+    };
+    let attributes = match fields.remove("attributes") {
+        None | Some(Value::Null) => Map::new(),
+        Some(Value::Object(attributes)) => attributes,
+        Some(other) => {
+            faults.push(Fault::new(
+                "/attributes",
+                format!("must be an object, not {}", json_kind(&other)),
+            ));
+            Map::new()
+        }
+    };
+    for name in fields.keys() {
+        let pointer = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
+        faults.push(Fault::new(
+            pointer,
+            format!("there is no field {name:?}; known are subject_key and attributes"),
+        ));
+    }
+    match Subject::from_json_within(key, &attributes, limits) {
+        Ok(subject) if faults.is_empty() => Ok(subject),
+        Ok(_) => Err(faults),
+        Err(of_attributes) => {
+            let located = of_attributes.into_iter();
+            faults.extend(
+                located.map(|fault| {
+                    Fault::new(format!("/attributes{}", fault.pointer), fault.message)
+                }),
+            );
+            Err(faults)
+        }
+    }
+}
+
+/// Says of a flag that is not in the environment what is missing.
+pub(super) fn why_not_found(caller: &Caller, asked: &Asked<'_>, flag: &FlagKey) -> String {
+    if !caller.may_see_flags() {
+        return format!("there is no flag {flag} here"); // I12
+    }
+    match asked.view.object(&ObjectId::flag(flag.as_str())) {
+        None => format!("there is no flag {flag}"),
+        Some(_) => format!(
+            "the flag {flag} has no policy in {}; put one, or switch it on with :enable",
+            asked.snapshot.environment()
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn subject(body: Value) -> Result<Subject, Vec<Fault>> {
+        super::subject(body, &Limits::default())
+    }
+
+    #[test]
+    fn a_subject_is_read_or_refused_with_every_fault() {
+        let good = subject(json!({"subject_key": "u", "attributes": {"country": "DE", "n": null}}))
+            .unwrap();
+        assert_eq!(good, Subject::new("u").with("country", "DE"));
+        assert!(subject(json!({"subject_key": "u"})).is_ok());
+        let pointers = |body| {
+            subject(body)
+                .unwrap_err()
+                .into_iter()
+                .map(|fault| fault.pointer)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(pointers(json!([])), [""]);
+        assert_eq!(
+            pointers(json!({"subject": "u"})),
+            ["/subject_key", "/subject"]
+        );
+        assert_eq!(
+            pointers(json!({"subject_key": 1, "attributes": {"o": [{}]}})),
+            ["/subject_key", "/attributes/o/0"]
+        );
+    }
+}

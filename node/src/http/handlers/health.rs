@@ -1,0 +1,138 @@
+//! Whether the process lives, and whether it should get traffic.
+//!
+//! Live means that the process answers. Ready means that a load balancer may send what it asks
+//! about: writes need a leader, and disk space; evaluations and streams need a proof of freshness, and go on
+//! without either until that proof is older than the staleness bound and a grace (I5).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pennon_client::api;
+use pennon_evaluator::{Environment, Freshness, judge};
+use pennon_raft_store::machine::View;
+
+use crate::core::Core;
+use crate::http::App;
+use crate::http::framework::answer::{Answer, Decided, millis_up};
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::Problem;
+use crate::metrics::CONTENT_TYPE;
+
+/// How far past the staleness bound a node still calls itself ready: readiness that flickers with
+/// every election moves clients about for nothing.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// What is said of a complaint to those who show no token.
+const COMPLAINT: &str =
+    "this node found something wrong with itself; its log and GET /v1/cluster say what";
+
+/// What readiness can be asked about.
+pub(crate) const PURPOSES: [&str; 4] = ["write", "evaluate", "stream", "ofrep"];
+
+/// Says that the process lives.
+pub(crate) async fn live(call: Call) -> Result<Answer, Problem> {
+    let body = build!(api::Alive {
+        status: "alive".into(),
+        node: call.app.name().into(),
+        release: env!("CARGO_PKG_VERSION").into()
+    });
+    Ok(Answer::text(
+        http::StatusCode::OK,
+        "application/json",
+        json::text(&body),
+    ))
+}
+
+/// What was found when somebody asked whether the node should get traffic.
+pub(crate) struct Looked {
+    /// Why it should not; nothing when it should.
+    pub(crate) reasons: Vec<String>,
+    /// What that was decided on, once the node belongs to a cluster.
+    on: Option<(Arc<Core>, View, Option<Duration>)>,
+}
+
+/// Looks whether the node should get traffic for a purpose.
+pub(crate) fn look(app: &App, purpose: &str) -> Looked {
+    let mut reasons = Vec::new();
+    if app.draining().is_cancelled() {
+        reasons.push("the node is draining".to_owned());
+    }
+    let Some(core) = app.core() else {
+        reasons.push(app.waits_for());
+        return Looked { reasons, on: None };
+    };
+    let fresh_at = core.fresh_at();
+    let view = core.view();
+    if core.status().leader.is_none() && !matches!(purpose, "evaluate" | "stream" | "ofrep") {
+        reasons.push("no leader is known".to_owned());
+    }
+    if purpose == "write" {
+        reasons.extend(core.shortage().map(|shortage| shortage.to_string()));
+    }
+    // OFREP serves a state of any age.
+    if purpose != "ofrep" || view.environments().next().is_none() {
+        reasons.extend(stale(&core, &view, fresh_at));
+    }
+    let on = Some((core, view, fresh_at));
+    Looked { reasons, on }
+}
+
+/// Says whether the node should get traffic, and why not.
+pub(crate) async fn ready(call: Call) -> Result<Answer, Problem> {
+    let purpose = call.param("for").unwrap_or("everything");
+    let Looked { reasons, on } = look(&call.app, purpose);
+    let Some((core, view, fresh_at)) = on else {
+        return Err(Problem::not_ready(purpose, reasons));
+    };
+    let decided = Decided {
+        version: view.version(),
+        fresh_at,
+    };
+    if !reasons.is_empty() {
+        return Err(Problem::not_ready(purpose, reasons).decided(decided));
+    }
+    let closed = call.app.admin_tokens().are_given() || view.has_tokens();
+    let complaint = || match core.complaint() {
+        // It may name a flag, and anybody may ask here. (I12)
+        Some(_) if closed => Some(COMPLAINT.to_owned()),
+        complaint => complaint,
+    };
+    let shortage = core.shortage().map(|shortage| shortage.to_string());
+    let body = build!(api::Ready {
+        status: "ready".into(),
+        r#for: purpose.into(),
+        node: call.app.name().into(),
+        version: view.version(),
+        warning: shortage.or_else(complaint)
+    });
+    Ok(Answer::json(decided, json::text(&body)))
+}
+
+/// Gives the numbers of this node to Prometheus.
+pub(crate) async fn metrics(call: Call) -> Result<Answer, Problem> {
+    let text = call.app.metrics().text(&call.app);
+    let text = text.map_err(|why| Problem::internal(&why.to_string()))?;
+    Ok(Answer::text(http::StatusCode::OK, CONTENT_TYPE, text))
+}
+
+fn stale(core: &Core, view: &View, fresh_at: Option<Duration>) -> Option<String> {
+    let Some(age) = fresh_at.map(|at| core.now().saturating_sub(at)) else {
+        return Some("this node was not proved fresh since it started".into());
+    };
+    let bounds = view
+        .environments()
+        .filter_map(|key| Core::environment(view, key))
+        .map(|found| found.staleness_bound());
+    let bound = bounds
+        .min()
+        .unwrap_or_else(|| Environment::default().staleness_bound());
+    let stale = judge(age, bound + GRACE) == Freshness::Stale; // I5
+    stale.then(|| {
+        format!(
+            "this node may lag behind by {} ms; the staleness bound is {} ms",
+            millis_up(Some(age)),
+            bound.as_millis()
+        )
+    })
+}

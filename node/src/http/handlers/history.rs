@@ -1,0 +1,216 @@
+//! The history of one object: its changes from the newest, and the object as of a version.
+//!
+//! What must hold: a change shows what it replaced where that is still kept, and never something
+//! else; an object is said not to have existed at a version only when that is certain. What may
+//! have been trimmed is `not-retained` and no guess.
+//!
+//! Left out: changes of all objects (`audit.rs`).
+
+use std::io;
+
+use pennon_client::api;
+use pennon_evaluator::{Setting, Version};
+use pennon_raft_store::changes::Changes;
+use pennon_raft_store::command::{Change, ObjectId};
+use pennon_raft_store::history::Extent;
+use pennon_raft_store::machine::{Object, View};
+use serde_json::Value;
+
+use super::objects::{as_of, requested, shown, time};
+use crate::http::framework::answer::{Answer, Decided};
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::{Problem, Slug, named};
+use crate::http::framework::read::{self, Consistency};
+
+/// The history of one object, from newest; `?at=V` reads it as of version V instead.
+pub(crate) async fn of(call: Call) -> Result<Answer, Problem> {
+    let object = requested(&call)?;
+    let (at, before, limit) = (call.version("at")?, call.version("before")?, call.limit()?);
+    let read = read::global_at(&call, Consistency::Linearizable, at).await?;
+    let core = call.core()?;
+    let (view, decided) = (read.view, read.decided);
+    if let Some(at) = at {
+        let (of, then) = (object.clone(), view);
+        let found = core.consult(move |changes| AsOf::find(changes, &then, &of, at));
+        return found
+            .await
+            .map_err(|why| Problem::unread(&why))?
+            .answer(&object, at)
+            .map(|(version, shown)| Answer::json(decided, json::text(&shown)).etag(version))
+            .map_err(|problem| problem.decided(decided));
+    }
+    // What is newer than the view is left to a later request.
+    let below = before.min(upper(decided)).or(upper(decided));
+    let changes = core.history(&object, below, limit + 1).await;
+    let changes = changes.map_err(|why| Problem::unread(&why))?;
+    if changes.is_empty() && before.is_none() && view.object(&object).is_none() {
+        return Err(Problem::missing(&object).decided(decided));
+    }
+    let lines = (0..changes.len().min(limit)).map(|n| line(&changes[n], changes.get(n + 1)));
+    let body = build!(api::HistoryPage {
+        items: lines.collect(),
+        version: decided.version,
+        next: (changes.len() > limit).then(|| changes[limit - 1].version.to_string())
+    });
+    Ok(Answer::json(decided, json::text(&body)))
+}
+
+/// The version after the newest that an answer may show.
+pub(crate) fn upper(decided: Decided) -> Option<Version> {
+    decided.version.checked_add(1)
+}
+
+/// A change as it is shown; `older` is the change of the same object that is kept before it.
+fn line(change: &Change, older: Option<&Change>) -> api::HistoryLine {
+    let op = match change.value {
+        Some(_) => "put",
+        None => "delete",
+    };
+    build!(api::HistoryLine {
+        version: change.version,
+        previous_version: change.previous,
+        op: op.into(),
+        origin: origin(change),
+        before: before(change, older),
+        value: value(change)
+    })
+}
+
+/// When, who, why, and under which request id.
+pub(crate) fn origin(change: &Change) -> api::Origin {
+    let origin = &change.origin;
+    build!(api::Origin {
+        updated_at: time(change.time_ms),
+        updated_by: origin.actor.to_string(),
+        reason: origin.reason.as_deref().map(Into::into),
+        request_id: origin.request.as_ref().map(|id| id.key.to_string())
+    })
+}
+
+/// What a change replaced.
+pub(crate) fn before(change: &Change, older: Option<&Change>) -> api::Replaced {
+    match (change.previous, older) {
+        (None, _) => api::Replaced::Nothing,
+        (Some(previous), Some(older)) if older.version == previous => {
+            value(older).map_or(api::Replaced::Nothing, api::Replaced::Value)
+        }
+        _ => api::Replaced::NotRetained,
+    }
+}
+
+/// What a change made; `null` when it deleted.
+pub(crate) fn value(change: &Change) -> Option<Value> {
+    let parsed = change.value.as_ref().map(|text| serde_json::from_str(text));
+    // Every value was parsed before it was stored.
+    parsed.and_then(Result::ok)
+}
+
+/// Whether no change of an object after `at` can have been trimmed; so had the object been there at
+/// `at`, and gone since, a change would say so.
+fn is_whole(changes: &Changes, view: &View, extent: &Extent, at: Version) -> io::Result<bool> {
+    let keep = view.retention();
+    // Before the last change of what is kept, other figures held.
+    let setting = ObjectId::setting(Setting::History.as_str());
+    let changed = match view.object(&setting) {
+        Some(found) => Some(found.version),
+        None => changes.of(&setting, None, 1)?.pop().map(|c| c.version),
+    };
+    let untrimmed = changed.is_none() && extent.of_all < keep.total as u64;
+    Ok(changed.is_none_or(|changed| at >= changed)
+        && extent.of_object < keep.per_object as u64
+        && (untrimmed || extent.oldest.is_some_and(|oldest| at.get() >= oldest)))
+}
+
+/// Where what is not kept can be found.
+const ELSEWHERE: &str = "A backup of that time has it; how much is kept is the setting `history` (/v1/settings/history)";
+
+/// What is known of an object at a version.
+enum AsOf {
+    /// It was there.
+    There(Version, api::Object),
+    /// This change had deleted it.
+    Deleted(Change),
+    /// It was not there, and had not been.
+    Never,
+    /// The history does not go back that far; its oldest change of the object, if any is kept.
+    NotRetained(Option<Version>),
+}
+
+impl AsOf {
+    fn find(changes: &Changes, view: &View, object: &ObjectId, at: Version) -> io::Result<Self> {
+        // An object loses its oldest changes first: the newest kept one is the newest there was.
+        if let Some(change) = changes.of(object, at.checked_add(1), 1)?.pop() {
+            return Ok(match as_of(&change) {
+                Some(shown) => Self::There(change.version, shown),
+                None => Self::Deleted(change),
+            });
+        }
+        let now = view.object(object);
+        if let Some(unchanged) = now.filter(|now| now.version <= at) {
+            return Ok(Self::unchanged(object, unchanged));
+        }
+        let extent = changes.extent(object)?;
+        let oldest = extent.oldest_of_object.and_then(Version::new);
+        let created = match oldest.and_then(|oldest| oldest.checked_add(1)) {
+            Some(above) => {
+                let first = changes.of(object, Some(above), 1)?.pop();
+                first.is_some_and(|first| first.previous.is_none())
+            }
+            None => now.is_none(),
+        };
+        Ok(match created && is_whole(changes, view, &extent, at)? {
+            true => Self::Never,
+            false => Self::NotRetained(oldest),
+        })
+    }
+
+    fn unchanged(object: &ObjectId, now: &Object) -> Self {
+        Self::There(now.version, shown(object.key(), now))
+    }
+
+    fn answer(self, object: &ObjectId, at: Version) -> Result<(Version, api::Object), Problem> {
+        let (slug, detail) = match &self {
+            Self::There(version, value) => return Ok((*version, value.clone())),
+            Self::Deleted(change) => (
+                Slug::NotFound,
+                format!(
+                    "{object} did not exist at version {at}: {} deleted it at version {}",
+                    change.origin.actor, change.version
+                ),
+            ),
+            Self::Never => (
+                Slug::NotFound,
+                format!("{object} did not exist at version {at}"),
+            ),
+            Self::NotRetained(Some(oldest)) => (
+                Slug::NotRetained,
+                format!(
+                    "what {object} was at version {at} is not kept any more: its history begins at version {oldest}; \
+                     ask for that one or a later one. {ELSEWHERE}"
+                ),
+            ),
+            Self::NotRetained(None) => (
+                Slug::NotRetained,
+                format!("what {object} was at version {at} is not kept any more. {ELSEWHERE}"),
+            ),
+        };
+        let problem = Problem::new(slug, detail);
+        let mut absent = build!(api::NotFoundProblem {
+            at: Some(at),
+            missing: Some(named(object))
+        });
+        if let Self::Deleted(change) = &self {
+            absent.deleted_version = Some(change.version);
+            absent.deleted_by = Some(change.origin.actor.to_string());
+        }
+        Err(match self {
+            Self::NotRetained(oldest_version) => problem.with(build!(api::NotRetainedProblem {
+                at,
+                object: named(object),
+                oldest_version
+            })),
+            _ => problem.with(absent),
+        })
+    }
+}

@@ -1,0 +1,20 @@
+//! Request handlers, one file per resource. `objects` and `history` serve every object kind.
+
+pub(super) mod audit;
+pub(super) mod backup;
+pub(super) mod changes;
+pub(super) mod cluster;
+pub(super) mod console;
+pub(super) mod evaluate;
+pub(super) mod exposures;
+pub(crate) mod health;
+pub(super) mod history;
+pub(super) mod objects;
+pub(super) mod openfeature;
+pub(super) mod receipts;
+pub(super) mod settings;
+pub(super) mod snapshots;
+pub(super) mod states;
+pub(super) mod stream;
+pub(super) mod warnings;
+pub(super) mod write;

@@ -1,0 +1,275 @@
+//! The OpenFeature Remote Evaluation Protocol (OFREP 0.3): evaluation for the SDKs of other languages.
+//!
+//! The protocol knows no environments, so a provider is given `…/v1/environments/production` as its base URL; one that
+//! does not keep the path of that sends the header `Pennon-Environment`. Who may ask and what is decided
+//! are as for every other evaluation (I5, I7, I12).
+//!
+//! A provider falls back to the default in the code when it is told an error, so here a flag that is not there is one. What goes
+//! wrong is a problem document as everywhere, with the fields that the protocol wants in it.
+//!
+//! For the same reason a stale node serves its last good state, marked `STALE`: an error would undo a kill switch.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use http::StatusCode;
+use http::header::{ETAG, HeaderValue, IF_NONE_MATCH};
+use pennon_client::api;
+use pennon_evaluator::{
+    Detail, Evaluation, Fault, FlagKey, Freshness, Limits, OnStale, Reason, Subject, json_kind,
+};
+use serde_json::{Map, Value};
+
+use super::evaluate::{self, Asked};
+use crate::http::framework::answer::{Answer, Decided};
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::{Problem, Slug};
+use crate::http::framework::read::Consistency;
+
+/// What went wrong, in the words of OpenFeature.
+type Code = &'static str;
+
+const FLAG_NOT_FOUND: Code = "FLAG_NOT_FOUND";
+const PARSE_ERROR: Code = "PARSE_ERROR";
+const INVALID_CONTEXT: Code = "INVALID_CONTEXT";
+const GENERAL: Code = "GENERAL";
+
+/// Evaluates one flag.
+pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
+    let key = call.segment("flag").unwrap_or_default().to_owned();
+    let told = |(problem, code)| told(problem, code, Some(key.clone()));
+    let flag = call.flag().map_err(|why| told((why, FLAG_NOT_FOUND)))?;
+    let caller = call.caller.clone();
+    let decide = move |asked: Asked<'_>| {
+        let evaluation = asked.snapshot.evaluate(flag.as_str(), asked.subject);
+        match (evaluation.reason, evaluation.detail) {
+            (Reason::FlagNotFound, Some(Detail::Archived)) => {
+                Err(format!("the flag {flag} is archived"))
+            }
+            (Reason::FlagNotFound, _) => Err(evaluate::why_not_found(&caller, &asked, &flag)),
+            _ => Ok(json::text(&value_of(
+                &flag,
+                &evaluation,
+                asked.freshness,
+                asked.snapshot.has_float_variant(flag.as_str()),
+            ))),
+        }
+    };
+    let (decided, found) = decided(&call, decide).await.map_err(told)?;
+    match found {
+        Ok(text) => Ok(Answer::json(decided, text)),
+        Err(why) => {
+            let missing = Problem::new(Slug::NotFound, why).decided(decided);
+            Err(told((missing, FLAG_NOT_FOUND)))
+        }
+    }
+}
+
+/// Evaluates every flag that is not archived, for those who then decide by themselves. They ask again now and then, and hear
+/// whether anything is different.
+pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
+    let decide = move |asked: Asked<'_>| {
+        let flags = asked.snapshot.flags().filter_map(|flag| {
+            let evaluation = asked.snapshot.evaluate(flag.as_str(), asked.subject);
+            let as_float = asked.snapshot.has_float_variant(flag.as_str());
+            // Of the flags that are there, only archived ones are not found.
+            (evaluation.reason != Reason::FlagNotFound)
+                .then(|| value_of(flag, &evaluation, asked.freshness, as_float))
+        });
+        json::text(&build!(api::OpenFeatureEvaluations {
+            flags: flags.collect()
+        }))
+    };
+    let answered = decided(&call, decide).await;
+    let (decided, text) = answered.map_err(|(problem, code)| told(problem, code, None))?;
+    let mut hasher = DefaultHasher::new();
+    text.hash(&mut hasher);
+    let tag = format!("\"{:016x}\"", hasher.finish());
+    let known = call.header(IF_NONE_MATCH.as_str())?.unwrap_or_default();
+    let mut known = known.split(',').map(str::trim);
+    let answer = match known.any(|one| one.strip_prefix("W/").unwrap_or(one) == tag) {
+        true => Answer::empty(StatusCode::NOT_MODIFIED).decided(decided),
+        false => Answer::json(decided, text),
+    };
+    let tag = HeaderValue::try_from(tag).map_err(|why| Problem::internal(&why.to_string()))?;
+    Ok(answer.header(ETAG, tag))
+}
+
+/// Decides for whom the body is about.
+async fn decided<T: Send + 'static>(
+    call: &Call,
+    decide: impl FnOnce(Asked<'_>) -> T + Send + 'static,
+) -> Result<(Decided, T), (Problem, Code)> {
+    let general = |problem| (problem, GENERAL);
+    let body = json::parse(&call.body).map_err(|why| (why, PARSE_ERROR))?;
+    let limits = *call.core().map_err(general)?.view().limits();
+    let subject = subject(body, &limits);
+    let subject = subject.map_err(|why| (Problem::faults(&why), INVALID_CONTEXT))?;
+    let decided = evaluate::decided(call, Consistency::LastGood, subject, decide).await;
+    decided.map_err(general)
+}
+
+/// What a provider reads of a problem. Some look for metadata in every answer.
+fn told(problem: Problem, code: Code, key: Option<String>) -> Problem {
+    let details = problem.detail().to_owned();
+    problem.with(build!(api::OpenFeatureError {
+        error_code: Some(code.into()),
+        error_details: Some(details),
+        metadata: Some(Map::new()),
+        key
+    }))
+}
+
+/// Reads `{context: {targetingKey?, …}}`; what else is in the context are attributes.
+fn subject(body: Value, limits: &Limits) -> Result<Subject, Vec<Fault>> {
+    let wrong = |at: &str, wanted: &str, found: &Value| {
+        let found = json_kind(found);
+        let why = format!("must be {wanted}, not {found}");
+        Err(vec![Fault::new(at, why)])
+    };
+    let Value::Object(mut body) = body else {
+        return wrong("", "an object {context}", &body);
+    };
+    let mut context = match body.remove("context") {
+        None | Some(Value::Null) => Map::new(),
+        Some(Value::Object(context)) => context,
+        Some(other) => return wrong("/context", "an object", &other),
+    };
+    let key = match context.remove("targetingKey") {
+        None | Some(Value::Null) => String::new(),
+        Some(Value::String(key)) => key,
+        Some(other) => return wrong("/context/targetingKey", "a string", &other),
+    };
+    context.retain(|name, value| name != "subject_key" && prune(value));
+    // Nested fields count against the hard maximum only, since SDKs add them to every context.
+    let (nested, mut context): (Map<_, _>, Map<_, _>) = context
+        .into_iter()
+        .partition(|(_, value)| value.is_object());
+    let mut subject = Subject::from_json_within(&key, &context, limits);
+    if subject.is_ok() && !nested.is_empty() {
+        context.extend(nested);
+        subject = Subject::from_json_within(key, &context, &Limits::GREATEST);
+    }
+    subject.map_err(|faults| {
+        let faults = faults.into_iter();
+        let located =
+            faults.map(|fault| Fault::new(format!("/context{}", fault.pointer), fault.message));
+        located.collect()
+    })
+}
+
+/// Removes lists of objects or lists, which no rule can name, and says whether the value stays.
+fn prune(value: &mut Value) -> bool {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, value| prune(value));
+            true
+        }
+        Value::Array(items) => !items.iter().any(|one| one.is_object() || one.is_array()),
+        _ => true,
+    }
+}
+
+/// What a provider is told of a flag.
+fn value_of(
+    flag: &FlagKey,
+    evaluation: &Evaluation<'_>,
+    freshness: Freshness,
+    as_float: bool,
+) -> api::OpenFeatureEvaluation {
+    let metadata = build!(api::OpenFeatureMetadata {
+        config_version: evaluation.config_version,
+        experiment: evaluation.experiment.map(Into::into),
+        detail: evaluation.detail.map(|detail| detail.as_str().into())
+    });
+    let mut told = build!(api::OpenFeatureEvaluation {
+        key: flag.to_string(),
+        reason: reason(evaluation.reason, freshness).into(),
+        variant: evaluation.variant.map(Into::into),
+        metadata
+    });
+    // I5: without a value the default in the code holds.
+    let is_served = freshness == Freshness::Fresh || evaluation.on_stale == OnStale::Serve;
+    if let Some(value) = evaluation.value.filter(|_| is_served) {
+        // Some SDKs tell `1` from `1.0`, so all variants of a flag are the same kind of number.
+        told.value = Some(match value.as_f64() {
+            Some(number) if as_float => number.into(),
+            _ => value.to_json(),
+        });
+    }
+    told
+}
+
+fn reason(reason: Reason, freshness: Freshness) -> &'static str {
+    match (freshness, reason) {
+        (Freshness::Stale, _) => "STALE", // I5
+        (_, Reason::Disabled) => "DISABLED",
+        (_, Reason::TargetMatch | Reason::RuleMatch) => "TARGETING_MATCH",
+        (_, Reason::Split) => "SPLIT",
+        (_, Reason::Static) => "STATIC",
+        (_, Reason::Default | Reason::PrerequisiteFailed | Reason::FlagNotFound) => "DEFAULT",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pennon_evaluator::{
+        ConfigSnapshot, EncodedState, FlagConfig, NoReferences, Snapshot, TargetingPolicy, Version,
+        compile_flag,
+    };
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_context_is_a_subject() {
+        let read = |body| subject(body, &Limits::default());
+        let body = json!({"context": {"targetingKey": "u", "country": "DE", "age": null}});
+        assert_eq!(read(body), Ok(Subject::new("u").with("country", "DE")));
+        for nobody in [
+            json!({}),
+            json!({"context": null}),
+            json!({"context": {}, "new": 1}),
+            json!({"context": {"device": {"screens": [{}]}, "all": [[1]], "subject_key": "u"}}),
+        ] {
+            assert_eq!(read(nobody), Ok(Subject::new("")));
+        }
+        let long = "x".repeat(Limits::default().context_len_max);
+        for (body, at) in [
+            (json!([]), ""),
+            (json!({"context": 1}), "/context"),
+            (
+                json!({"context": {"targetingKey": 1}}),
+                "/context/targetingKey",
+            ),
+            (json!({"context": {"long": long}}), "/context"),
+        ] {
+            let faults = read(body).unwrap_err();
+            assert_eq!(faults[0].pointer, at);
+        }
+    }
+
+    #[test]
+    fn a_flag_that_may_not_be_stale_leaves_it_to_the_code() {
+        let served = |on_stale: &str, freshness| {
+            let config = json!({"type": "boolean", "variants": {"on": true}, "off_variant": "on", "on_stale": on_stale});
+            let (flag, at) = ("a".try_into().unwrap(), Version::ZERO);
+            let config = FlagConfig::parse(&flag, &config.to_string()).unwrap();
+            let policy = TargetingPolicy::parse(r#"{"enabled":true,"default":{"variant":"on"}}"#);
+            let (policy, limits) = (policy.unwrap(), Limits::default());
+            let state = compile_flag(&config, at, &policy, at, at, &NoReferences, &limits).unwrap();
+            let environment = "e".try_into().unwrap();
+            let states = vec![EncodedState::new(&environment, &state)];
+            let snapshot = ConfigSnapshot::new(environment, at, states).unwrap();
+            let snapshot = Snapshot::load(&snapshot).unwrap();
+            let evaluation = snapshot.evaluate("a", &Subject::default());
+            let told = value_of(&flag, &evaluation, freshness, false);
+            (told.value.is_some(), told.reason)
+        };
+        let stale = Freshness::Stale;
+        assert_eq!(served("serve", stale), (true, "STALE".into()));
+        assert_eq!(served("default", stale), (false, "STALE".into()));
+        let fresh = served("default", Freshness::Fresh);
+        assert_eq!(fresh, (true, "STATIC".into()));
+    }
+}

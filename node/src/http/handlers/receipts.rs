@@ -1,0 +1,354 @@
+//! Receipts and status (D6): evaluators say what they have applied, writers wait for it, people ask
+//! who has what.
+//!
+//! What must hold: waiting never undoes a write, and an answer that is not complete says so and
+//! names who is missing; a list of names is bounded, with their number beside it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use http::StatusCode;
+use pennon_client::api;
+use pennon_evaluator::{Subject, Version, json_kind};
+use pennon_raft_store::command::{Change, ObjectId};
+use serde_json::Value;
+
+use super::exposures;
+use super::objects::time;
+use super::stream::{self, CLIENT_LEN_MAX};
+use crate::core::Core;
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::Problem;
+use crate::http::framework::read::{self, Consistency};
+use crate::http::framework::route::WAIT_MAX;
+use crate::streams::delivery::{Delivery, Laggard, NodePart};
+use crate::streams::hub::receipts::Known;
+use pennon_evaluator::Fault;
+
+/// Laggards named in one answer at most.
+const NAMED_MAX: usize = 1_000;
+
+/// How long who looks waits for evaluators to say what they have. They tell of a change by themselves
+/// only within a heartbeat, so that they do not all do so at once.
+const LOOK_TIME: Duration = Duration::from_millis(500);
+
+/// Versions told apart in a status at most.
+const VERSIONS_MAX: usize = 20;
+
+/// What a write waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ack {
+    /// It is durable on a majority: what every write waits for.
+    Committed,
+    /// Every node that answers has applied it.
+    Applied,
+    /// Every evaluator that is connected has acknowledged it.
+    Delivered,
+}
+
+/// The words for it.
+pub(crate) const ACKS: [&str; 3] = ["committed", "applied", "delivered"];
+
+/// What the caller wants to wait for.
+pub(crate) fn ack(call: &Call) -> Ack {
+    match call.param("ack") {
+        Some("applied") => Ack::Applied,
+        Some("delivered") => Ack::Delivered,
+        _ => Ack::Committed,
+    }
+}
+
+/// Waits for what the caller asked to wait for; nothing when that is only the commit.
+pub(crate) async fn waited(
+    core: &Core,
+    ack: Ack,
+    written: &[ObjectId],
+    version: Version,
+    within: Duration,
+) -> Option<api::WriteDelivery> {
+    match ack {
+        Ack::Committed => None,
+        Ack::Applied => {
+            let nodes = core.applied_everywhere(version, within).await;
+            let complete = nodes.iter().all(|node| node.applied);
+            Some(build!(api::WriteDelivery {
+                r#for: "applied".into(),
+                complete,
+                delivery: build!(api::Delivery {
+                    nodes: shown_nodes(&nodes)
+                })
+            }))
+        }
+        Ack::Delivered => {
+            let delivery = core.delivery_of(written, version, within).await;
+            Some(build!(api::WriteDelivery {
+                delivery: shown(&delivery),
+                r#for: "delivered".into(),
+                complete: delivery.is_delivered() && delivery.is_applied()
+            }))
+        }
+    }
+}
+
+/// Takes a receipt.
+pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
+    let environment = call.environment()?;
+    let (client, version) =
+        receipt(&json::parse(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
+    let core = call.core()?;
+    let view = core.view();
+    if Core::environment(&view, &environment).is_none() {
+        let object = ObjectId::environment_object(environment.shared());
+        return Err(Problem::missing(&object));
+    }
+    let client = stream::evaluator(&call, &client)?;
+    // Nobody has what this node, from which it would have it, does not have.
+    let version = version.min(view.version());
+    core.hub()
+        .receipts()
+        .acknowledge(&environment, &client, version, core.now());
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}
+
+/// Reads `{client, version}`.
+fn receipt(body: &Value) -> Result<(String, Version), Vec<Fault>> {
+    let Some(fields) = body.as_object() else {
+        let message = format!(
+            "must be an object {{client, version}}, not {}",
+            json_kind(body)
+        );
+        return Err(vec![Fault::new("", message)]);
+    };
+    let mut faults = Vec::new();
+    let unknown = fields
+        .keys()
+        .filter(|name| !["client", "version"].contains(&name.as_str()));
+    faults.extend(unknown.map(|name| {
+        Fault::new(
+            format!("/{name}"),
+            "there is no such field; known are client, version",
+        )
+    }));
+    let client = fields.get("client").and_then(Value::as_str);
+    let client = client.filter(|client| (1..=CLIENT_LEN_MAX).contains(&client.len()));
+    if client.is_none() {
+        let message = format!("must be a text of 1 to {CLIENT_LEN_MAX} bytes");
+        faults.push(Fault::new("/client", message));
+    }
+    let version = fields.get("version").and_then(Value::as_u64);
+    let version = version.and_then(Version::new);
+    if version.is_none() {
+        faults.push(Fault::new(
+            "/version",
+            "must be a version: a whole number below 2^53",
+        ));
+    }
+    match (client, version) {
+        (Some(client), Some(version)) if faults.is_empty() => Ok((client.to_owned(), version)),
+        _ => Err(faults),
+    }
+}
+
+/// Says who has a version.
+pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
+    let wait = call.duration("wait", LOOK_TIME, WAIT_MAX)?;
+    let asked = call.version("version")?;
+    let read = read::environment(&call, Consistency::Stale, None).await?;
+    let compiled = read.view.compiled(&read.key);
+    let newest = compiled.map_or(Version::ZERO, |compiled| compiled.changed_at());
+    let version = asked.unwrap_or(newest);
+    let delivery = call
+        .core()?
+        .delivery(std::slice::from_ref(&read.key), version, wait);
+    let delivery = delivery.await;
+    let body = build!(api::Receipts {
+        delivery: shown(&delivery),
+        environment: read.key.to_string(),
+        version,
+        complete: delivery.is_delivered() && delivery.is_applied()
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
+}
+
+/// Says how an environment is: what is served, and to whom.
+pub(crate) async fn status(call: Call) -> Result<Answer, Problem> {
+    let read = read::environment(&call, Consistency::Stale, None).await?;
+    let compiled = read.view.compiled(&read.key);
+    let changed_at = compiled.map_or(Version::ZERO, |compiled| compiled.changed_at());
+    let core = call.core()?;
+    let delivery = core.delivery(std::slice::from_ref(&read.key), changed_at, LOOK_TIME);
+    let delivery = shown(&delivery.await);
+    let digest = compiled.map(|compiled| compiled.digest());
+    let here = core.hub().receipts().count(&read.key, core.now());
+    let body = build!(api::EnvironmentStatus {
+        delivery,
+        environment: read.key.to_string(),
+        version: read.decided.version,
+        changed_at,
+        digest: digest.unwrap_or_default().to_string(),
+        staleness_bound_ms: Some(read.environment.staleness_bound().as_millis() as u64),
+        here: build!(api::LocalClients {
+            node: core.name().into(),
+            versions: by_version(&here.evaluators)
+        })
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
+}
+
+/// Says how a flag is: when it last changed, and who has that.
+pub(crate) async fn flag_status(call: Call) -> Result<Answer, Problem> {
+    let flag = call.flag()?;
+    let read = read::environment(&call, Consistency::Stale, None).await?;
+    let core = call.core()?;
+    let snapshot = core.snapshot(&read.view, &read.key);
+    let found = snapshot
+        .as_ref()
+        .map(|snapshot| snapshot.evaluate(flag.as_str(), &Subject::default()))
+        .filter(|found| found.flag_known());
+    let policy = ObjectId::policy(read.key.clone(), flag.shared());
+    let Some(found) = found else {
+        return Err(Problem::missing(&policy).decided(read.decided));
+    };
+    let (enabled, version) = (found.enabled, found.config_version);
+    let delivery = core.delivery(std::slice::from_ref(&read.key), version, LOOK_TIME);
+    let body = build!(api::FlagStatus {
+        delivery: shown(&delivery.await),
+        flag: flag.to_string(),
+        environment: read.key.to_string(),
+        enabled,
+        config_version: version,
+        exposures: exposures::of_flag(core, &read.key, &flag),
+        last_change: last_change(core, [policy, ObjectId::flag(flag.shared())]).await?
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
+}
+
+/// The newest change of any of these objects; `null` when the history has none of them any more.
+async fn last_change(
+    core: &Core,
+    objects: [ObjectId; 2],
+) -> Result<Option<api::LastChange>, Problem> {
+    let mut newest: Option<Change> = None;
+    for object in objects {
+        let found = core.history(&object, None, 1).await;
+        let found = found.map_err(|why| Problem::unread(&why))?;
+        let found = found.into_iter().next();
+        newest = newest
+            .into_iter()
+            .chain(found)
+            .max_by_key(|change| change.version);
+    }
+    Ok(newest.map(|change| api::LastChange {
+        kind: change.object.kind().as_str().into(),
+        version: change.version,
+        updated_at: time(change.time_ms),
+        updated_by: change.origin.actor.to_string(),
+        reason: change.origin.reason.as_deref().map(Into::into),
+    }))
+}
+
+/// How many evaluators that are connected have which version, from newest.
+fn by_version(evaluators: &[Known]) -> Vec<api::VersionCount> {
+    let mut counts: BTreeMap<Version, usize> = BTreeMap::new();
+    for known in evaluators.iter().filter(|known| known.connected) {
+        *counts.entry(known.version).or_default() += 1;
+    }
+    let newest = counts.into_iter().rev().take(VERSIONS_MAX);
+    newest
+        .map(|(version, evaluators)| {
+            build!(api::VersionCount {
+                version,
+                evaluators
+            })
+        })
+        .collect()
+}
+
+/// A delivery as it is shown.
+fn shown(delivery: &Delivery) -> api::Delivery {
+    let named = delivery.laggards.iter().take(NAMED_MAX);
+    let mut nodes = shown_nodes(&delivery.nodes);
+    for (shown, node) in nodes.iter_mut().zip(&delivery.nodes) {
+        shown.doubt = Some(Duration::from_millis(node.doubt_ms));
+    }
+    build!(api::Delivery {
+        connected: Some(delivery.connected as u64),
+        acknowledged: Some(delivery.acknowledged as u64),
+        unnamed: Some(delivery.unnamed),
+        laggards: Some(named.map(shown_laggard).collect()),
+        laggards_total: Some(delivery.laggards.len() as u64),
+        nodes,
+        settled_in_ms: Some(delivery.settled_ms)
+    })
+}
+
+fn shown_laggard(laggard: &Laggard) -> api::Laggard {
+    api::Laggard {
+        id: laggard.id.clone(),
+        environment: laggard.environment.to_string(),
+        node: laggard.node.clone(),
+        version: laggard.version,
+        last_seen: laggard.seen_ms.map(Duration::from_millis),
+        state: laggard.lag.as_str().to_owned().into(),
+        fresh_for: Some(Duration::from_millis(laggard.fresh_ms)),
+    }
+}
+
+fn shown_nodes(nodes: &[NodePart]) -> Vec<api::NodePart> {
+    let shown = |node: &NodePart| api::NodePart {
+        name: node.name.clone(),
+        answers: node.answers,
+        applied: node.applied,
+        connected: node.connected as u64,
+        doubt: None,
+    };
+    nodes.iter().map(shown).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_receipt_is_read_and_every_fault_in_it_named() {
+        let read = receipt(&json!({"client": "a", "version": 7})).unwrap();
+        assert_eq!((read.0.as_str(), read.1.get()), ("a", 7));
+        let pointers = |body: Value| -> Vec<String> {
+            let faults = receipt(&body).unwrap_err();
+            faults
+                .into_iter()
+                .map(|fault| fault.pointer.to_string())
+                .collect()
+        };
+        assert_eq!(pointers(json!([])), [""]);
+        assert_eq!(pointers(json!({})), ["/client", "/version"]);
+        let long = "x".repeat(CLIENT_LEN_MAX + 1);
+        assert_eq!(pointers(json!({"client": long, "version": 1})), ["/client"]);
+        let wrong = json!({"client": "", "version": -1, "v": 2});
+        assert_eq!(pointers(wrong), ["/v", "/client", "/version"]);
+    }
+
+    #[test]
+    fn versions_are_counted_from_the_newest() {
+        let known = |version, connected| Known {
+            id: String::new(),
+            version: Version::new(version).unwrap(),
+            connected,
+            seen_ms: 0,
+        };
+        let all = [
+            known(7, true),
+            known(9, true),
+            known(7, true),
+            known(8, false),
+        ];
+        let expected = [
+            json!({"version": 9, "evaluators": 1}),
+            json!({"version": 7, "evaluators": 2}),
+        ];
+        assert_eq!(json!(by_version(&all)), json!(expected));
+    }
+}

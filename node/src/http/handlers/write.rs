@@ -1,0 +1,288 @@
+//! Writes: from a request to a change set, and from its outcome to an answer (I2, I9).
+//!
+//! What must hold: nothing is written without the precondition that the path asks for; the
+//! fingerprint of an Idempotency-Key covers everything that decides the outcome (method, path,
+//! preconditions, body), so that the same key with another request is noticed; an outcome that is
+//! not known is said to be unknown.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pennon_client::api;
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Digest, Version};
+use pennon_raft_store::command::{
+    Expected, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
+};
+use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
+use tokio::time::Instant;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::objects;
+use super::receipts;
+use super::warnings::Review;
+use crate::auth::Caller;
+use crate::core::Core;
+use crate::http::framework::access;
+use crate::http::framework::answer::{Answer, Decided};
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::Problem;
+use crate::http::framework::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
+
+/// The longest Idempotency-Key, in bytes.
+pub(crate) const KEY_LEN_MAX: usize = 255;
+/// The longest reason, in bytes.
+pub(crate) const REASON_LEN_MAX: usize = 1_000;
+/// The longest name of who writes, in bytes.
+pub(crate) const ACTOR_LEN_MAX: usize = 255;
+
+/// Who writes when nobody says so.
+const ANONYMOUS: &str = "anonymous";
+
+/// How long a refusal waits for this node to have what was refused, to show it.
+const CURRENT_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// A change set that happened.
+pub(crate) struct Done {
+    pub(crate) decided: Decided,
+    pub(crate) results: Vec<WriteResult>,
+    /// What came of waiting for more than the commit, if that was asked for.
+    pub(crate) delivery: Option<api::WriteDelivery>,
+    pub(crate) warnings: Vec<Warning>,
+}
+
+/// Writes one object and answers [`api::Written`].
+pub(crate) async fn one(
+    call: &Call,
+    object: ObjectId,
+    ask: Ask,
+    expected: Expected,
+) -> Result<Answer, Problem> {
+    let gone = ask == Ask::Delete;
+    let expected = matching(call, &object)
+        .await?
+        .map_or(expected, Expected::At);
+    let asked = AskedWrite {
+        object: object.clone(),
+        ask,
+        expected,
+    };
+    let done = submit(call, vec![asked], None, false).await?;
+    let Some(result) = done.results.first() else {
+        return Err(Problem::internal("a write of one object has no result"));
+    };
+    let body = json::text(&build!(api::Written {
+        key: object.key().into(),
+        version: result.version,
+        previous_version: result.previous,
+        delivery: done.delivery,
+        warnings: done.warnings,
+    }));
+    let answer = Answer::json(done.decided, body);
+    Ok(if gone {
+        answer
+    } else {
+        answer.etag(result.version)
+    })
+}
+
+/// Which of several versions in If-Match the object has. The write is then conditional on that one.
+async fn matching(call: &Call, object: &ObjectId) -> Result<Option<Version>, Problem> {
+    let alternatives = call.alternatives()?;
+    if alternatives.is_empty() {
+        return Ok(None);
+    }
+    let view = call
+        .core()?
+        .confirmed(call.wait()?)
+        .await
+        .map_err(|why| Problem::read(&why))?;
+    Ok(view
+        .object(object)
+        .map(|found| found.version)
+        .filter(|version| alternatives.contains(version)))
+}
+
+/// The precondition of a path that asks for one.
+pub(crate) fn required(call: &Call) -> Result<Expected, Problem> {
+    call.expected()?.ok_or_else(Problem::precondition_required)
+}
+
+/// Writes a change set. `onto`: a restore, see [`ChangeRequest::onto`]. `in_list`: the body is a list
+/// of writes with their values.
+pub(crate) async fn submit(
+    call: &Call,
+    writes: Vec<AskedWrite>,
+    onto: Option<Digest>,
+    in_list: bool,
+) -> Result<Done, Problem> {
+    let core = call.core()?;
+    let timeout = call.duration("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
+    if timeout.is_zero() {
+        return Err(Problem::parameter("timeout", "must be longer than 0"));
+    }
+    let ack = receipts::ack(call);
+    let deadline = Instant::now() + timeout;
+    let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
+    let review = onto.is_none().then(|| Review::begin(core, &writes));
+    let relied = call.caller.relies_on(&core.view()); // I12
+    let request = ChangeRequest {
+        onto,
+        writes: writes.into_iter().chain(relied.clone()).collect(),
+        origin: origin(call)?,
+    };
+    let repeatable = request.origin.request.is_some();
+    let outcome = core
+        .write(request, timeout)
+        .await
+        .map_err(|why| Problem::write(&why, repeatable))?;
+    let decided = Decided {
+        version: outcome.version(),
+        fresh_at: core.fresh_at(),
+    };
+    match outcome {
+        Outcome::Written { results, version } => {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let delivery = receipts::waited(core, ack, &written, version, left).await;
+            let warnings = match review {
+                Some(review) => review.finish(core, version, &results, in_list).await,
+                None => Vec::new(),
+            };
+            Ok(Done {
+                decided,
+                results,
+                delivery,
+                warnings,
+            })
+        }
+        Outcome::Refused {
+            refusal: Refusal::Conflict {
+                object, expected, ..
+            },
+            ..
+        } if relied
+            .is_some_and(|relied| relied.object == object && relied.expected == expected) =>
+        {
+            Err(access::fallen(&call.caller).decided(decided))
+        }
+        Outcome::Refused {
+            refusal:
+                Refusal::Conflict {
+                    object,
+                    expected,
+                    found,
+                },
+            version,
+        } => {
+            let current = current(core, &object, found, version).await;
+            Err(Problem::conflict(&object, expected, found, current).decided(decided))
+        }
+        Outcome::Refused { refusal, .. } => {
+            Err(Problem::refusal(&refusal, in_list).decided(decided))
+        } // I2
+    }
+}
+
+/// The object as the refusal found it: from the view, or from the history when it has moved on.
+/// `null` when it did not exist, or is no longer known.
+async fn current(
+    core: &Core,
+    object: &ObjectId,
+    found: Option<Version>,
+    decided: Version,
+) -> Option<api::Object> {
+    let found = found?;
+    let view = core.at_least(decided, CURRENT_WAIT_MAX).await.ok()?;
+    if let Some(have) = view.object(object).filter(|have| have.version == found) {
+        return Some(objects::shown(object.key(), have));
+    }
+    let before = found.checked_add(1);
+    let history = core.history(object, before, 1).await.unwrap_or_default();
+    let change = history
+        .into_iter()
+        .next()
+        .filter(|change| change.version == found);
+    objects::as_of(&change?)
+}
+
+/// Who writes, under which request id, and why.
+fn origin(call: &Call) -> Result<Origin, Problem> {
+    let actor = call.header("Pennon-Actor")?;
+    if let Some(actor) = actor {
+        check_text("Pennon-Actor", actor, ACTOR_LEN_MAX)?;
+    }
+    let header = call.header("Pennon-Reason")?;
+    let reason = call.param("reason").or(header);
+    if let Some(reason) = reason {
+        check_text("reason", reason, REASON_LEN_MAX)?;
+    }
+    Ok(Origin {
+        actor: name_of(&call.caller, actor)?.into(),
+        request: request_id(call)?,
+        reason: reason.map(Arc::from),
+    })
+}
+
+/// Who writes: by what right, where there is one to name, and what they call themselves.
+fn name_of(caller: &Caller, claimed: Option<&str>) -> Result<String, Problem> {
+    match (caller.name(), claimed) {
+        (Some(name), Some(claimed)) => Ok(format!("{name} ({claimed})")),
+        (Some(name), None) => Ok(name),
+        (None, Some(claimed)) if Caller::is_taken(claimed) => {
+            let message = "is a name that only a token gives; choose another one";
+            Err(Problem::in_header("Pennon-Actor", message))
+        }
+        (None, claimed) => Ok(claimed.unwrap_or(ANONYMOUS).to_owned()),
+    }
+}
+
+fn check_text(name: &str, text: &str, max: usize) -> Result<(), Problem> {
+    if text.is_empty() || text.len() > max || text.chars().any(char::is_control) {
+        let message = format!("must have 1 to {max} bytes and no control characters");
+        return Err(Problem::in_header(name, message));
+    }
+    Ok(())
+}
+
+/// The request id that was given, if any.
+pub(crate) fn request_id(call: &Call) -> Result<Option<RequestId>, Problem> {
+    let Some(key) = call.header("Idempotency-Key")? else {
+        return Ok(None);
+    };
+    if !(1..=KEY_LEN_MAX).contains(&key.len()) || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
+        let message = format!("must be 1 to {KEY_LEN_MAX} visible ASCII characters without spaces");
+        return Err(Problem::in_header("Idempotency-Key", message));
+    }
+    Ok(Some(RequestId {
+        key: key.into(),
+        fingerprint: fingerprint(call)?,
+    }))
+}
+
+/// Hash of everything that decides the outcome. Each part with its length, so that no two
+/// requests run together.
+fn fingerprint(call: &Call) -> Result<u128, Problem> {
+    // Written out, because this hash is stored and compared by other releases.
+    let expected = match call.expected()? {
+        None => String::new(),
+        Some(Expected::Any) => "any".into(),
+        Some(Expected::Absent) => "absent".into(),
+        Some(Expected::Present) => "present".into(),
+        Some(Expected::At(version)) => version.to_string(),
+    };
+    let mut hasher = Xxh3::new();
+    let head = [call.route.method.as_str(), call.route.path, &expected];
+    let parts = head
+        .into_iter()
+        .chain(call.path_values())
+        .map(str::as_bytes);
+    for part in parts.chain([&*call.body]) {
+        hasher.update(&(part.len() as u64).to_le_bytes());
+        hasher.update(part);
+    }
+    for version in call.alternatives()? {
+        hasher.update(&version.get().to_le_bytes());
+    }
+    Ok(hasher.digest128()) // I9
+}
