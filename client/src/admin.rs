@@ -462,7 +462,7 @@ impl Admin {
 }
 
 fn unexpected(error: &serde_json::Error) -> Error {
-    Error::protocol(format!("the answer has an unexpected shape: {error}"))
+    Error::protocol(format!("unexpected response format: {error}"))
 }
 
 /// The requests that people make most.

@@ -51,7 +51,7 @@ impl Admin {
                 Err(error) => return Err(error),
             }
         }
-        Err(failed.unwrap_or_else(|| Error::unreachable("there is no node to ask")))
+        Err(failed.unwrap_or_else(|| Error::unreachable("no endpoint is available")))
     }
 
     async fn begin(
@@ -61,9 +61,9 @@ impl Admin {
     ) -> Result<(Connection, Response<Incoming>), Error> {
         let outgoing = self.outgoing(Method::GET, path, HeaderMap::new(), None)?;
         let Some(endpoint) = self.pool.endpoint(at) else {
-            return Err(Error::unreachable("there is no node to ask"));
+            return Err(Error::unreachable("no endpoint is available"));
         };
-        let late = || Error::timed_out("the node took too long to answer").at(endpoint);
+        let late = || Error::timed_out("the node took too long to respond").at(endpoint);
         let opened = timeout(self.limits.connect, self.pool.open(at)).await;
         let mut connection = opened.map_err(|_| late())??;
         let sent = timeout(self.limits.timeout, connection.send(&outgoing, endpoint)).await;
@@ -86,7 +86,7 @@ impl Admin {
     ) -> Result<Answer, Error> {
         let (head, mut body) = response.into_parts();
         let broke_off = |why: String| {
-            let error = Error::unreachable(format!("the file broke off: {why}"));
+            let error = Error::unreachable(format!("download interrupted: {why}"));
             match self.pool.endpoint(at) {
                 Some(endpoint) => error.at(endpoint),
                 None => error,
@@ -94,12 +94,12 @@ impl Admin {
         };
         loop {
             let frame = timeout(self.limits.timeout, body.frame()).await;
-            let frame = frame.map_err(|_| broke_off("nothing came for too long".into()))?;
+            let frame = frame.map_err(|_| broke_off("read timed out".into()))?;
             let Some(frame) = frame else { break };
             let frame = frame.map_err(|why| broke_off(why.to_string()))?;
             if let Some(piece) = frame.data_ref() {
                 take(piece)
-                    .map_err(|why| Error::settings(format!("cannot keep the file: {why}")))?;
+                    .map_err(|why| Error::settings(format!("cannot save the file: {why}")))?;
             }
         }
         Ok(Answer {

@@ -245,7 +245,7 @@ fn scalar(name: &str, value: &Scalar) -> Result<Value, Error> {
         Scalar::Boolean(value) => json!(value),
         Scalar::Number(number) if number.is_finite() => json!(number),
         Scalar::Number(number) => {
-            let message = format!("the attribute {name:?} is {number}, which JSON cannot say");
+            let message = format!("attribute {name:?} is {number}, which JSON cannot represent");
             return Err(Error::settings(message));
         }
     })

@@ -191,7 +191,7 @@ impl<P: Page> Pages<P> {
             Some(next) => Next::At(next.to_owned()),
         };
         if next != Next::Done && next == place.next {
-            let circle = "the answer says that the next page is the one just read";
+            let circle = "the response repeats the previous page cursor";
             return Err(Error::protocol(circle));
         }
         let version = Some(page.version());

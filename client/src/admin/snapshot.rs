@@ -106,7 +106,7 @@ impl Admin {
         match snapshot.version() == version {
             true => Ok(snapshot),
             false => Err(Error::protocol(format!(
-                "the node gave version {} where {version} was asked for",
+                "the node returned version {} instead of {version}",
                 snapshot.version()
             ))),
         }
@@ -136,7 +136,7 @@ impl Admin {
                 config,
                 text: raw.body.into(),
             }),
-            _ => Err(self.at(&raw, Error::protocol("the answer is not a whole snapshot"))),
+            _ => Err(self.at(&raw, Error::protocol("the response is not a full snapshot"))),
         }
     }
 }

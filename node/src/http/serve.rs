@@ -91,7 +91,7 @@ async fn serve_client(io: Stalling<BoxedIo>, router: axum::Router, stop: Cancell
         Err(why) => Err(why),
     };
     if let Err(why) = ended {
-        tracing::debug!(%why, "a connection ended");
+        tracing::debug!(%why, "connection closed");
     }
 }
 
@@ -185,7 +185,7 @@ async fn serve_peer(io: Stalling<BoxedIo>, node: Arc<dyn Answering>, stop: Cance
         (served, _) => served,
     };
     if let Err(why) = ended {
-        tracing::debug!(%why, "a connection of a peer ended");
+        tracing::debug!(%why, "peer connection closed");
     }
 }
 
@@ -247,7 +247,7 @@ async fn accept<F>(
                 });
             }
             Err(why) => {
-                tracing::warn!(%why, "a connection could not be accepted");
+                tracing::warn!(%why, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

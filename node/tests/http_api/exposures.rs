@@ -141,7 +141,7 @@ async fn what_was_taken_is_read_in_its_order_page_by_page() {
         let foreign = api.get(&format!("{EXPOSURES}?after={after}")).await;
         let foreign = foreign.problem(400, "validation");
         assert!(
-            foreign.text.contains("begin with the oldest"),
+            foreign.text.contains("start at the oldest"),
             "{}",
             foreign.text
         );

@@ -63,7 +63,7 @@ async fn settings_that_cannot_be() {
     let detail = unknown.json["detail"].as_str().unwrap();
     assert_eq!(
         detail,
-        "there is no setting \"limit\"; there is: limits, history"
+        "unknown setting \"limit\"; allowed: limits, history"
     );
     for path in [
         "/v1/settings/x",

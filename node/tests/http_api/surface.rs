@@ -143,7 +143,7 @@ async fn every_route_answers_as_documented() {
             missing
                 .problem(404, "not-found")
                 .text
-                .contains("there are n1")
+                .contains("members: n1")
         );
     }
 

@@ -50,9 +50,8 @@ pub(crate) fn fallen(caller: &Caller) -> Problem {
     }
 }
 
-const NEEDED: &str =
-    "this cluster has tokens: send Authorization: Bearer <token>; pennon token create makes one";
-const UNKNOWN: &str = "there is no such token: it was revoked, or never made; ask for another one";
+const NEEDED: &str = "authentication required: send Authorization: Bearer <token>; create one with pennon token create";
+const UNKNOWN: &str = "invalid token: it was revoked or does not exist";
 
 /// The environment that a request names: the one it is about, or as a filter.
 fn named_environment(call: &Call) -> Option<&str> {
@@ -138,34 +137,35 @@ fn allows(caller: &Caller, permission: Permission, environment: Option<&str>) ->
 
 fn refused(call: &Call, caller: &Caller) -> Problem {
     let needs = match (call.route.permission, named_environment(call)) {
-        (Permission::Admin, _) | (Permission::Public, _) => "an admin's".to_owned(),
+        (Permission::Admin, _) | (Permission::Public, _) => "an admin token".to_owned(),
         (Permission::Write { scoped: false } | Permission::WriteEach, _) => {
-            "an admin's, or a writer's for all environments (\"*\")".to_owned()
+            "an admin token, or a writer token for all environments (\"*\")".to_owned()
         }
         (Permission::Read | Permission::Write { .. }, Some(environment)) => {
-            format!("an admin's, or a writer's for {environment:?}")
+            format!("an admin token, or a writer token for {environment:?}")
         }
         (Permission::Read | Permission::Write { .. }, None) => {
-            "an admin's or a writer's".to_owned()
+            "an admin or writer token".to_owned()
         }
         (Permission::Stream, environment) => {
             format!(
-                "a server's or a writer's for {:?}",
+                "a server or writer token for {:?}",
                 environment.unwrap_or_default()
             )
         }
-        (Permission::Evaluate, Some(environment)) => format!("one for {environment:?}"),
+        (Permission::Evaluate, Some(environment)) => format!("a token for {environment:?}"),
         (Permission::Evaluate, None) => {
-            format!("an admin's, or the header {ENVIRONMENT} to say for which environment")
+            format!("an admin token, or an environment in the {ENVIRONMENT} header")
         }
     };
+    // `pennon doctor` splits the message at ", and this needs".
     Problem::forbidden(format!("{}, and this needs {needs}", described(caller)))
 }
 
 /// Says that a write of a change set is not theirs to make.
 pub(crate) fn refused_write(caller: &Caller, at: usize, object: &ObjectId) -> Problem {
     Problem::forbidden(format!(
-        "{}, and item {at} of the change set writes the {object}; nothing was changed",
+        "{}, but item {at} of the change set writes the {object}; nothing was changed",
         described(caller)
     ))
 }
@@ -173,7 +173,7 @@ pub(crate) fn refused_write(caller: &Caller, at: usize, object: &ObjectId) -> Pr
 fn described(caller: &Caller) -> String {
     match caller {
         Caller::Holder(token) => described_token(token),
-        Caller::Anybody | Caller::Operator => "this is not allowed".to_owned(),
+        Caller::Anybody | Caller::Operator => "permission denied".to_owned(),
     }
 }
 
@@ -185,8 +185,8 @@ fn described_token(token: &Token) -> String {
         .map(|key| key.as_str())
         .collect();
     match names.is_empty() {
-        true => format!("the token {id} is a {kind}'s for all environments"),
-        false => format!("the token {id} is a {kind}'s for {}", names.join(", ")),
+        true => format!("token {id} is a {kind} token for all environments"),
+        false => format!("token {id} is a {kind} token for {}", names.join(", ")),
     }
 }
 

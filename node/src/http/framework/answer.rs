@@ -153,14 +153,13 @@ pub(crate) fn millis_up(age: Option<Duration>) -> u64 {
 pub(crate) const STAMPS: [(&str, &str); 3] = [
     (
         HEADER_VERSION,
-        "The version this answer was decided at; 0 before the node belongs to a cluster.",
+        "The version this response is based on; 0 before the node joins a cluster.",
     ),
     (
         HEADER_STALENESS_MS,
-        "How far this answer may lag behind the cluster at most, in milliseconds, rounded up; 9007199254740991 when \
-         the node has no proof yet.",
+        "The maximum lag of this response in milliseconds, rounded up; 9007199254740991 if unknown.",
     ),
-    (HEADER_NODE, "The name of the node that answered."),
+    (HEADER_NODE, "The name of the responding node."),
 ];
 
 #[cfg(test)]

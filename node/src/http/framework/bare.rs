@@ -69,7 +69,7 @@ fn names(headers: &HeaderMap, header: HeaderName, wanted: &str) -> bool {
 pub(crate) async fn serve(upgrade: OnUpgrade, streaming: Streaming) -> io::Result<()> {
     let upgraded = upgrade.await.map_err(io::Error::other)?;
     let parts = upgraded.downcast::<TokioIo<Stalling<BoxedIo>>>();
-    let parts = parts.map_err(|_| io::Error::other("it is not one of the API's"))?;
+    let parts = parts.map_err(|_| io::Error::other("not an API connection"))?;
     run(parts.io.into_inner(), &parts.read_buf, streaming).await
 }
 

@@ -73,7 +73,7 @@ impl Call {
             let param = param.ok_or_else(|| unknown_parameter(route, &name))?;
             check(param.kind, &value).map_err(|why| Problem::parameter(&name, why))?;
             if known.insert(name.clone(), value).is_some() {
-                return Err(Problem::parameter(&name, "is given twice; give it once"));
+                return Err(Problem::parameter(&name, "must not be repeated"));
             }
         }
         let core = app.core();
@@ -121,7 +121,7 @@ impl Call {
             return self.key("environment");
         }
         let wrong = |why: String| Problem::in_header(ENVIRONMENT, why);
-        let missing = || wrong("says which environment the request is about".to_owned());
+        let missing = || wrong("is required to select the environment".to_owned());
         let text = self.named_environment().ok_or_else(missing)?;
         EnvironmentKey::try_from(text).map_err(|why| wrong(why.to_string()))
     }
@@ -217,10 +217,7 @@ impl Call {
         match self.header_values(name)?.as_slice() {
             [] => Ok(None),
             [value] => Ok(Some(value)),
-            _ => Err(Problem::in_header(
-                name,
-                "is given more than once; give it once",
-            )),
+            _ => Err(Problem::in_header(name, "must not be repeated")),
         }
     }
 
@@ -268,7 +265,7 @@ fn check(kind: ParamKind, text: &str) -> Result<(), String> {
     match kind {
         ParamKind::Word(words) if words.contains(&text) => Ok(()),
         ParamKind::Word(words) => Err(format!("{text:?} is not one of {}", words.join(", "))),
-        ParamKind::Text { .. } if text.is_empty() => Err("is empty; leave it out".to_owned()),
+        ParamKind::Text { .. } if text.is_empty() => Err("must not be empty".to_owned()),
         ParamKind::Text { max } if text.len() > max => {
             Err(format!("is longer than the {max} bytes allowed"))
         }
@@ -287,14 +284,14 @@ fn whole_number(text: &str, min: u64, max: u64) -> Result<u64, String> {
     let digits = text.bytes().all(|byte| byte.is_ascii_digit());
     let number = text.parse().ok();
     let number = number.filter(|number| digits && (min..=max).contains(number));
-    number.ok_or_else(|| format!("{text:?} is not a whole number from {min} to {max}"))
+    number.ok_or_else(|| format!("{text:?} is not an integer from {min} to {max}"))
 }
 
 fn unknown_parameter(route: &Route, name: &str) -> Problem {
     let known: Vec<_> = route.params().map(|param| param.name).collect();
     let known = match known.is_empty() {
-        true => "this path takes none".to_owned(),
-        false => format!("known are {}", known.join(", ")),
+        true => "this path accepts none".to_owned(),
+        false => format!("allowed: {}", known.join(", ")),
     };
-    Problem::parameter(name, format!("there is no such query parameter; {known}"))
+    Problem::parameter(name, format!("unknown query parameter; {known}"))
 }

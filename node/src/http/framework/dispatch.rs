@@ -229,7 +229,7 @@ fn check_site(route: &Route, headers: &HeaderMap) -> Result<(), Problem> {
     if cross_site && route.is_change() {
         return Err(Problem::new(
             Slug::Forbidden,
-            "a page of another site may not write; write from the command line, a program, or a page of this node",
+            "cross-site writes are not allowed; use the CLI, an API client or this node's console",
         ));
     }
     Ok(())
@@ -255,7 +255,8 @@ async fn read_body(route: &Route, headers: &HeaderMap, body: Body) -> Result<Byt
     match route.body {
         Some(_) => check_content_type(headers)?,
         None if !matches!(body.trim_ascii(), b"" | b"{}") => {
-            let fault = pennon_evaluator::Fault::new("", "this path takes no body; send none");
+            let fault =
+                pennon_evaluator::Fault::new("", "this path does not accept a request body");
             return Err(Problem::faults(&[fault]));
         }
         None => {}
@@ -278,7 +279,7 @@ async fn take_body(mut body: Body, max: usize) -> Result<Bytes, Problem> {
     let mut length = 0;
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|why| {
-            let detail = format!("the request body broke off ({why}); send the request again");
+            let detail = format!("the request body was interrupted ({why}); retry the request");
             Problem::new(Slug::RequestTimeout, detail)
         })?;
         let Ok(piece) = frame.into_data() else {

@@ -52,7 +52,7 @@ pub(crate) fn query_pairs(query: &str) -> Result<Vec<(String, String)>, String> 
 pub(crate) fn moment(text: &str) -> Result<u64, String> {
     let refused = || {
         format!(
-            "{text:?} is no time; write for example 2026-11-22T10:00:00Z, or milliseconds since 1970"
+            "invalid time {text:?}; use RFC 3339, such as 2026-11-22T10:00:00Z, or Unix milliseconds"
         )
     };
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -73,13 +73,13 @@ pub(crate) fn duration(text: &str, max: Duration) -> Result<Duration, String> {
         "h" => 3_600_000,
         _ => {
             return Err(format!(
-                "{text:?} is not a duration; write for example 250ms or 5s"
+                "invalid duration {text:?}; use a value such as 250ms or 5s"
             ));
         }
     };
     let number: u64 = number
         .parse()
-        .map_err(|_| format!("{text:?} is not a duration; write for example 250ms or 5s"))?;
+        .map_err(|_| format!("invalid duration {text:?}; use a value such as 250ms or 5s"))?;
     let found = Duration::from_millis(number.saturating_mul(unit_ms));
     if found > max {
         return Err(format!(
@@ -97,7 +97,7 @@ pub(crate) fn expected(
     if_match: &[&str],
     if_none_match: &[&str],
 ) -> Result<Option<Expected>, String> {
-    const ALLOWED: &str = "allowed are If-Match: \"<version>\", If-Match: * and If-None-Match: *";
+    const ALLOWED: &str = "use If-Match: \"<version>\", If-Match: * or If-None-Match: *";
     match (if_match, if_none_match) {
         ([], []) => Ok(None),
         (["*"], []) => Ok(Some(Expected::Present)),
@@ -113,11 +113,9 @@ pub(crate) fn expected(
             )),
         },
         ([], [tag]) => Err(format!(
-            "If-None-Match: {tag} is not understood on a write; {ALLOWED}"
+            "If-None-Match: {tag} is not supported on writes; {ALLOWED}"
         )),
-        _ => Err(format!(
-            "more than one precondition is given; {ALLOWED}, and only one of them"
-        )),
+        _ => Err(format!("only one precondition is allowed; {ALLOWED}")),
     }
 }
 
@@ -285,7 +283,7 @@ mod tests {
         let garbage = ["7", "\"7", "", "*, \"7\""];
         for tag in garbage {
             let refusal = expected(&[tag], &[]).unwrap_err();
-            assert!(refusal.contains("allowed are"), "{refusal}");
+            assert!(refusal.contains("use If-Match"), "{refusal}");
         }
         assert_eq!(
             strong_versions(&["\"7\"", "\"8\""]),

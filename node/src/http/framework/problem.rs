@@ -76,9 +76,9 @@ static MEANINGS: [Meaning; 25] = [
         word: "version-conflict",
         status: StatusCode::PRECONDITION_FAILED,
         title: "the object is not at the expected version",
-        explanation: "A conditional write lost: somebody else wrote the object first. Nothing was changed. `current_version` is \
-         the version it had when this was decided (0: it did not exist), `current` the object at that version. \
-         Apply your change to that and write again with If-Match: \"<current_version>\".",
+        explanation: "Another write changed the object first. Nothing was changed. `current_version` is its version (0 if \
+         it does not exist) and `current` is the object. Reapply your change and retry with If-Match: \
+         \"<current_version>\".",
         schema: "VersionConflictProblem",
     },
     Meaning {
@@ -86,9 +86,8 @@ static MEANINGS: [Meaning; 25] = [
         word: "precondition-required",
         status: StatusCode::PRECONDITION_REQUIRED,
         title: "a precondition is required",
-        explanation: "A PUT or DELETE says which object it means to replace: If-Match: \"<version>\" (exactly this version), \
-         If-None-Match: * (it must not exist) or If-Match: * (it must exist, whatever its version). So nobody \
-         overwrites a change they have not seen.",
+        explanation: "PUT and DELETE require a precondition to prevent lost updates: If-Match: \"<version>\" (exactly this \
+         version), If-None-Match: * (must not exist) or If-Match: * (any existing version).",
         schema: "Problem",
     },
     Meaning {
@@ -96,34 +95,34 @@ static MEANINGS: [Meaning; 25] = [
         word: "validation",
         status: StatusCode::BAD_REQUEST,
         title: "the request is not valid",
-        explanation: "Something in the request cannot be accepted. `faults` lists each with a JSON pointer into the request body \
-         (empty for the whole of it), or with the `parameter` or `header` it is in. Nothing was changed.",
+        explanation: "The request is invalid. `faults` lists each error with a JSON pointer into the body (empty for the \
+         whole body), or with its `parameter` or `header`. Nothing was changed.",
         schema: "ValidationProblem",
     },
     Meaning {
         slug: Slug::ReferenceInUse,
         word: "reference-in-use",
         status: StatusCode::CONFLICT,
-        title: "others still refer to it",
-        explanation: "The write would leave something dangling. `users` names who refers to it. Change those first, or together \
-         with it in one change set (POST /v1/changes).",
+        title: "the object is still referenced",
+        explanation: "The write would leave a dangling reference. `users` lists the referring objects. Update them first, \
+         or in the same change set (POST /v1/changes).",
         schema: "ReferenceInUseProblem",
     },
     Meaning {
         slug: Slug::NotFound,
         word: "not-found",
         status: StatusCode::NOT_FOUND,
-        title: "there is no such thing",
-        explanation: "What the request names does not exist: an object, an object that it needs, or a path. The detail says which.",
+        title: "not found",
+        explanation: "The path, the object or an object it depends on does not exist. See `detail`.",
         schema: "Problem",
     },
     Meaning {
         slug: Slug::NotLeader,
         word: "not-leader",
         status: StatusCode::SERVICE_UNAVAILABLE,
-        title: "this node does not lead",
-        explanation: "Nodes forward writes and linearizable reads to the leader by themselves, so an API caller meets this only \
-         where something must be done on the leader itself. Nothing was changed.",
+        title: "this node is not the leader",
+        explanation: "The operation must run on the leader. Writes and linearizable reads are forwarded automatically and \
+         do not return this error. Nothing was changed.",
         schema: "Problem",
     },
     Meaning {
@@ -131,8 +130,8 @@ static MEANINGS: [Meaning; 25] = [
         word: "no-quorum",
         status: StatusCode::SERVICE_UNAVAILABLE,
         title: "no leader with a quorum could be reached",
-        explanation: "This node could not reach a leader that a majority follows. Nothing was changed. Try again, here or on \
-         another node; GET /v1/cluster says who is missing. Reads with ?consistency=bounded or =stale may still work.",
+        explanation: "This node could not reach a leader with a quorum. Nothing was changed. Retry on any node; GET \
+         /v1/cluster lists unreachable members. Reads with ?consistency=bounded or =stale may still work.",
         schema: "Problem",
     },
     Meaning {
@@ -140,8 +139,9 @@ static MEANINGS: [Meaning; 25] = [
         word: "not-fresh-enough",
         status: StatusCode::SERVICE_UNAVAILABLE,
         title: "this node is not fresh enough",
-        explanation: "This node has not reached the version asked for, or cannot prove that it lags behind by no more than the \
-         staleness bound. Ask another node, wait longer (?wait=), or accept a stale answer (?consistency=stale).",
+        explanation: "This node has not reached the requested version, or cannot confirm that its lag is within the \
+         staleness bound. Try another node, wait longer (?wait=), or allow a stale response \
+         (?consistency=stale).",
         schema: "NotFreshEnoughProblem",
     },
     Meaning {
@@ -149,9 +149,9 @@ static MEANINGS: [Meaning; 25] = [
         word: "outcome-unknown",
         status: StatusCode::GATEWAY_TIMEOUT,
         title: "the outcome of the write is not known",
-        explanation: "The write was handed over and no answer came in time: it may have happened, or may still happen. Send the \
-         same request with the same Idempotency-Key again to learn the outcome; it is applied once. Without a key, \
-         read the object before you write again.",
+        explanation: "The write timed out after it was submitted: it may have been applied, or may still be. Retry with \
+         the same Idempotency-Key to get the outcome; it is applied at most once. Without a key, read the \
+         object before retrying.",
         schema: "Problem",
     },
     Meaning {
@@ -168,16 +168,16 @@ static MEANINGS: [Meaning; 25] = [
         word: "too-large",
         status: StatusCode::PAYLOAD_TOO_LARGE,
         title: "the request is too large",
-        explanation: "The request body is longer than this path takes. `limit_bytes` is the bound.",
+        explanation: "The request body exceeds the limit for this path, given in `limit_bytes`.",
         schema: "TooLargeProblem",
     },
     Meaning {
         slug: Slug::RateLimited,
         word: "rate-limited",
         status: StatusCode::SERVICE_UNAVAILABLE,
-        title: "too much is waiting",
-        explanation: "As much is waiting as is taken: writes at the leader (503: another node says the same), or exposures at this \
-         node (429: some of them may be stored; send the same ones again). Try again after Retry-After seconds.",
+        title: "too many requests",
+        explanation: "A queue is full: writes at the leader (503, on every node), or exposures at this node (429; some may \
+         be stored, so resend the same events). Retry after Retry-After seconds.",
         schema: "Problem",
     },
     Meaning {
@@ -185,53 +185,52 @@ static MEANINGS: [Meaning; 25] = [
         word: "unauthenticated",
         status: StatusCode::UNAUTHORIZED,
         title: "a token is required",
-        explanation: "The cluster has tokens, and the request shows none that is one of them: it has none, or the token was revoked. \
-         Send Authorization: Bearer <token>. `pennon token create` makes one; whoever may do that has an admin's, or the text of \
-         a node's --admin-token-file.",
+        explanation: "Authentication is on and the token is missing, unknown or revoked. Send Authorization: Bearer \
+         <token>. `pennon token create` creates a token; it requires an admin token or a node's \
+         --admin-token-file.",
         schema: "Problem",
     },
     Meaning {
         slug: Slug::Forbidden,
         word: "forbidden",
         status: StatusCode::FORBIDDEN,
-        title: "this is not allowed",
-        explanation: "The token is one of this cluster's, and not for this: the detail says what it is for and what is needed. It says \
-         the same whether or not what was asked for exists. A page of another site may never write through the browser of somebody who \
-         happens to reach this node.",
+        title: "permission denied",
+        explanation: "The token is valid but lacks permission; `detail` names its scope and the required one. The response \
+         is the same whether or not the resource exists. Cross-site browser writes are always rejected.",
         schema: "Problem",
     },
     Meaning {
         slug: Slug::QuotaExceeded,
         word: "quota-exceeded",
         status: StatusCode::UNPROCESSABLE_ENTITY,
-        title: "a bound of the cluster would be passed",
-        explanation: "The cluster holds a bounded number of things. `quota` names the bound and `max` its size. Nothing was \
-         changed. Delete what is no longer used. With the quota `disk`, the disks of `nodes` are nearly full: the one with \
-         least has `free_bytes` left of the `min_free_bytes` (--min-free) that it keeps. Reads, evaluations and streams go on, \
-         and writes do as soon as there is space.",
+        title: "limit exceeded",
+        explanation: "The write would exceed the limit named in `quota`, whose value is `max`. Nothing was changed. Delete \
+         unused objects. For the quota `disk`, `nodes` are low on space: the fullest has `free_bytes` left \
+         and requires `min_free_bytes` (--min-free). Reads, evaluations and streams continue, and writes \
+         resume once space is freed.",
         schema: "QuotaExceededProblem",
     },
     Meaning {
         slug: Slug::MethodNotAllowed,
         word: "method-not-allowed",
         status: StatusCode::METHOD_NOT_ALLOWED,
-        title: "the path does not take this method",
-        explanation: "The Allow header lists the methods that the path takes. GET /openapi.json describes them.",
+        title: "method not allowed",
+        explanation: "The Allow header lists the supported methods. GET /openapi.json describes them.",
         schema: "Problem",
     },
     Meaning {
         slug: Slug::NotAcceptable,
         word: "not-acceptable",
         status: StatusCode::NOT_ACCEPTABLE,
-        title: "no acceptable form of the answer",
-        explanation: "A stream is written as text/event-stream or application/vnd.pennon.frames. Name one of them in Accept.",
+        title: "no acceptable media type",
+        explanation: "Set Accept to text/event-stream or application/vnd.pennon.frames.",
         schema: "Problem",
     },
     Meaning {
         slug: Slug::UnsupportedMediaType,
         word: "unsupported-media-type",
         status: StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        title: "the body is not declared to be JSON",
+        title: "unsupported media type",
         explanation: "Bodies are JSON. Send Content-Type: application/json.",
         schema: "Problem",
     },
@@ -240,7 +239,7 @@ static MEANINGS: [Meaning; 25] = [
         word: "request-timeout",
         status: StatusCode::REQUEST_TIMEOUT,
         title: "the request body did not arrive in time",
-        explanation: "The body came too slowly. Nothing was changed. Send the request again.",
+        explanation: "Reading the request body timed out. Nothing was changed. Retry the request.",
         schema: "Problem",
     },
     Meaning {
@@ -248,35 +247,34 @@ static MEANINGS: [Meaning; 25] = [
         word: "not-ready",
         status: StatusCode::SERVICE_UNAVAILABLE,
         title: "this node is not ready",
-        explanation: "This node should get no traffic of the asked kind at the moment. `reasons` says why.",
+        explanation: "This node cannot serve the requested kind of traffic now. See `reasons`.",
         schema: "NotReadyProblem",
     },
     Meaning {
         slug: Slug::MembershipRefused,
         word: "membership-refused",
         status: StatusCode::CONFLICT,
-        title: "the membership cannot be changed so",
-        explanation: "Nothing was changed. The detail says why: the voters that would be left could decide nothing, the node \
-         has not caught up, or it is already as asked.",
+        title: "membership change refused",
+        explanation: "Nothing was changed. `detail` gives the reason: the remaining voters would have no quorum, the node \
+         has not caught up, or it already has that role.",
         schema: "Problem",
     },
     Meaning {
         slug: Slug::StateMoved,
         word: "state-moved",
         status: StatusCode::PRECONDITION_FAILED,
-        title: "something was written meanwhile",
-        explanation: "A restore is applied only onto the ground state that it was compared with. Nothing was changed. \
-         Look at what differs again, and restore onto the digest that is named there.",
+        title: "the configuration changed concurrently",
+        explanation: "A restore applies only to the configuration it was compared with. Nothing was changed. Repeat the \
+         dry run and pass the digest it returns as `onto`.",
         schema: "Problem",
     },
     Meaning {
         slug: Slug::NotRetained,
         word: "not-retained",
         status: StatusCode::GONE,
-        title: "the history does not go back that far",
-        explanation: "The history keeps the newest changes of each object, and the newest of all. What the object was at the \
-         version asked for is not kept any more, and whether it existed then is not known. `oldest_version`, if there is \
-         one, is the oldest change of it that is kept. A backup of that time has it.",
+        title: "the version is no longer retained",
+        explanation: "The requested version was trimmed from the history, so the object's state at that version is \
+         unknown. `oldest_version`, if present, is its oldest retained change. Use a backup from that time.",
         schema: "NotRetainedProblem",
     },
     Meaning {
@@ -284,18 +282,18 @@ static MEANINGS: [Meaning; 25] = [
         word: "feature-not-enabled",
         status: StatusCode::CONFLICT,
         title: "a member of the cluster runs an older release",
-        explanation: "The write uses something that a member's release cannot read yet. Nothing was changed. `needs_level` is the \
-         feature level that it needs and `feature_level` that of the cluster: the lowest of its members. GET /v1/cluster says \
-         who is behind. Upgrade or remove those; the level follows by itself, and the same request then succeeds.",
+        explanation: "The write uses a feature that a member's release does not support. Nothing was changed. \
+         `needs_level` is the required feature level and `feature_level` is the cluster's. Upgrade or remove \
+         the older members (see GET /v1/cluster), then retry; the level rises automatically.",
         schema: "FeatureNotEnabledProblem",
     },
     Meaning {
         slug: Slug::Internal,
         word: "internal",
         status: StatusCode::INTERNAL_SERVER_ERROR,
-        title: "the node failed to answer",
-        explanation: "A mistake of the node; its log has the reason. If this was a write, it may have happened: send it again \
-         with the same Idempotency-Key, or read the object first.",
+        title: "internal error",
+        explanation: "See the node's log for the cause. A write may have been applied: retry with the same \
+         Idempotency-Key, or read the object first.",
         schema: "Problem",
     },
 ];
@@ -398,10 +396,7 @@ impl Problem {
 
     /// More comes than is taken, of what is no write; worth another try after `wait`.
     pub(crate) fn flooded(why: &str, wait: Duration) -> Self {
-        let mut problem = Self::new(
-            Slug::RateLimited,
-            format!("{why}; send the same again later"),
-        );
+        let mut problem = Self::new(Slug::RateLimited, format!("{why}; retry later"));
         problem.0.status = Slug::RateLimited.status_unless(false);
         let seconds = wait.as_millis().div_ceil(1_000);
         let seconds = u32::try_from(seconds).unwrap_or(u32::MAX);
@@ -452,12 +447,12 @@ impl Problem {
     pub(crate) fn unknown_path(path: &str) -> Self {
         Self::new(
             Slug::NotFound,
-            format!("there is nothing at {path}; GET /openapi.json lists every path"),
+            format!("unknown path {path}; GET /openapi.json lists every path"),
         )
     }
 
     pub(crate) fn method_not_allowed(method: &str, allow: &str) -> Self {
-        let detail = format!("this path takes {allow}, not {method}");
+        let detail = format!("method {method} is not allowed; use {allow}");
         let problem = Self::new(Slug::MethodNotAllowed, detail);
         match HeaderValue::from_str(allow) {
             Ok(allow) => problem.header(ALLOW, allow),
@@ -523,9 +518,8 @@ impl Problem {
     }
 
     pub(crate) fn too_large(limit: usize) -> Self {
-        let detail = format!(
-            "the body is longer than the {limit} bytes that this path takes; send less, or split it"
-        );
+        let detail =
+            format!("the request body exceeds the limit of {limit} bytes; reduce or split it");
         Self::new(Slug::TooLarge, detail).with(build!(api::TooLargeProblem { limit_bytes: limit }))
     }
 
@@ -543,8 +537,8 @@ impl Problem {
     pub(crate) fn precondition_required() -> Self {
         Self::new(
             Slug::PreconditionRequired,
-            "say which object you mean to write: If-Match: \"<version>\" for exactly this version, If-None-Match: * if \
-             it must not exist yet, If-Match: * if any version will do",
+            "send a precondition: If-Match: \"<version>\" for exactly this version, If-None-Match: * to create, \
+             or If-Match: * for any existing version",
         )
     }
 }
@@ -553,7 +547,7 @@ impl Problem {
 impl Problem {
     pub(crate) fn not_formed(waits_for: &str) -> Self {
         let detail =
-            format!("this node does not serve yet: {waits_for}; try again, or ask another node");
+            format!("this node is not serving yet: {waits_for}; retry, or use another node");
         Self::new(Slug::NoQuorum, detail).retry()
     }
 
@@ -569,8 +563,8 @@ impl Problem {
 
     pub(crate) fn past_bound(staleness_ms: u64, bound_ms: u64) -> Self {
         let detail = format!(
-            "this node may lag behind the cluster by {staleness_ms} ms and the staleness bound is {bound_ms} ms; ask \
-             another node, or accept a stale answer with ?consistency=stale"
+            "this node may lag by {staleness_ms} ms and the staleness bound is {bound_ms} ms; use another node, \
+             or allow a stale response with ?consistency=stale"
         );
         let problem = Self::new(Slug::NotFreshEnough, detail);
         problem
@@ -582,7 +576,7 @@ impl Problem {
     }
 
     pub(crate) fn unproved() -> Self {
-        let detail = "this node has not been proved fresh since it started; ask another node, or wait with ?wait=";
+        let detail = "this node has not synchronized with a leader since it started; use another node, or wait with ?wait=";
         Self::new(Slug::NotFreshEnough, detail).retry()
     }
 
@@ -596,7 +590,7 @@ impl Problem {
             .retry(),
             ReadError::NotFreshEnough { wanted, have } => {
                 let detail = format!(
-                    "this node is at version {have} and version {wanted} was asked for; wait longer with ?wait=, or ask \
+                    "this node is at version {have}, but version {wanted} was requested; wait longer with ?wait=, or use \
                      another node"
                 );
                 let problem = Self::new(Slug::NotFreshEnough, detail);
@@ -618,7 +612,7 @@ impl Problem {
             }
             WriteError::Full(shortage) => Self::new(
                 Slug::QuotaExceeded,
-                format!("{why}; free space there, and write again: nothing has to be restarted"),
+                format!("{why}; free disk space and retry; no restart is needed"),
             )
             .with(build!(api::QuotaExceededProblem {
                 quota: "disk".into(),
@@ -643,7 +637,7 @@ impl Problem {
     }
 
     pub(crate) fn unheld(why: &str) -> Self {
-        let detail = format!("{why}; send the same again, here or to another node");
+        let detail = format!("{why}; resend the same events to any node");
         Self::new(Slug::NoQuorum, detail).retry()
     }
 
@@ -656,11 +650,8 @@ impl Problem {
     }
 
     pub(crate) fn internal(why: &str) -> Self {
-        tracing::error!(%why, "a request could not be answered");
-        Self::new(
-            Slug::Internal,
-            "the node failed to answer; its log has the reason",
-        )
+        tracing::error!(%why, "request failed");
+        Self::new(Slug::Internal, "internal error; see the node's log")
     }
 }
 
@@ -684,7 +675,7 @@ impl Problem {
             Expected::Present | Expected::Any => "must exist".into(),
         };
         let detail = format!(
-            "{object} {wanted} and {is}; look at `current`, and write again against `current_version`"
+            "{object} {wanted} but {is}; review `current` and retry with `current_version`"
         );
         Self::new(Slug::VersionConflict, detail).with(build!(api::VersionConflictProblem {
             current_version: found.unwrap_or(Version::ZERO), // I2
@@ -734,15 +725,15 @@ impl Problem {
             ),
             Refusal::Quota { what, max } => Self::new(
                 Slug::QuotaExceeded,
-                format!("there can be at most {max} {what}; delete what is no longer used, or send less at once"),
+                format!("limit exceeded: at most {max} {what}; delete unused objects, or send fewer at once"),
             )
             .with(build!(api::QuotaExceededProblem {quota: what.clone(), max: *max})),
             Refusal::Moved => Self::state_moved(),
             Refusal::NotEnabled { needs, level } => Self::new(
                 Slug::FeatureNotEnabled,
                 format!(
-                    "this needs feature level {needs} and the cluster is at {level}, because a member runs an older release; \
-                     GET /v1/cluster says which. It is allowed when every member is upgraded"
+                    "this write requires feature level {needs}, but the cluster is at {level}; upgrade the members that \
+                     run an older release (see GET /v1/cluster)"
                 ),
             )
             .with(build!(api::FeatureNotEnabledProblem {needs_level: *needs, feature_level: *level})),

@@ -181,7 +181,7 @@ fn consistency(call: &Call, default: Consistency) -> Result<Consistency, Problem
         Some("stale") => Ok(Consistency::Stale),
         Some(_) => Err(Problem::in_header(
             CONSISTENCY,
-            "is linearizable, bounded or stale",
+            "must be linearizable, bounded or stale",
         )),
     }
 }

@@ -61,7 +61,7 @@ pub(crate) async fn backup(call: Call) -> Result<Answer, Problem> {
             let core = core.clone();
             tokio::spawn(async move {
                 if let Err(why) = core.backup(view, Pieces(sender.clone())).await {
-                    tracing::warn!(%why, "a backup broke off");
+                    tracing::warn!(%why, "backup interrupted");
                     let _ = sender.send(Err(why)).await;
                 }
             });
@@ -86,7 +86,7 @@ struct Pieces(mpsc::Sender<io::Result<Bytes>>);
 impl io::Write for Pieces {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
-        sent.map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "nobody takes it any more"))?;
+        sent.map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the client disconnected"))?;
         Ok(bytes.len())
     }
 
@@ -205,12 +205,12 @@ fn objects(body: Value) -> Result<BTreeMap<ObjectId, Arc<str>>, Vec<Fault>> {
     };
     let items = fields.remove("objects");
     if let Some(name) = fields.keys().next() {
-        let message = format!("there is no field {name:?}; known is objects");
+        let message = format!("unknown field {name:?}; allowed: objects");
         return Err(vec![Fault::new("", message)]);
     }
     match items {
         Some(Value::Array(items)) if items.is_empty() => {
-            let message = "has no object: everything would be deleted";
+            let message = "must not be empty: everything would be deleted";
             Err(vec![Fault::new("/objects", message)])
         }
         Some(Value::Array(items)) => changes::named_values("/objects", items),

@@ -39,7 +39,7 @@ const NAMED_FIELDS: [&str; 4] = ["kind", "environment", "key", "value"];
 /// Makes the changes in the body.
 pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     if call.expected()?.is_some() {
-        let message = "a change set has its preconditions in its items: expected_version";
+        let message = "is not supported for change sets; set expected_version on each item";
         return Err(Problem::in_header("If-Match", message));
     }
     let writes = writes(json::parse(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
@@ -85,7 +85,10 @@ fn shown(result: &WriteResult, deleted: bool) -> api::ChangeWritten {
 fn writes(body: Value) -> Result<Vec<AskedWrite>, Vec<Fault>> {
     let items = match body {
         Value::Array(items) if items.is_empty() => {
-            return Err(vec![Fault::new("", "a change set has at least one write")]);
+            return Err(vec![Fault::new(
+                "",
+                "a change set must have at least one write",
+            )]);
         }
         Value::Array(items) => items,
         other => {
@@ -184,7 +187,7 @@ impl Item {
         for name in unknown {
             item.fault(
                 &name,
-                format!("there is no field {name:?}; known are {}", known.join(", ")),
+                format!("unknown field {name:?}; allowed: {}", known.join(", ")),
             );
         }
         Ok(item)
@@ -243,10 +246,7 @@ impl Item {
             let kind = word.parse::<ObjectKind>().ok();
             if kind.is_none() {
                 let known = ObjectKind::ALL.map(ObjectKind::as_str).join(", ");
-                self.fault(
-                    "kind",
-                    format!("there is no kind {word:?}; allowed are {known}"),
-                );
+                self.fault("kind", format!("unknown kind {word:?}; allowed: {known}"));
             }
             kind
         });
@@ -261,7 +261,7 @@ impl Item {
             (false, true) => {
                 self.fault(
                     "environment",
-                    format!("a {} is in no environment; leave it out", kind.as_str()),
+                    format!("must be omitted for kind {}", kind.as_str()),
                 );
                 None
             }
@@ -277,19 +277,16 @@ impl Item {
         match (op.as_str(), self.fields.remove("value")) {
             ("put", Some(value)) => Some(Ask::Put(value.to_string().into())),
             ("put", None) => {
-                self.fault("value", "the field \"value\" is required to put");
+                self.fault("value", "the field \"value\" is required for put");
                 None
             }
             ("delete", None | Some(Value::Null)) => Some(Ask::Delete),
             ("delete", Some(_)) => {
-                self.fault("value", "a deletion has no value; leave it out");
+                self.fault("value", "must be omitted for delete");
                 None
             }
             (other, _) => {
-                self.fault(
-                    "op",
-                    format!("there is no op {other:?}; allowed are put and delete"),
-                );
+                self.fault("op", format!("unknown op {other:?}; allowed: put, delete"));
                 None
             }
         }
@@ -306,7 +303,7 @@ impl Item {
             None => {
                 self.fault(
                     "expected_version",
-                    "must be a version: a whole number, 0 for an object that must not exist",
+                    "must be an integer version, or 0 if the object must not exist",
                 );
                 Expected::Any
             }

@@ -125,10 +125,7 @@ fn member_of(core: &Core, text: &str) -> Result<MemberStatus, Problem> {
         let names = members.iter().map(|one| one.member.name.as_str());
         let mut names: Vec<&str> = names.collect();
         names.sort_unstable();
-        let detail = format!(
-            "no member is called {text:?}; there are {}",
-            names.join(", ")
-        );
+        let detail = format!("unknown member {text:?}; members: {}", names.join(", "));
         Problem::new(Slug::NotFound, detail)
     })
 }

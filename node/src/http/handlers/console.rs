@@ -67,7 +67,7 @@ pub(crate) async fn part(call: Call) -> Result<Answer, Problem> {
         return Ok(guarded(SCRIPT, &kinds_module()));
     }
     let Some(part) = PARTS.iter().find(|part| part.name == name) else {
-        let detail = format!("the console has no part {name:?}; it begins at /console/");
+        let detail = format!("unknown console file {name:?}; open /console/");
         return Err(Problem::new(Slug::NotFound, detail));
     };
     let media_type = match part.name.rsplit_once('.') {

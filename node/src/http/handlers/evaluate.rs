@@ -230,7 +230,7 @@ fn subject(body: Value, limits: &Limits) -> Result<Subject, Vec<Fault>> {
         let pointer = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
         faults.push(Fault::new(
             pointer,
-            format!("there is no field {name:?}; known are subject_key and attributes"),
+            format!("unknown field {name:?}; allowed: subject_key, attributes"),
         ));
     }
     match Subject::from_json_within(key, &attributes, limits) {
@@ -256,7 +256,7 @@ pub(super) fn why_not_found(caller: &Caller, asked: &Asked<'_>, flag: &FlagKey) 
     match asked.view.object(&ObjectId::flag(flag.as_str())) {
         None => format!("there is no flag {flag}"),
         Some(_) => format!(
-            "the flag {flag} has no policy in {}; put one, or switch it on with :enable",
+            "the flag {flag} has no policy in {}; create one, or enable the flag",
             asked.snapshot.environment()
         ),
     }

@@ -112,9 +112,9 @@ impl Sent {
     /// What came of each event.
     fn answer(&self, stored: &[Stored]) -> api::ExposuresTaken {
         const UNCOUNTED: &str =
-            "as many different flags, variants and experiments are counted as can be";
+            "limit exceeded: too many combinations of flag, variant and experiment";
         const LATE: &str =
-            "it was sent first so long ago that it may have been counted and forgotten since";
+            "the event is older than the deduplication window and may already have been counted";
         let (mut stored, mut counts) = (stored.iter(), [0; 3]);
         let results = self.0.iter().map(|(id, read)| {
             let (outcome, detail) = match read {
@@ -151,7 +151,7 @@ fn events(body: &Value) -> Result<&Vec<Value>, Fault> {
         return Err(Fault::new("", message));
     };
     if let Some(name) = fields.keys().find(|name| *name != "events") {
-        let message = "there is no such field; known is events";
+        let message = "unknown field; allowed: events";
         return Err(Fault::new(format!("/{name}"), message));
     }
     let events = body["events"].as_array();
@@ -172,12 +172,12 @@ fn event(environment: &EnvironmentKey, sent: &Value) -> Result<Exposure, String>
     };
     if let Some(name) = fields.keys().find(|name| !FIELDS.contains(&name.as_str())) {
         let known = FIELDS.join(", ");
-        return Err(format!("there is no field {name:?}; known are {known}"));
+        return Err(format!("unknown field {name:?}; allowed: {known}"));
     }
     let id = text(fields, "id", ID_LEN_MAX)?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._:-".contains(&byte);
     if !id.bytes().all(is_plain) {
-        return Err("id has letters, digits and ._:- only".to_owned());
+        return Err("id may contain only letters, digits and ._:-".to_owned());
     }
     let flag = text(fields, "flag", KEY_LEN_MAX)?;
     FlagKey::try_from(&*flag).map_err(|why| format!("flag: {why}"))?;
@@ -190,7 +190,7 @@ fn event(environment: &EnvironmentKey, sent: &Value) -> Result<Exposure, String>
         variant: text(fields, "variant", KEY_LEN_MAX)?,
         subject_key: text(fields, "subject_key", SUBJECT_LEN_MAX)?,
         version: version
-            .ok_or("version must be the version of the snapshot that decided")?
+            .ok_or("version must be the version of the evaluated snapshot")?
             .get(),
         experiment: optional(fields, "experiment", KEY_LEN_MAX)?,
         at: optional(fields, "at", AT_LEN_MAX)?,
@@ -201,7 +201,7 @@ fn text(fields: &Map<String, Value>, name: &str, max: usize) -> Result<Box<str>,
     let text = fields.get(name).and_then(Value::as_str);
     let text = text.filter(|text| (1..=max).contains(&text.len()));
     text.map(Into::into)
-        .ok_or_else(|| format!("{name} must be a text of 1 to {max} bytes"))
+        .ok_or_else(|| format!("{name} must be a string of 1 to {max} bytes"))
 }
 
 fn optional(
@@ -227,7 +227,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
             .ok_or_else(|| {
                 Problem::parameter(
                     "after",
-                    "is no cursor of this node's exposures; leave it out to begin with the oldest",
+                    "is not a cursor from this node; omit it to start at the oldest event",
                 )
             })?,
     };
@@ -378,7 +378,7 @@ mod tests {
             ("version", json!(-1), "version must be"),
             ("version", json!(1_u64 << 53), "version must be"),
             ("experiment", json!(""), "experiment must be"),
-            ("colour", json!("red"), "no field \"colour\""),
+            ("colour", json!("red"), "unknown field \"colour\""),
         ] {
             let mut bad = good();
             bad[field] = value;

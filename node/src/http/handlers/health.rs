@@ -24,8 +24,7 @@ use crate::metrics::CONTENT_TYPE;
 const GRACE: Duration = Duration::from_secs(5);
 
 /// What is said of a complaint to those who show no token.
-const COMPLAINT: &str =
-    "this node found something wrong with itself; its log and GET /v1/cluster say what";
+const COMPLAINT: &str = "this node has a health error; see its log or GET /v1/cluster";
 
 /// What readiness can be asked about.
 pub(crate) const PURPOSES: [&str; 4] = ["write", "evaluate", "stream", "ofrep"];
@@ -118,7 +117,7 @@ pub(crate) async fn metrics(call: Call) -> Result<Answer, Problem> {
 
 fn stale(core: &Core, view: &View, fresh_at: Option<Duration>) -> Option<String> {
     let Some(age) = fresh_at.map(|at| core.now().saturating_sub(at)) else {
-        return Some("this node was not proved fresh since it started".into());
+        return Some("this node has not synchronized with a leader since it started".into());
     };
     let bounds = view
         .environments()

@@ -123,7 +123,8 @@ fn is_whole(changes: &Changes, view: &View, extent: &Extent, at: Version) -> io:
 }
 
 /// Where what is not kept can be found.
-const ELSEWHERE: &str = "A backup of that time has it; how much is kept is the setting `history` (/v1/settings/history)";
+const ELSEWHERE: &str =
+    "Use a backup from that time; the setting `history` (/v1/settings/history) controls retention";
 
 /// What is known of an object at a version.
 enum AsOf {
@@ -186,13 +187,12 @@ impl AsOf {
             Self::NotRetained(Some(oldest)) => (
                 Slug::NotRetained,
                 format!(
-                    "what {object} was at version {at} is not kept any more: its history begins at version {oldest}; \
-                     ask for that one or a later one. {ELSEWHERE}"
+                    "{object} at version {at} is no longer retained: its history begins at version {oldest}. {ELSEWHERE}"
                 ),
             ),
             Self::NotRetained(None) => (
                 Slug::NotRetained,
-                format!("what {object} was at version {at} is not kept any more. {ELSEWHERE}"),
+                format!("{object} at version {at} is no longer retained. {ELSEWHERE}"),
             ),
         };
         let problem = Problem::new(slug, detail);

@@ -128,13 +128,13 @@ fn receipt(body: &Value) -> Result<(String, Version), Vec<Fault>> {
     faults.extend(unknown.map(|name| {
         Fault::new(
             format!("/{name}"),
-            "there is no such field; known are client, version",
+            "unknown field; allowed: client, version",
         )
     }));
     let client = fields.get("client").and_then(Value::as_str);
     let client = client.filter(|client| (1..=CLIENT_LEN_MAX).contains(&client.len()));
     if client.is_none() {
-        let message = format!("must be a text of 1 to {CLIENT_LEN_MAX} bytes");
+        let message = format!("must be a string of 1 to {CLIENT_LEN_MAX} bytes");
         faults.push(Fault::new("/client", message));
     }
     let version = fields.get("version").and_then(Value::as_u64);
@@ -142,7 +142,7 @@ fn receipt(body: &Value) -> Result<(String, Version), Vec<Fault>> {
     if version.is_none() {
         faults.push(Fault::new(
             "/version",
-            "must be a version: a whole number below 2^53",
+            "must be a version: an integer below 2^53",
         ));
     }
     match (client, version) {

@@ -172,8 +172,8 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
     if wanted < oldest {
         let newest = read.decided.version;
         let detail = format!(
-            "this node can give this environment at the versions {oldest} to {newest}, not at {wanted}; take the newest \
-             (…/snapshot), or what changed since then (…/snapshot?since={wanted})"
+            "this node serves versions {oldest} to {newest} of this environment, not {wanted}; get the latest \
+             (…/snapshot) or a delta (…/snapshot?since={wanted})"
         );
         let available = Some(build!(api::VersionRange {
             from: oldest,

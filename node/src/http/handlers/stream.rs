@@ -41,9 +41,7 @@ pub(crate) const CLIENT_LEN_MAX: usize = 256;
 pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     let environment = call.environment()?;
     let Some(encoding) = parse::stream_encoding(call.header("Accept")?) else {
-        let detail = format!(
-            "a stream is {MEDIA_TYPE_EVENTS} or {MEDIA_TYPE_FRAMES}; name one of them in Accept"
-        );
+        let detail = format!("set Accept to {MEDIA_TYPE_EVENTS} or {MEDIA_TYPE_FRAMES}");
         return Err(Problem::new(Slug::NotAcceptable, detail));
     };
     let client = client(&call)?;

@@ -120,7 +120,7 @@ pub(crate) async fn submit(
     let core = call.core()?;
     let timeout = call.duration("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
     if timeout.is_zero() {
-        return Err(Problem::parameter("timeout", "must be longer than 0"));
+        return Err(Problem::parameter("timeout", "must be greater than 0"));
     }
     let ack = receipts::ack(call);
     let deadline = Instant::now() + timeout;
@@ -230,7 +230,7 @@ fn name_of(caller: &Caller, claimed: Option<&str>) -> Result<String, Problem> {
         (Some(name), Some(claimed)) => Ok(format!("{name} ({claimed})")),
         (Some(name), None) => Ok(name),
         (None, Some(claimed)) if Caller::is_taken(claimed) => {
-            let message = "is a name that only a token gives; choose another one";
+            let message = "is reserved for authenticated callers; choose another name";
             Err(Problem::in_header("Pennon-Actor", message))
         }
         (None, claimed) => Ok(claimed.unwrap_or(ANONYMOUS).to_owned()),

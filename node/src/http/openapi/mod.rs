@@ -31,15 +31,15 @@ use pennon_evaluator::wire::{
 
 pub(crate) use self::schemas::json_schema;
 
-const ABOUT: &str = "Feature flags that need no database, and prove what every process sees.\n\n\
-    Any node takes any request; writes and linearizable reads go through the leader. Ground state (flags, environments, \
-    policies, segments, applications, settings) and states are read linearizably unless ?consistency= says otherwise; snapshots and evaluations \
-    are bounded: by this node alone, within the staleness bound.\n\n\
-    Keys are percent-encoded in paths (`/` as %2F). Unknown query parameters are refused. Every answer, errors included, \
-    carries Pennon-Version, Pennon-Staleness-Ms and Pennon-Node. HEAD works wherever GET does; OPTIONS answers with Allow.\n\n\
-    While the cluster has no tokens everybody may do everything, and a write says who it is with Pennon-Actor (`anonymous` \
-    otherwise). With tokens every request shows one, but for those of the permission `public`: `x-permission` says what is \
-    needed, and the history who wrote. Browsers may not write from a page of another site.";
+const ABOUT: &str = "Replicated feature flags with delivery receipts and no external database.\n\nAny node accepts any \
+ request; writes and linearizable reads go through the leader. Stored objects and compiled states are \
+ read linearizably by default. Snapshots and evaluations are served locally, within the staleness \
+ bound. Override this with ?consistency=.\n\nKeys are percent-encoded in paths (`/` as %2F). Unknown \
+ query parameters are rejected. Every response, including errors, carries Pennon-Version, \
+ Pennon-Staleness-Ms and Pennon-Node. HEAD works wherever GET does; OPTIONS returns Allow.\n\nUntil \
+ the first token is created, all requests are allowed and Pennon-Actor names the actor (default: \
+ `anonymous`). After that, every operation requires a token unless its `x-permission` is `public`. \
+ Cross-site browser writes are rejected.";
 
 /// What the document calls tokens.
 const TOKEN_SCHEME: &str = "token";
@@ -63,7 +63,7 @@ pub(crate) async fn explain(call: Call) -> Result<Answer, Problem> {
         return Err(Problem::new(
             Slug::NotFound,
             format!(
-                "there is no problem {word:?}; known are {}",
+                "unknown problem type {word:?}; known types: {}",
                 known.join(", ")
             ),
         ));
@@ -113,7 +113,8 @@ pub(crate) fn document(table: &[Route]) -> Value {
             "headers": headers,
             "securitySchemes": { TOKEN_SCHEME: {
                 "type": "http", "scheme": "bearer", "bearerFormat": "pn_<kind>_<id>_<secret>",
-                "description": "Needed as soon as the cluster has a token, or the node an admin token file. The X-API-Key header is accepted too.",
+                "description": "Required once the cluster has a token or the node has an admin token file. The X-API-Key header is \
+                 also accepted.",
             } },
         },
     })
@@ -159,7 +160,7 @@ fn parameters(route: &Route) -> Vec<Value> {
         header(
             "Pennon-Min-Version",
             false,
-            "Answer at this version or a later one, after ?wait= at most.".into(),
+            "The minimum version of the response. The node waits up to ?wait= to reach it.".into(),
         );
     }
     let is_named = template_names(route.path).any(|name| name == "environment");
@@ -167,23 +168,23 @@ fn parameters(route: &Route) -> Vec<Value> {
         header(
             call::ENVIRONMENT,
             true,
-            "Which environment it is about.".into(),
+            "The environment to evaluate in.".into(),
         );
     }
     if route
         .params()
         .any(|param| matches!(param.name, "timeout" | "wait"))
     {
-        let about = "How long you wait for the answer, for example 5s: why there is none comes within that time.";
+        let about = "The client's timeout, such as 5s. The node responds within it, with an error if necessary.";
         header(call::TIMEOUT, false, about.into());
     }
     if route.body.is_some_and(|body| body.schema == "Exposures") {
-        let about = "For how long you have been sending these events, from the first time that they may have arrived. What may \
-            have been counted and forgotten since then is rejected.";
+        let about = "The time since the first attempt that may have arrived. Events older than the deduplication window \
+         are rejected.";
         header(TRIED_FOR, false, about.into());
     }
     if route.params().any(|param| param.name == "consistency") {
-        let about = "As ?consistency=, which goes before it.";
+        let about = "Same as ?consistency=, which takes precedence.";
         header(read::CONSISTENCY, false, about.into());
     }
     match route.conditions {
@@ -191,7 +192,7 @@ fn parameters(route: &Route) -> Vec<Value> {
             header(
                 "If-None-Match",
                 false,
-                "Entity tags the caller has: 304 when nothing changed.".into(),
+                "Cached entity tags. Returns 304 if nothing changed.".into(),
             );
         }
         Conditions::WriteRequired | Conditions::WriteOptional => {
@@ -215,18 +216,18 @@ fn parameters(route: &Route) -> Vec<Value> {
     if route.conditions.is_write() {
         let max = write::KEY_LEN_MAX;
         let key = format!(
-            "1 to {max} visible ASCII characters. The same key and request again gets the first outcome again."
+            "1 to {max} visible ASCII characters. A retry with the same key returns the original outcome."
         );
         header("Idempotency-Key", false, key);
         header(
             "Pennon-Reason",
             false,
-            "Why, for the history; ?reason= goes before it.".into(),
+            "The reason recorded in the history. ?reason= takes precedence.".into(),
         );
         header(
             "Pennon-Actor",
             false,
-            "Who writes, for the history; with a token, what stands behind its name there.".into(),
+            "The actor recorded in the history, after the token id if there is one.".into(),
         );
     }
     if matches!(route.gives, Gives::Stream) {
@@ -238,13 +239,14 @@ fn parameters(route: &Route) -> Vec<Value> {
         header(
             "Last-Event-ID",
             false,
-            "The id of the last event seen; the greater of this and ?since= counts.".into(),
+            "The id of the last event received. The greater of this and ?since= applies.".into(),
         );
         header(
             "Upgrade",
             false,
             format!(
-                "{PROTOCOL_FRAMES}, with Connection: upgrade: the answer is 101, and then the connection brings frames alone and takes receipts as frames."
+                "{PROTOCOL_FRAMES}, with Connection: upgrade. After a 101 response, messages and receipts are sent as \
+                 frames."
             ),
         );
     }
@@ -305,7 +307,7 @@ fn errors(route: &Route) -> Vec<Slug> {
 /// What a snapshot says of itself beside its version.
 fn snapshot_headers(newest: bool) -> Map<String, Value> {
     let cluster = json!({
-        "description": "The cluster. A version of another one says nothing about this one's.",
+        "description": "The cluster id. Versions from different clusters are not comparable.",
         "schema": { "type": "string" }, "required": true,
     });
     let bound = json!({
@@ -336,13 +338,14 @@ fn responses(route: &Route) -> Value {
     let content = match route.gives {
         Gives::Json { schema, etag } => {
             if etag {
-                let tag = json!({ "description": "Names this content: the version, in quotes, where it has one.", "schema": { "type": "string" } });
+                let tag = json!({ "description": "The entity tag: the quoted version, for versioned content.", "schema": { "type": "string" } });
                 good_headers.insert("ETag".into(), tag);
             }
             json!({ "application/json": { "schema": reference(schema) } })
         }
         Gives::Lines { schema } => {
-            let line = json!({ "description": "An item on each line. Pennon-Next is the cursor to go on from." });
+            let line =
+                json!({ "description": "One item per line. Pennon-Next holds the next cursor." });
             json!({ "application/json": { "schema": reference(schema) }, MEDIA_TYPE_LINES: { "schema": line } })
         }
         Gives::Snapshot { schema, newest } => {

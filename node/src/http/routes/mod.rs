@@ -52,20 +52,21 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/audit",
             "audit",
-            "Who changed what, when and why, before and after, from newest, over all objects.",
+            "List changes to all objects, newest first.",
             |call| Box::pin(audit::list(call)),
         )
     },
     switch(
         "/v1/environments/{environment}/flags/{flag}:enable",
         "enableFlag",
-        "Switches the flag on here. Without a policy yet it gets one: of two variants it serves the other one than the off variant, of more that one. Idempotent.",
+        "Enable a flag. Idempotent. A missing policy is created: it serves the other variant of a two-variant \
+         flag, otherwise the off variant.",
         |call| Box::pin(objects::set_enabled(call, true)),
     ),
     switch(
         "/v1/environments/{environment}/flags/{flag}:disable",
         "disableFlag",
-        "The kill switch: the flag serves its off variant here. Idempotent.",
+        "Disable a flag, so that it serves its off variant (kill switch). Idempotent.",
         |call| Box::pin(objects::set_enabled(call, false)),
     ),
     Route {
@@ -80,7 +81,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..switch(
             "/v1/changes",
             "postChanges",
-            "Makes several writes that happen together or not at all, across environments.",
+            "Apply several writes atomically, across environments.",
             |call| Box::pin(changes::post(call)),
         )
     },
@@ -91,7 +92,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/states",
             "listStates",
-            "Lists the compiled states, flags before segments; linearizable unless asked otherwise.",
+            "List compiled states, flags before segments. Linearizable by default.",
             |call| Box::pin(states::list(call)),
         )
     },
@@ -100,7 +101,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/states/{flag}",
             "getState",
-            "The compiled state of a flag; linearizable unless asked otherwise.",
+            "Get the compiled state of a flag. Linearizable by default.",
             |call| Box::pin(states::get(call)),
         )
     },
@@ -114,7 +115,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/snapshot",
             "getSnapshot",
-            "The newest ConfigSnapshot, or what takes the caller there from ?since=V; bounded unless asked otherwise.",
+            "Get the latest ConfigSnapshot, or the changes since a version. Bounded staleness by default.",
             |call| Box::pin(snapshots::newest(call)),
         )
     },
@@ -129,7 +130,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/snapshots/{version}",
             "getSnapshotAt",
-            "The ConfigSnapshot at one version; it never changes, so caches may keep it.",
+            "Get the ConfigSnapshot at a version. The response is immutable and cacheable.",
             |call| Box::pin(snapshots::at(call)),
         )
     },
@@ -148,7 +149,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/stream",
             "openStream",
-            "Streams hello, then a snapshot or deltas, then deltas and heartbeats, each with its age.",
+            "Stream hello, a snapshot or deltas, then deltas and heartbeats, each with its age.",
             |call| Box::pin(stream::open(call)),
         )
     },
@@ -166,7 +167,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/receipts",
             "postReceipt",
-            "An evaluator says which version it has applied; to the node that its stream is from.",
+            "Acknowledge a version to the node that serves the client's stream.",
             |call| Box::pin(receipts::post(call)),
         )
     },
@@ -177,7 +178,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/receipts",
             "getReceipts",
-            "Who has a version: how many evaluators acknowledged it, and by name who has not.",
+            "Count the clients that acknowledged a version, and list those that have not.",
             |call| Box::pin(receipts::get(call)),
         )
     },
@@ -188,7 +189,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/status",
             "getStatus",
-            "How an environment is: what is served, who has it, and who lags behind.",
+            "Get the version and delivery status of an environment.",
             |call| Box::pin(receipts::status(call)),
         )
     },
@@ -200,7 +201,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/status/{flag}",
             "getFlagStatus",
-            "How a flag is: when it last changed, by whom, who has that, and who lags behind.",
+            "Get the last change and delivery status of a flag.",
             |call| Box::pin(receipts::flag_status(call)),
         )
     },
@@ -220,7 +221,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/exposures",
             "postExposures",
-            "Takes who saw which variant, each event once by its id. Send the same events again until each has an outcome.",
+            "Record exposures, deduplicated by id. Retry until every event has an outcome.",
             |call| Box::pin(exposures::post(call)),
         )
     },
@@ -236,7 +237,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/exposures",
             "listExposures",
-            "The exposures that this node holds, in the order in which it took them; for analytics.",
+            "List this node's exposures in the order received.",
             |call| Box::pin(exposures::list(call)),
         )
     },
@@ -250,7 +251,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..derived(
             "/v1/environments/{environment}/exposures/counts",
             "countExposures",
-            "How often each variant was seen, ever.",
+            "Get total exposures per variant.",
             |call| Box::pin(exposures::counts(call)),
         )
     },
@@ -262,7 +263,7 @@ static OTHER_ROUTES: &[Route] = &[
     ),
     Route {
         permission: Permission::Read,
-        summary: "Evaluates by this node as evaluate does, and says how it was decided.",
+        summary: "Evaluate a flag and return the trace.",
         ..evaluation(
             "/v1/environments/{environment}/explain/{flag}",
             "explainFlag",
@@ -306,7 +307,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..node(
             "/v1/cluster",
             "getCluster",
-            "Who is in the cluster and how they are.",
+            "Get cluster members and their health.",
             |call| Box::pin(cluster::get(call)),
         )
     },
@@ -316,7 +317,7 @@ static OTHER_ROUTES: &[Route] = &[
             Verb::Post,
             "/v1/cluster:transfer-leader",
             "transferLeader",
-            "Has another voter lead, without waiting for an election.",
+            "Transfer leadership to another voter.",
             |call| Box::pin(cluster::transfer_leader(call)),
         )
     },
@@ -324,21 +325,21 @@ static OTHER_ROUTES: &[Route] = &[
         Verb::Post,
         "/v1/cluster/members/{member}:promote",
         "promoteMember",
-        "Gives a learner that has caught up a vote.",
+        "Promote an up-to-date learner to voter.",
         |call| Box::pin(cluster::promote(call)),
     ),
     membership(
         Verb::Post,
         "/v1/cluster/members/{member}:demote",
         "demoteMember",
-        "Takes the vote of a member; it goes on as a learner.",
+        "Demote a voter to learner.",
         |call| Box::pin(cluster::demote(call)),
     ),
     membership(
         Verb::Delete,
         "/v1/cluster/members/{member}",
         "removeMember",
-        "Takes a member out of the cluster, by its name or id. It ends when it learns that, within seconds.",
+        "Remove a member by name or id. Its process exits within seconds.",
         |call| Box::pin(cluster::remove(call)),
     ),
     Route {
@@ -351,7 +352,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..node(
             "/v1/backup",
             "backup",
-            "Everything with its history, at one version, as a file for `pennon backup verify`, `restore` and `recover`.",
+            "Download a consistent backup with history, for `pennon backup verify`, `restore` and `recover`.",
             |call| Box::pin(backup::backup(call)),
         )
     },
@@ -370,13 +371,14 @@ static OTHER_ROUTES: &[Route] = &[
         ..node(
             "/v1/cluster:restore",
             "restore",
-            "Makes the ground state exactly this, as one change; what is not in the body is deleted.",
+            "Replace the whole configuration atomically. Objects missing from the body are deleted, except \
+             tokens.",
             |call| Box::pin(backup::restore(call)),
         )
     },
     Route {
         gives: json("Alive"),
-        ..node("/livez", "livez", "Whether the process answers.", |call| {
+        ..node("/livez", "livez", "Check liveness.", |call| {
             Box::pin(health::live(call))
         })
     },
@@ -385,7 +387,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..node(
             "/metrics",
             "metrics",
-            "The numbers of this node, as Prometheus reads them.",
+            "Get this node's Prometheus metrics.",
             |call| Box::pin(health::metrics(call)),
         )
     },
@@ -393,12 +395,9 @@ static OTHER_ROUTES: &[Route] = &[
         query: &[PURPOSE],
         gives: json("Ready"),
         errors: &[Slug::NotReady],
-        ..node(
-            "/readyz",
-            "readyz",
-            "Whether the node should get traffic, and if not, why.",
-            |call| Box::pin(health::ready(call)),
-        )
+        ..node("/readyz", "readyz", "Check readiness.", |call| {
+            Box::pin(health::ready(call))
+        })
     },
     Route {
         gives: json("OpenApi"),
@@ -409,7 +408,7 @@ static OTHER_ROUTES: &[Route] = &[
     Route {
         tag: "console",
         gives: Gives::Elsewhere,
-        ..node("/", "begin", "Sends a browser to the console.", |call| {
+        ..node("/", "begin", "Redirect to the console.", |call| {
             Box::pin(console::begin(call))
         })
     },
@@ -419,7 +418,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..node(
             "/console",
             "beginConsole",
-            "Sends a browser to the console.",
+            "Redirect to the console.",
             |call| Box::pin(console::begin(call)),
         )
     },
@@ -429,7 +428,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..node(
             "/console/",
             "openConsole",
-            "A page for people who flip flags; it asks for a token where one is needed.",
+            "Open the web console.",
             |call| Box::pin(console::page(call)),
         )
     },
@@ -440,7 +439,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..node(
             "/console/{part}",
             "consolePart",
-            "A file that the console is made of.",
+            "Get a console asset.",
             |call| Box::pin(console::part(call)),
         )
     },
@@ -449,7 +448,7 @@ static OTHER_ROUTES: &[Route] = &[
         ..node(
             "/problems/{slug}",
             "explainProblem",
-            "What an error means and what to do about it.",
+            "Explain an error type.",
             |call| Box::pin(openapi::explain(call)),
         )
     },

@@ -17,11 +17,11 @@ const TIMEOUT_KIND: ParamKind = ParamKind::Duration { max: TIMEOUT_MAX };
 pub(super) const WAIT: Param = param(
     "wait",
     WAIT_KIND,
-    "How long to wait for freshness; 5s unless given, 60s at most.",
+    "How long to wait for freshness. Default 5s, maximum 60s.",
 );
 
-const CONSISTENCY_ABOUT: &str = "linearizable: everything committed before the request; bounded: this node alone, if \
-    within the staleness bound, else 503; stale: whatever this node has.";
+const CONSISTENCY_ABOUT: &str = "linearizable: includes every write committed before the request. bounded: local, or 503 beyond the \
+ staleness bound. stale: local, at any lag.";
 const CONSISTENCY: ParamKind = ParamKind::Word(&["linearizable", "bounded", "stale"]);
 
 pub(super) const READ: &[Param] = &[
@@ -29,7 +29,7 @@ pub(super) const READ: &[Param] = &[
     param(
         "min_version",
         ParamKind::Version,
-        "Answer at this version or a later one; as the header Pennon-Min-Version.",
+        "The minimum version of the response. Same as Pennon-Min-Version.",
     ),
     WAIT,
 ];
@@ -41,12 +41,12 @@ pub(super) const PAGE: &[Param] = &[
             min: 1,
             max: LIMIT_MAX as u64,
         },
-        "Items in a page; 1000 unless given.",
+        "Page size. Default 1000.",
     ),
     param(
         "after",
         ParamKind::Text { max: 300 },
-        "Begin after this key: the `next` of the page before.",
+        "Start after this key: `next` from the previous page.",
     ),
 ];
 
@@ -57,12 +57,12 @@ pub(super) const HISTORY: &[Param] = &[
             min: 1,
             max: LIMIT_MAX as u64,
         },
-        "Changes in a page; 1000 unless given.",
+        "Page size. Default 1000.",
     ),
     param(
         "before",
         ParamKind::Version,
-        "Only changes before this version: the `next` of the page before.",
+        "Only changes before this version: `next` from the previous page.",
     ),
     param(
         "at",
@@ -78,12 +78,12 @@ pub(super) const AUDIT: &[Param] = &[
             min: 1,
             max: LIMIT_MAX as u64,
         },
-        "Changes in a page; 1000 unless given. A page has whole versions, and may be longer by the rest of the last one.",
+        "Page size. Default 1000. A page may be longer, because a version is never split.",
     ),
     param(
         "before",
         ParamKind::Version,
-        "Only changes before this version: the `next` of the page before.",
+        "Only changes before this version: `next` from the previous page.",
     ),
     param(
         "since_version",
@@ -93,12 +93,12 @@ pub(super) const AUDIT: &[Param] = &[
     param(
         "from",
         ParamKind::Text { max: 64 },
-        "Only changes from this moment on, by the leader's clock: RFC 3339, or milliseconds since 1970.",
+        "Only changes at or after this time on the leader's clock: RFC 3339 or Unix milliseconds.",
     ),
     param(
         "to",
         ParamKind::Text { max: 64 },
-        "Only changes before this moment.",
+        "Only changes before this time.",
     ),
     param(
         "actor",
@@ -120,7 +120,7 @@ pub(super) const AUDIT: &[Param] = &[
     param(
         "key",
         ParamKind::Text { max: 256 },
-        "Only objects of this key: a flag's also names its policies.",
+        "Filter by key. A flag's key also matches its policies.",
     ),
 ];
 
@@ -136,33 +136,33 @@ pub(super) const WRITE: &[Param] = &[
     param(
         "timeout",
         TIMEOUT_KIND,
-        "How long to wait for the outcome, and for what `ack` asks for; 10s unless given, 60s at most.",
+        "How long to wait for the commit and for `ack`. Default 10s, maximum 60s.",
     ),
     param(
         "ack",
         ParamKind::Word(&receipts::ACKS),
-        "What to wait for after the commit: applied, every node has it; delivered, every evaluator that is \
-         connected has acknowledged it. The write stands whatever comes of it; `delivery` in the answer says what did.",
+        "After the commit, wait until every node has the write (applied) or every connected client \
+         acknowledged it (delivered). `delivery` reports the result; a timeout does not undo the write.",
     ),
     param(
         "reason",
         ParamKind::Text {
             max: write::REASON_LEN_MAX,
         },
-        "Why, for the history; as the header Pennon-Reason.",
+        "The reason recorded in the history. Same as Pennon-Reason.",
     ),
 ];
 
 pub(super) const APP: Param = param(
     "app",
     ParamKind::Text { max: 256 },
-    "Only what this application needs: the flags with any of its tags, and what those use.",
+    "Only the flags with this application's tags, and their dependencies.",
 );
 
 const CLUSTER: Param = param(
     "cluster",
     ParamKind::Text { max: 64 },
-    "The cluster that `since` is of. Another one than this node's: `since` is not heard.",
+    "The cluster id that `since` refers to. If it differs from this node's, `since` is ignored.",
 );
 
 const CLIENT: Param = param(
@@ -178,7 +178,7 @@ pub(super) const SNAPSHOT: &[Param] = &[
     param(
         "since",
         ParamKind::Version,
-        "The version the caller has: the answer says with `intent` whether nothing, changes or everything follows.",
+        "The caller's version. `intent` in the response is then none, changes or full.",
     ),
     CLUSTER,
     CLIENT,
@@ -189,7 +189,7 @@ pub(super) const STREAM: &[Param] = &[
     param(
         "since",
         ParamKind::Version,
-        "Resume from this version; as the header Last-Event-ID.",
+        "Resume from this version. Same as Last-Event-ID.",
     ),
     CLUSTER,
     CLIENT,
@@ -200,19 +200,19 @@ pub(super) const STREAM: &[Param] = &[
 pub(super) const TIMEOUT: &[Param] = &[param(
     "timeout",
     TIMEOUT_KIND,
-    "How long to wait for the outcome; 10s unless given, 60s at most.",
+    "How long to wait for the outcome. Default 10s, maximum 60s.",
 )];
 
 pub(super) const RECEIPTS: &[Param] = &[
     param(
         "version",
         ParamKind::Version,
-        "The version asked about; the one at which the environment last changed unless given.",
+        "The version to check. Defaults to the environment's last change.",
     ),
     param(
         "wait",
         WAIT_KIND,
-        "How long to wait until everybody has it, asking them for receipts; 500ms unless given, 60s at most.",
+        "How long to wait for receipts from all clients. Default 500ms, maximum 60s.",
     ),
 ];
 
@@ -220,7 +220,8 @@ pub(super) const EXPOSURES: &[Param] = &[
     param(
         "after",
         ParamKind::Text { max: 64 },
-        "Go on after this cursor: of an item, or the `next` of a page. It belongs to the node that gave it.",
+        "Start after an item's `cursor` or a page's `next`. A cursor is valid only on the node that issued \
+         it.",
     ),
     param(
         "limit",
@@ -228,14 +229,14 @@ pub(super) const EXPOSURES: &[Param] = &[
             min: 1,
             max: PAGE_LEN_MAX as u64,
         },
-        "Events in a page; 1000 unless given.",
+        "Page size. Default 1000.",
     ),
 ];
 
 pub(super) const EXPOSURE_COUNTS: &[Param] = &[param(
     "flag",
     ParamKind::Text { max: 256 },
-    "Only of this flag.",
+    "Filter by flag.",
 )];
 
 pub(super) const EXPOSURE_ERRORS: &[Slug] = &[
@@ -274,12 +275,12 @@ pub(super) const RESTORE: &[Param] = &[
     param(
         "dry_run",
         ParamKind::Word(&["true", "false"]),
-        "true: only say what would change.",
+        "Report the changes without applying them.",
     ),
     param(
         "onto",
         ParamKind::Text { max: 32 },
-        "Only onto the ground state of this digest: the `onto` of a dry run.",
+        "Restore only if the configuration has this digest: `onto` from a dry run.",
     ),
 ];
 
@@ -301,5 +302,5 @@ pub(super) const RESTORE_ERRORS: &[Slug] = &[
 pub(super) const TRANSFER: &[Param] = &[param(
     "to",
     ParamKind::Text { max: 255 },
-    "Name or id of the voter; the node chooses one unless given.",
+    "The name or id of the voter. By default the node chooses.",
 )];

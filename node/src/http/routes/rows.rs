@@ -111,7 +111,7 @@ pub(super) const fn openfeature_one(
 ) -> Route {
     Route {
         body: Some(OPENFEATURE_CONTEXT),
-        summary: "Evaluates for a provider of OpenFeature (OFREP). Errors have `key`, `errorCode` and `errorDetails`, too.",
+        summary: "Evaluate a flag over OFREP. Errors also have `key`, `errorCode` and `errorDetails`.",
         ..evaluation(path, operation, "OpenFeatureEvaluation", handler)
     }
 }
@@ -124,7 +124,7 @@ pub(super) const fn openfeature_all(
     let schema = "OpenFeatureEvaluations";
     Route {
         body: Some(OPENFEATURE_CONTEXT),
-        summary: "Evaluates every flag that is not archived for a provider of OpenFeature.",
+        summary: "Evaluate all flags that are not archived over OFREP.",
         conditions: Conditions::Read,
         gives: Gives::Json { schema, etag: true },
         ..evaluation(path, operation, schema, handler)
@@ -152,7 +152,7 @@ pub(super) const fn evaluation(
         ..derived(
             path,
             operation,
-            "Evaluates by this node, bounded unless asked otherwise.",
+            "Evaluate on this node. Bounded staleness by default.",
             handler,
         )
     }
