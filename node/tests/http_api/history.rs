@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Api, Reply, flag, furnished, serving, undocumented};
+use crate::support::{Api, Reply, flag, furnished, serving};
 
 fn items(reply: &Reply) -> &Vec<Value> {
     reply.json["items"].as_array().unwrap()
@@ -33,9 +33,6 @@ async fn the_audit_list_has_every_change_with_what_it_replaced() {
     let version = write_as(&api, "alice", "PUT", path, Some(serving("off"))).await;
     let gone = write_as(&api, "bob", "DELETE", path, None).await;
     let list = api.get("/v1/audit").await.ok();
-    let document = api.document();
-    let schema = json!({ "$ref": "#/components/schemas/Audit" });
-    assert_eq!(undocumented(&document, &schema, &list.json, ""), [""; 0]);
     assert_eq!(
         told(&list),
         [

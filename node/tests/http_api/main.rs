@@ -21,6 +21,7 @@ mod history;
 mod openfeature;
 mod receipts;
 mod refusals;
+mod released;
 mod settings;
 mod stream;
 mod support;

@@ -3,7 +3,7 @@
 
 #![allow(dead_code, reason = "each test binary uses its part")]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -307,8 +307,7 @@ impl Api {
                 "{kind} is not documented for {at}"
             );
             if kind.ends_with("json") {
-                // `?at=` answers an object where the document says a history; both are checked.
-                let faults = check_schema(&document, &content[&kind]["schema"], &reply.json, "");
+                let faults = check_schema(&document, &content[&kind]["schema"], &reply.json);
                 assert!(faults.is_empty(), "{faults:?} in {at}");
             }
         }
@@ -366,125 +365,37 @@ fn operation<'a>(document: &'a Value, method: &str, path: &str) -> Option<(&'a s
     Some((template, operations.get(&method)?))
 }
 
-/// Checks a value against a schema: references, types, enumerations, required and known fields.
-pub(crate) fn check_schema(
-    document: &Value,
-    schema: &Value,
-    value: &Value,
-    at: &str,
-) -> Vec<String> {
-    let mut faults = Vec::new();
-    if let Some(reference) = schema["$ref"].as_str() {
-        let target = document
-            .pointer(reference.trim_start_matches('#'))
-            .unwrap_or_else(|| panic!("{reference} at {at}"));
-        faults.extend(check_schema(document, target, value, at));
-    }
-    for word in ["anyOf", "oneOf"] {
-        if let Some(schemas) = schema[word].as_array()
-            && schemas
-                .iter()
-                .all(|schema| !check_schema(document, schema, value, at).is_empty())
-        {
-            faults.push(format!("{at} fits none of {word}"));
-        }
-    }
-    let types: Vec<&str> = match &schema["type"] {
-        Value::String(one) => vec![one],
-        Value::Array(many) => many.iter().filter_map(Value::as_str).collect(),
-        _ => Vec::new(),
-    };
-    let fits = |kind: &&str| match *kind {
-        "null" => value.is_null(),
-        "boolean" => value.is_boolean(),
-        "integer" => value.is_u64() || value.is_i64(),
-        "number" => value.is_number(),
-        "string" => value.is_string(),
-        "array" => value.is_array(),
-        "object" => value.is_object(),
-        other => panic!("type {other}"),
-    };
-    if !types.is_empty() && !types.iter().any(fits) {
-        faults.push(format!("{at} is not {types:?}: {value}"));
-    }
-    if schema["enum"]
-        .as_array()
-        .is_some_and(|allowed| !allowed.contains(value))
-    {
-        faults.push(format!("{at} is not one of the enumerated: {value}"));
-    }
-    if schema.get("const").is_some_and(|wanted| wanted != value) {
-        faults.push(format!("{at} is not the constant: {value}"));
-    }
-    for name in schema["required"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-    {
-        if value.get(name).is_none() {
-            faults.push(format!("{at}/{name} is required"));
-        }
-    }
-    for (name, schema) in schema["properties"].as_object().into_iter().flatten() {
-        if let Some(value) = value.get(name) {
-            faults.extend(check_schema(
-                document,
-                schema,
-                value,
-                &format!("{at}/{name}"),
-            ));
-        }
-    }
-    if let Some(items) = value.as_array().filter(|_| schema["items"].is_object()) {
-        for (n, item) in items.iter().enumerate() {
-            faults.extend(check_schema(
-                document,
-                &schema["items"],
-                item,
-                &format!("{at}/{n}"),
-            ));
-        }
-    }
-    faults
+/// Validates a value against a schema of the document. Undocumented fields are errors too.
+pub(crate) fn check_schema(document: &Value, schema: &Value, value: &Value) -> Vec<String> {
+    // Every node serves the same document.
+    static VALIDATORS: Mutex<BTreeMap<String, jsonschema::Validator>> = Mutex::new(BTreeMap::new());
+    let mut validators = VALIDATORS.lock().unwrap();
+    let validator = validators.entry(schema.to_string()).or_insert_with(|| {
+        let mut root = schema.clone();
+        root["components"] = document["components"].clone();
+        forbid_unknown_fields(&mut root);
+        jsonschema::options()
+            .should_validate_formats(true)
+            .build(&root)
+            .unwrap()
+    });
+    validator
+        .iter_errors(value)
+        .map(|error| format!("{}: {error}", error.instance_path()))
+        .collect()
 }
 
-/// Finds the fields of a value that its schema does not know.
-pub(crate) fn undocumented(
-    document: &Value,
-    schema: &Value,
-    value: &Value,
-    at: &str,
-) -> Vec<String> {
-    if let Some(reference) = schema["$ref"].as_str() {
-        let target = document
-            .pointer(reference.trim_start_matches('#'))
-            .unwrap_or_else(|| panic!("{reference} at {at}"));
-        return undocumented(document, target, value, at);
-    }
-    for word in ["anyOf", "oneOf"] {
-        let fitting = schema[word].as_array().into_iter().flatten();
-        let mut fitting =
-            fitting.filter(|schema| check_schema(document, schema, value, at).is_empty());
-        if let Some(schema) = fitting.next() {
-            return undocumented(document, schema, value, at);
-        }
-    }
-    let mut found = Vec::new();
-    if let (Some(known), Some(fields)) = (schema["properties"].as_object(), value.as_object()) {
-        for (name, value) in fields {
-            let at = format!("{at}/{name}");
-            match known.get(name) {
-                Some(schema) => found.extend(undocumented(document, schema, value, &at)),
-                None => found.push(at),
+fn forbid_unknown_fields(schema: &mut Value) {
+    match schema {
+        Value::Object(keywords) => {
+            keywords.values_mut().for_each(forbid_unknown_fields);
+            if keywords.contains_key("properties") {
+                keywords.insert("additionalProperties".into(), false.into());
             }
         }
+        Value::Array(schemas) => schemas.iter_mut().for_each(forbid_unknown_fields),
+        _ => {}
     }
-    for (n, item) in value.as_array().into_iter().flatten().enumerate() {
-        let at = format!("{at}/{n}");
-        found.extend(undocumented(document, &schema["items"], item, &at));
-    }
-    found
 }
 
 /// A boolean flag, off by default.

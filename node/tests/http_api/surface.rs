@@ -7,7 +7,7 @@ use http::StatusCode;
 use pennon_client::admin::NewToken;
 use serde_json::{Value, json};
 
-use crate::support::{Api, flag, furnished, serving};
+use crate::support::{Api, check_schema, flag, furnished, serving};
 
 #[tokio::test]
 async fn every_route_answers_as_documented() {
@@ -725,5 +725,27 @@ async fn a_draining_node_is_alive_and_not_ready() {
     assert_eq!(red.json["reasons"], json!(["the node is draining"]));
     api.get("/livez").await.ok();
     api.get("/v1/flags").await.ok();
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn schema_checks_catch_unknown_fields_bounds_patterns_and_null() {
+    let (node, api) = furnished().await;
+    let (document, schema) = (
+        api.document(),
+        json!({"$ref": "#/components/schemas/PolicyObject"}),
+    );
+    let policy = api.get("/v1/environments/prod/policies/a").await.ok().json;
+    for (parent, field, value) in [
+        ("", "extra", json!(1)),
+        ("/value/default", "extra", json!(1)),
+        ("", "version", json!(1_u64 << 53)),
+        ("", "key", json!("a b")),
+        ("/value", "rules", Value::Null),
+    ] {
+        let mut wrong = policy.clone();
+        wrong.pointer_mut(parent).unwrap()[field] = value;
+        assert_eq!(check_schema(&document, &schema, &wrong).len(), 1, "{wrong}");
+    }
     node.shutdown().await;
 }
