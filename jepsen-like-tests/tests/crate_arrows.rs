@@ -68,22 +68,25 @@ const OWNED: [(&str, &[&str]); 3] = [
 /// rest on it; above all not how old a state is (I5).
 const TIME_OF_DAY: [(&str, &str); 9] = [
     ("node/src/clock.rs", "hands it in"),
-    ("node/src/writer.rs", "stamps entries, for people"),
+    ("node/src/store/writer.rs", "stamps entries, for people"),
     (
-        "node/src/hub.rs",
+        "node/src/streams/hub.rs",
         "a number that differs from one start to the next",
     ),
-    ("node/src/cli/watch.rs", "shows it"),
-    ("node/src/cli/tls.rs", "says when a new certificate ends"),
+    ("node/src/cli/commands/watch.rs", "shows it"),
     (
-        "node/src/cli/doctor/look.rs",
+        "node/src/cli/commands/tls.rs",
+        "says when a new certificate ends",
+    ),
+    (
+        "node/src/cli/commands/doctor/look.rs",
         "compares the clocks of nodes with the one here",
     ),
     (
-        "node/src/cli/backup.rs",
+        "node/src/cli/commands/backup.rs",
         "has a second recovery begin beyond the first one's versions",
     ),
-    ("node/src/tls.rs", "sees whether a certificate is valid"),
+    ("node/src/net/tls.rs", "sees whether a certificate is valid"),
     (
         "client/src/cache/file.rs",
         "says when a file was written, for people",
