@@ -16,22 +16,22 @@ use rand::{RngExt, SeedableRng};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use crate::bare::Offers;
 use crate::broken::Broken;
-use crate::cache::{self, Cache, Identity, Restored};
-use crate::clock::{BootClock, Clock};
-use crate::endpoint::{Connector, Endpoint, TcpConnector};
+use crate::cache::{self, Cache, Identity};
 use crate::error::Error;
-use crate::evaluation::StalePolicy;
+use crate::eval::evaluation::StalePolicy;
+use crate::eval::flags::{Client, Shared, TaskGuard};
+use crate::eval::status::Report;
 use crate::exposures::{self, Exposures};
-use crate::flags::{Client, Shared, TaskGuard};
-use crate::held::Source;
-use crate::http1;
-use crate::process::Instance;
-use crate::readable;
-use crate::receipts::Receipts;
-use crate::session::{Polling, Session, Settings};
-use crate::status::{Counters, Report};
+use crate::net::endpoint::{Connector, Endpoint, TcpConnector};
+use crate::net::http1;
+use crate::platform::clock::{BootClock, Clock};
+use crate::platform::process::{Instance, host_name};
+use crate::session::{Counters, Polling, Session, Settings};
+use crate::snapshot::held::{Restored, Source};
+use crate::snapshot::readable;
+use crate::transport::bare::Offers;
+use crate::transport::receipts::Receipts;
 use crate::transport::{Driver, Link, OnVersion};
 
 /// How long [`ClientBuilder::connect`] waits for the first snapshot unless told otherwise.
@@ -63,6 +63,28 @@ pub struct ClientBuilder {
     broken: Option<Broken>,
     #[cfg(feature = "tls")]
     root_certificates: Vec<Vec<u8>>,
+}
+
+impl Client {
+    /// Begins to describe a client of these nodes. Any of them will do; several let the client go
+    /// elsewhere when one fails.
+    pub fn builder<I>(urls: I) -> ClientBuilder
+    where
+        I: IntoIterator,
+        I::Item: Into<String>,
+    {
+        ClientBuilder::new(urls)
+    }
+
+    /// Connects as the environment variables say: `PENNON_URL` (URLs with commas between them),
+    /// `PENNON_ENV`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
+    /// `PENNON_CA_FILE`, whom to trust in the place of those that the system trusts.
+    ///
+    /// # Errors
+    /// When `PENNON_URL` or `PENNON_ENV` is missing, or as [`ClientBuilder::connect`].
+    pub async fn from_env() -> Result<Client, Error> {
+        ClientBuilder::from_env()?.connect().await
+    }
 }
 
 impl ClientBuilder {
@@ -285,7 +307,7 @@ impl ClientBuilder {
     /// let builder = Client::builder(["http://127.0.0.1:1"]).environment("production");
     /// let refusal = builder.bootstrap(shipped).start().unwrap_err();
     /// assert!(refusal.is_settings());
-    /// assert!(refusal.to_string().contains("it is of environment staging, not of production"));
+    /// assert!(refusal.to_string().contains("it is for environment staging, not production"));
     /// ```
     pub fn bootstrap(mut self, bytes: impl Into<Vec<u8>>) -> ClientBuilder {
         self.bootstrap = Some(bytes.into());
@@ -315,7 +337,8 @@ impl ClientBuilder {
     pub fn start(self) -> Result<Client, Error> {
         let endpoints = self.endpoints()?;
         let environment = self.environment.as_deref();
-        let environment = environment.ok_or_else(|| Error::settings("no environment is given"))?;
+        let environment =
+            environment.ok_or_else(|| Error::settings("no environment is configured"))?;
         let environment = EnvironmentKey::try_from(environment)
             .map_err(|e| Error::settings(format!("environment {environment:?}: {e}")))?;
         let application = self.application.clone();
@@ -333,7 +356,7 @@ impl ClientBuilder {
             .clone()
             .unwrap_or_else(|| default_id(self.seed.is_none(), seed));
         if client_id.is_empty() || client_id.len() > CLIENT_ID_LEN_MAX {
-            let why = format!("a client id has 1 to {CLIENT_ID_LEN_MAX} bytes");
+            let why = format!("a client id must be 1 to {CLIENT_ID_LEN_MAX} bytes");
             return Err(Error::settings(why));
         }
         let identity = Identity {
@@ -344,7 +367,7 @@ impl ClientBuilder {
         let bootstrap = bootstrap.map(|bytes| bootstrap_of(bytes, &identity));
         let bootstrap = bootstrap.transpose()?;
         let runtime = Handle::try_current()
-            .map_err(|_| Error::settings("a client is started inside a tokio runtime"))?;
+            .map_err(|_| Error::settings("a client must be started inside a tokio runtime"))?;
         let mut driver = self.driver(endpoints, identity, token, client_id, seed);
         driver.bootstrap = bootstrap;
         let shared = Arc::clone(&driver.shared);
@@ -358,7 +381,7 @@ impl ClientBuilder {
         let endpoints = Endpoint::parse_all(&self.urls)?;
         #[cfg(feature = "tls")]
         if !self.root_certificates.is_empty() {
-            let tls = crate::tls::Tls::trusting(&self.root_certificates)?;
+            let tls = crate::net::tls::Tls::trusting(&self.root_certificates)?;
             let trusting = endpoints.iter().map(|at| at.clone().trusting(&tls));
             return Ok(trusting.collect());
         }
@@ -437,7 +460,7 @@ fn dice(seed: Option<u64>) -> StdRng {
 /// Reads the bytes given to begin with, of either form.
 fn bootstrap_of(bytes: &[u8], identity: &Identity) -> Result<Restored, Error> {
     let refused =
-        |why: &dyn std::fmt::Display| Error::settings(format!("the bootstrap bytes: {why}"));
+        |why: &dyn std::fmt::Display| Error::settings(format!("invalid bootstrap bytes: {why}"));
     if cache::is_cache(bytes) {
         let read = cache::decode(bytes, identity).map_err(|e| refused(&e))?;
         let source = Source::Bootstrap;
@@ -450,14 +473,14 @@ fn bootstrap_of(bytes: &[u8], identity: &Identity) -> Result<Restored, Error> {
         readable::Answer::Full(config) => config,
         readable::Answer::Changes(delta) => {
             let why = format!(
-                "they hold what changed after {}, not everything",
+                "expected a full snapshot, found changes after version {}",
                 delta.from
             );
             return Err(refused(&why));
         }
         readable::Answer::Nothing { version } => {
             return Err(refused(&format!(
-                "they say that nothing changed up to {version}"
+                "expected a full snapshot, found a not-modified response for version {version}"
             )));
         }
     };
@@ -476,9 +499,8 @@ fn default_id(real: bool, seed: u64) -> String {
     if !real {
         return format!("rust-{seed:016x}");
     }
-    let host = rustix::system::uname();
-    // A name of 256 bytes or more is none that a system has; it would make the id too long.
-    let host: String = host.nodename().to_string_lossy().chars().take(48).collect();
+    // Truncated so that the id stays within its length limit.
+    let host: String = host_name().chars().take(48).collect();
     format!("{host}-{}-{:08x}", std::process::id(), seed >> 32)
 }
 

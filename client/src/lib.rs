@@ -43,59 +43,50 @@
 //! # Ok::<(), pennon_client::Error>(()) }).unwrap();
 //! ```
 //!
-//! Where things are: `session.rs` decides everything about streams and knows no socket or clock;
-//! `transport.rs` is the shell around it; `flags.rs` and `evaluation.rs` are what applications
-//! call; [`testing`] is for their tests, [`admin`] for those who write. With the feature `openfeature` the module of that
-//! name answers OpenFeature's SDK.
+//! [`testing`] is for application tests and [`admin`] for writes. The feature `openfeature` adds an
+//! OpenFeature provider.
+//!
+//! Source layers, lowest first: `platform`, `net`, `snapshot`, `session` (stream logic without IO),
+//! `cache` and `exposures`, `eval` (what applications call), `transport` (the background task), `builder`.
 
 pub mod admin;
-mod alarm;
-mod bare;
+pub mod api;
 #[doc(hidden)]
 pub mod broken;
 mod builder;
 mod cache;
-mod changes;
-mod clock;
-mod current;
-mod endpoint;
 mod error;
-mod evaluation;
+mod eval;
 mod exposures;
-mod flags;
-mod held;
-mod http1;
+mod net;
 #[cfg(feature = "openfeature")]
 pub mod openfeature;
-mod polling;
-mod process;
-mod readable;
-mod receipts;
+mod platform;
 mod session;
-mod socket;
+mod snapshot;
 #[cfg(test)]
 #[path = "../tests/client/common/states.rs"]
 mod states;
-mod status;
 pub mod testing;
-mod text_file;
-mod tls;
 mod transport;
 
 pub use builder::{CONNECT_DEADLINE_DEFAULT, ClientBuilder};
 pub use cache::{CacheFault, CacheStatus, CacheWarning};
-pub use changes::{Change, Changes};
-pub use clock::{BootClock, CLOCK_ERROR_MAX, Clock};
-pub use endpoint::{Connecting, Connector, ENDPOINTS_MAX, Endpoint, Io, TcpConnector};
 pub use error::{Error, Problem};
-pub use evaluation::{Evaluation, Page, Reason, StalePolicy};
+pub use eval::evaluation::{Evaluation, Page, Reason, StalePolicy};
+pub use eval::flags::{Client, Pinned};
+pub use eval::status::{Status, StatusWatch};
 pub use exposures::{EXPOSURE_WINDOW, ExposureCounters, ExposureEvent, Exposures};
-pub use flags::{Client, Pinned};
-pub use held::Source;
+pub use net::endpoint::{Connecting, Connector, ENDPOINTS_MAX, Endpoint, Io, TcpConnector};
 pub use pennon_evaluator::{
     Attribute, Detail, FlagKey, Freshness, Reason as DecidedReason, Scalar, Subject, TokenKind,
     ValueRef, ValueType, Version,
 };
-pub use session::Polling;
-pub use status::{Counters, Status, StatusWatch};
-pub use text_file::read_text;
+pub use platform::clock::{BootClock, CLOCK_ERROR_MAX, Clock};
+pub use platform::text_file::read_text;
+pub use session::{Counters, Polling};
+pub use snapshot::changes::{Change, Changes};
+pub use snapshot::held::Source;
+
+use net::{endpoint, http1, tls};
+use snapshot::readable;

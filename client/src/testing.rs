@@ -17,13 +17,14 @@ use pennon_evaluator::{
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::clock::Clock;
-use crate::endpoint::Endpoint;
-use crate::evaluation::StalePolicy;
+use crate::eval::evaluation::StalePolicy;
+use crate::eval::flags::{Client, Shared};
+use crate::eval::status::Report;
 use crate::exposures::{ExposureEvent, Exposures, Recorder};
-use crate::flags::{Client, Shared};
-use crate::held::{Held, Source};
-use crate::status::{Counters, Report};
+use crate::net::endpoint::Endpoint;
+use crate::platform::clock::Clock;
+use crate::session::Counters;
+use crate::snapshot::held::{Held, Source};
 
 /// The staleness bound, and an age beyond it.
 const BOUND: Duration = Duration::from_secs(10);
@@ -287,7 +288,7 @@ impl Flag {
             Some(Value::Number(_)) => ("number", json!(0)),
             Some(Value::String(_)) => ("string", json!("")),
             Some(Value::Object(_)) => ("object", json!({})),
-            other => return Err(format!("{key}: no flag has the value {other:?}")),
+            other => return Err(format!("{key}: unsupported flag value {other:?}")),
         };
         let mut variants = Map::new();
         variants.insert("value".to_owned(), self.value.clone().unwrap_or(neutral));
@@ -321,6 +322,6 @@ impl Flag {
 fn key(flag: &str) -> FlagKey {
     match FlagKey::try_from(flag) {
         Ok(key) => key,
-        Err(why) => panic!("{flag:?} is no key of a flag: {why}"),
+        Err(why) => panic!("invalid flag key {flag:?}: {why}"),
     }
 }

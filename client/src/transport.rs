@@ -12,6 +12,11 @@
 //!
 //! Left out: every decision. They are the session's.
 
+mod alarm;
+pub(crate) mod bare;
+mod polling;
+pub(crate) mod receipts;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
@@ -21,8 +26,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, RETRY_AFTER, UPGRADE};
-use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
+use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, UPGRADE};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
 use pennon_evaluator::Version;
@@ -31,18 +36,20 @@ use pennon_evaluator::wire::{
 };
 use tokio::sync::oneshot;
 
-use crate::alarm::Alarm;
-use crate::bare::{Bare, News, Offered, Offers};
-use crate::cache::{Cache, Restored};
-use crate::endpoint::{Connector, Endpoint};
+use crate::cache::Cache;
 use crate::error::Error;
+use crate::eval::flags::{Shared, TaskGuard};
 use crate::exposures;
-use crate::flags::{Shared, TaskGuard};
-use crate::http1::{self, Connection, Outgoing, PROBLEM_LEN_MAX};
-use crate::polling::Poll;
-use crate::process::Instance;
-use crate::receipts::Receipts;
+use crate::net::endpoint::{Connector, Endpoint};
+use crate::net::http1::{self, Connection, Outgoing};
+use crate::net::refusal::{Refusal, refusal};
+use crate::platform::process::Instance;
 use crate::session::{Attempt, Effect, Event, Polled, ReceiptId, Session};
+use crate::snapshot::held::Restored;
+use crate::transport::alarm::Alarm;
+use crate::transport::bare::{Bare, News, Offered, Offers};
+use crate::transport::polling::Poll;
+use crate::transport::receipts::Receipts;
 
 /// What the application wants called with every version.
 pub(crate) type OnVersion = Box<dyn FnMut(Version) + Send>;
@@ -220,7 +227,7 @@ impl Driver {
         let times = times.and_modify(|times| *times += 1).or_insert(1_u64);
         let environment = &self.environment;
         if times.is_power_of_two() {
-            tracing::warn!(environment, times, "trying elsewhere: {error}");
+            tracing::warn!(environment, times, "reconnecting: {error}");
         }
     }
 
@@ -233,7 +240,7 @@ impl Driver {
             let version = held.snapshot.version();
             // A panic of the application's must not leave it with a state that nobody renews.
             if catch_unwind(AssertUnwindSafe(|| call(version))).is_err() {
-                tracing::error!(%version, "what is called with every version panicked");
+                tracing::error!(%version, "the on_version callback panicked");
             }
         }
     }
@@ -362,20 +369,7 @@ pub(crate) enum Source {
     Bare(Bare),
 }
 
-/// A stream that was not granted.
-pub(crate) struct Refusal {
-    pub(crate) error: Error,
-    pub(crate) retry_after: Option<Duration>,
-}
-
 impl Refusal {
-    pub(crate) fn no_answer(error: Error) -> Refusal {
-        Refusal {
-            error,
-            retry_after: None,
-        }
-    }
-
     fn of(self, attempt: Attempt) -> Event {
         Event::Failed {
             attempt,
@@ -612,7 +606,7 @@ fn read_bare(
 }
 
 fn ended(attempt: Attempt, endpoint: &Endpoint) -> Event {
-    let error = Error::unreachable("the node ended the stream without a goodbye");
+    let error = Error::unreachable("the node ended the stream unexpectedly");
     failed(attempt, error.at(endpoint))
 }
 
@@ -645,7 +639,7 @@ async fn ask(
     match offered {
         Some(offered) if switched => {
             let Some((io, behind)) = connection.into_switched().await else {
-                let why = "the connection ended when it was switched to frames";
+                let why = "the connection closed during the protocol upgrade";
                 return Err(no_answer(Error::unreachable(why).at(&endpoint)));
             };
             let mut decoder = FrameDecoder::default();
@@ -664,28 +658,9 @@ async fn ask(
     let media_type = media_type.and_then(|value| value.to_str().ok());
     if media_type.is_none_or(|found| !found.starts_with(MEDIA_TYPE_FRAMES)) {
         let found = media_type.unwrap_or("nothing");
-        let why = format!("the answer is {found:?}, not a stream of frames");
+        let why = format!("the response is {found:?}, not a stream of frames");
         return Err(no_answer(Error::protocol(why).at(&endpoint)));
     }
     let source = Source::Body(connection, response.into_body());
     Ok((source, FrameDecoder::default()))
-}
-
-pub(crate) async fn refusal(
-    response: Response<Incoming>,
-    outgoing: &Outgoing,
-    endpoint: &Endpoint,
-) -> Refusal {
-    let (head, body) = response.into_parts();
-    let retry_after = head.headers.get(RETRY_AFTER);
-    let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
-    // Without its document a refusal still has its status.
-    let body = http1::read_body(body, PROBLEM_LEN_MAX).await;
-    let version = http1::version_of(&head.headers);
-    let error = Error::refused(head.status, version, &body.unwrap_or_default());
-    let path = outgoing.path.split('?').next().unwrap_or_default();
-    Refusal {
-        error: error.during(path).at(endpoint),
-        retry_after: seconds.map(Duration::from_secs),
-    }
 }

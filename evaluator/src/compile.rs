@@ -3,28 +3,29 @@
 //! What must hold: a pure function of its arguments, byte for byte (I4): no clock, no chance, no
 //! hash-map order. It gives a state or every fault it can find, each with a pointer into the
 //! document it was found in: the policy, or for a fault of the FlagConfig alone the FlagConfig.
-//! What it gives passes the checks of `encoding.rs`.
+//! What it gives passes the checks of `snapshot/encoding.rs`.
 //!
 //! Left out: cycles and depth (`graph.rs`), because they concern more than one state.
 
 mod clauses;
+pub(crate) mod experiments;
+pub(crate) mod graph;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bincode::Options;
 use smol_str::SmolStr;
 
-use crate::config::{FlagConfig, check_name};
-use crate::encoding::{STATE_LEN_MAX, positional};
-use crate::experiments;
-use crate::fault::{self, At, Fault, Faults, check_count};
-use crate::ids::{FlagKey, SegmentKey, Version};
-use crate::limits::{CLOSURE_MAX, Limits};
-use crate::policy::{
+use crate::model::config::{FlagConfig, check_name};
+use crate::model::fault::{self, At, Fault, Faults, check_count};
+use crate::model::ids::{FlagKey, SegmentKey, Version};
+use crate::model::limits::{CLOSURE_MAX, Limits};
+use crate::model::policy::{
     Clause, Experiment, Op, Prerequisite, Rollout, Rule, SegmentPolicy, Serve, Target,
     TargetingPolicy, WEIGHT_SUM_MAX,
 };
-use crate::state::{
+use crate::snapshot::encoding::{STATE_LEN_MAX, positional};
+use crate::snapshot::state::{
     EvaluationState, ExperimentState, FlagState, LayerState, PrerequisiteState, RolloutState,
     RuleState, SegmentState, ServeState, TargetState, VariantState, WeightState,
 };
@@ -174,7 +175,7 @@ fn finish(state: EvaluationState, mut faults: Faults) -> Result<EvaluationState,
         .unwrap_or(u64::MAX);
     if len >= STATE_LEN_MAX as u64 {
         let message =
-            format!("compiled, this has {len} bytes; at most {STATE_LEN_MAX} are allowed");
+            format!("the compiled state is {len} bytes; at most {STATE_LEN_MAX} are allowed");
         faults.push(&At::ROOT, message);
     }
     faults.finish(Some(state))
@@ -270,7 +271,7 @@ impl FlagCompiler<'_> {
     ) -> PrerequisiteState {
         let faults = &mut self.shared.faults;
         if one.variants.is_empty() {
-            faults.push(&at.key("variants"), "name at least one variant");
+            faults.push(&at.key("variants"), "at least one variant is required");
         }
         if one.flag == self.config.key {
             faults.push(&at.key("flag"), "a flag cannot be its own prerequisite");
@@ -316,7 +317,7 @@ impl FlagCompiler<'_> {
                 }
                 let (first, _) = *owner.entry(subject).or_insert((n, variant));
                 if first != n {
-                    let message = format!("{subject:?} is in the target /targets/{first} already");
+                    let message = format!("{subject:?} is already listed in /targets/{first}");
                     self.shared.faults.push(&at, message);
                 }
             }
@@ -348,7 +349,7 @@ impl FlagCompiler<'_> {
             );
             let first = *ids.entry(id.clone()).or_insert(n);
             if first != n {
-                let message = format!("the id {id:?} is that of /rules/{first} already");
+                let message = format!("the id {id:?} is already used by /rules/{first}");
                 self.shared.faults.push(&at.key("id"), message);
             }
             states.push(RuleState {
@@ -381,8 +382,8 @@ impl FlagCompiler<'_> {
     fn default(&mut self, serve: &Serve, at: &At<'_>) -> ServeState {
         let state = self.serve(serve, at);
         if let ServeState::Experiment(_) = state {
-            let message = "an experiment belongs to a rule, so that who takes no part goes on to \
-                           the next one";
+            let message = "an experiment belongs to a rule, so that non-participants can continue \
+                           to the next rule";
             let faults = &mut self.shared.faults;
             faults.push(&at.key("rollout").key("experiment"), message);
         }

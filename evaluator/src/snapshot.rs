@@ -6,7 +6,12 @@
 //! I8); the digest is the sum of the states' hashes modulo 2^128, so it does not depend on order
 //! and costs one addition per change (I4).
 //!
-//! Left out: the form that is ready for evaluation (`loaded.rs`), and how these travel (`wire.rs`).
+//! Left out: the form that is ready for evaluation (`eval/loaded.rs`), and how these travel (`protocol/wire.rs`).
+
+pub(crate) mod encoding;
+pub(crate) mod readable;
+pub mod state;
+pub(crate) mod value;
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,8 +20,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::json;
 
-use crate::encoding::{DecodeError, EncodedState};
-use crate::ids::{EnvironmentKey, StateKey, Version};
+use crate::model::ids::{EnvironmentKey, StateKey, Version};
+use crate::snapshot::encoding::{DecodeError, EncodedState};
 
 /// The sum of the hashes of a set of states, modulo 2^128. Shown as 32 hexadecimal digits.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -70,7 +75,7 @@ impl fmt::Debug for Digest {
 
 /// Text that should be a digest is not 32 lower-case hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a digest is 32 digits of 0-9 and a-f")]
+#[error("a digest must be 32 lowercase hex digits")]
 pub struct DigestError;
 
 impl FromStr for Digest {
@@ -121,13 +126,13 @@ pub struct ConfigSnapshot {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotRefused {
     /// Two states have the same kind and key.
-    #[error("{key} comes twice")]
+    #[error("{key} appears twice")]
     Twice {
         /// Which.
         key: StateKey,
     },
     /// The states do not add up to the digest.
-    #[error("the digest should be {expected} but the states give {computed}")]
+    #[error("digest mismatch: expected {expected}, computed {computed}")]
     DigestMismatch {
         /// What was said.
         expected: Digest,
@@ -184,13 +189,13 @@ pub enum DeltaRefused {
         to: Version,
     },
     /// It names a state twice.
-    #[error("{key} comes twice in the delta")]
+    #[error("{key} appears twice in the delta")]
     Twice {
         /// Which.
         key: StateKey,
     },
     /// The outcome would not have the promised digest.
-    #[error("the digest should be {expected} but the states give {computed}")]
+    #[error("digest mismatch: expected {expected}, computed {computed}")]
     DigestMismatch {
         /// What was promised.
         expected: Digest,

@@ -11,6 +11,8 @@
     reason = "helpers of tests fail by panicking"
 )]
 
+mod module_cycles;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -21,7 +23,7 @@ use serde_json::Value;
 const CLIENT_TREE_MAX: usize = 75;
 
 /// Each crate of the workspace with those it may depend on.
-const ARROWS: [(&str, &[&str]); 6] = [
+const ARROWS: [(&str, &[&str]); 9] = [
     ("pennon-evaluator", &[]),
     ("pennon-raft-store", &["pennon-evaluator"]),
     ("pennon-client", &["pennon-evaluator"]),
@@ -39,6 +41,19 @@ const ARROWS: [(&str, &[&str]); 6] = [
         ],
     ),
     ("pennon-between", &[]),
+    ("pennon-bench", TOOL_DEPENDENCIES),
+    ("pennon-browser-tests", TOOL_DEPENDENCIES),
+    ("pennon-fuzz", TOOL_DEPENDENCIES),
+];
+
+/// What benchmarks, browser tests and fuzzers may depend on.
+const TOOL_DEPENDENCIES: &[&str] = &[
+    "pennon-evaluator",
+    "pennon-raft-store",
+    "pennon-client",
+    "pennon-node",
+    "jepsen-like-tests",
+    "pennon-between",
 ];
 
 /// Libraries that these crates alone may name. The client has an example with axum; that it does not
@@ -53,22 +68,25 @@ const OWNED: [(&str, &[&str]); 3] = [
 /// rest on it; above all not how old a state is (I5).
 const TIME_OF_DAY: [(&str, &str); 9] = [
     ("node/src/clock.rs", "hands it in"),
-    ("node/src/writer.rs", "stamps entries, for people"),
+    ("node/src/store/writer.rs", "stamps entries, for people"),
     (
-        "node/src/hub.rs",
+        "node/src/streams/hub.rs",
         "a number that differs from one start to the next",
     ),
-    ("node/src/cli/watch.rs", "shows it"),
-    ("node/src/cli/tls.rs", "says when a new certificate ends"),
+    ("node/src/cli/commands/watch.rs", "shows it"),
     (
-        "node/src/cli/doctor/look.rs",
+        "node/src/cli/commands/tls.rs",
+        "says when a new certificate ends",
+    ),
+    (
+        "node/src/cli/commands/doctor/look.rs",
         "compares the clocks of nodes with the one here",
     ),
     (
-        "node/src/cli/backup.rs",
+        "node/src/cli/commands/backup.rs",
         "has a second recovery begin beyond the first one's versions",
     ),
-    ("node/src/tls.rs", "sees whether a certificate is valid"),
+    ("node/src/net/tls.rs", "sees whether a certificate is valid"),
     (
         "client/src/cache/file.rs",
         "says when a file was written, for people",

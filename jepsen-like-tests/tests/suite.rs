@@ -21,6 +21,7 @@ mod interrupted;
 mod kill_switch;
 mod kubernetes;
 mod links;
+mod manual;
 mod openfeature;
 mod released;
 mod simulation;

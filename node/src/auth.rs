@@ -8,18 +8,20 @@
 //! What must hold: whether somebody is let in is decided by one view, and what they are given is not newer than
 //! the last view in which they are let in (`Caller::stands`); no text of a token is ever shown or logged.
 //!
-//! Left out: what each path needs (`http/access.rs`).
+//! Left out: what each path needs (`http/framework/access.rs`).
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use pennon_evaluator::{SecretHash, Setting, Token, TokenId, TokenKind};
+use pennon_evaluator::{SecretHash, Token, TokenId, TokenKind};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Ask, AskedWrite};
 use tokio::time::Instant;
+
+use crate::kinds::KindSpec;
 
 /// The fewest characters of a text in the file: as many as 128 random bits take as hex digits.
 pub const ADMIN_TOKEN_LEN_MIN: usize = 32;
@@ -62,7 +64,7 @@ impl AdminTokens {
         if !(1..=2).contains(&lines.len()) {
             let found = lines.len();
             return Err(format!(
-                "it has one token, or two on a line each, not {found}"
+                "expected one or two tokens, one per line, found {found}"
             ));
         }
         let good = |line: &&str| {
@@ -70,8 +72,8 @@ impl AdminTokens {
         };
         if !lines.iter().all(good) {
             return Err(format!(
-                "a token in it has at least {ADMIN_TOKEN_LEN_MIN} visible ASCII characters without spaces; make one with: \
-                 openssl rand -hex 32"
+                "each token must have at least {ADMIN_TOKEN_LEN_MIN} visible ASCII characters \
+                 without spaces; generate one with: openssl rand -hex 32"
             ));
         }
         let peer_keys = lines.iter().map(|line| {
@@ -126,7 +128,7 @@ impl AdminTokens {
         if last.is_none_or(|last| last.elapsed() >= COMPLAINT_PAUSE) {
             *last = Some(Instant::now());
             tracing::warn!(
-                "the peer port was asked by somebody without this node's --admin-token-file; if that is a node, give it the same"
+                "rejected an unauthenticated request on the peer port; all nodes must use the same --admin-token-file"
             );
         }
     }
@@ -200,7 +202,8 @@ impl Caller {
         };
         match (token.kind, object.kind()) {
             (TokenKind::Admin, _) => true,
-            (TokenKind::Server | TokenKind::Browser, _) | (_, ObjectKind::Token) => false,
+            (TokenKind::Server | TokenKind::Browser, _) => false,
+            (TokenKind::Writer, kind) if KindSpec::of(kind).is_admin_only() => false,
             (TokenKind::Writer, ObjectKind::Environment) => token.covers(object.key()),
             (TokenKind::Writer, _) => {
                 let environment = object.environment();
@@ -216,9 +219,10 @@ impl Caller {
         };
         match (token.kind, object.kind()) {
             (TokenKind::Admin, _) => true,
-            (TokenKind::Server | TokenKind::Browser, _) | (_, ObjectKind::Token) => false,
-            // Retention can erase the audit log.
-            (_, ObjectKind::Setting) if object.key() == Setting::History.as_str() => false,
+            (TokenKind::Server | TokenKind::Browser, _) => false,
+            (TokenKind::Writer, kind) if KindSpec::of(kind).write_requires_admin(object.key()) => {
+                false
+            }
             (TokenKind::Writer, _) => match object.environment() {
                 Some(environment) => token.covers(environment.as_str()),
                 None => token.covers_all(),

@@ -1,9 +1,16 @@
 //! One node of a Pennon cluster: consensus, the Writer, streams, the HTTP surface.
 //!
+//! Each layer imports only from the layers below it:
+//!
 //! ```text
-//!  http/ ──► Core ──► Writer (leader) ──► Raft ──► View ──► Hub ──► streams
-//!    │         └────► Confirm (ReadIndex) ──────────┘
-//!  peer  ◄──────────── other nodes: Raft messages, forwarded writes, read-index, formation
+//!  cli                            the `pennon` command
+//!  server                         starts, connects and stops the services
+//!  http                           the API and the console
+//!  core                           a facade over the services
+//!  cluster  streams  exposures    membership and failover; client streams; exposure events
+//!  store                          linearizable reads and group-committed writes
+//!  peer                           messages between nodes, their client and their server
+//!  net  clock  auth  kinds        connections and TLS, time, tokens, the object kinds
 //! ```
 //!
 //! Every source of IO, time and randomness is handed in (`net`, `clock`, `Surroundings`), so that
@@ -14,24 +21,22 @@ pub mod auth;
 pub mod broken;
 pub mod cli;
 pub mod clock;
-pub mod confirm;
+mod cluster;
 pub mod core;
-pub mod delivery;
 pub mod exposures;
-pub mod formation;
 pub mod http;
-pub mod hub;
+mod kinds;
 mod lint;
-pub mod membership;
 mod metrics;
 pub mod net;
-pub mod overview;
 pub mod peer;
 pub mod server;
 pub mod settings;
-pub mod space;
-mod succession;
-pub mod tls;
-mod upgrade;
-mod verify;
-pub mod writer;
+mod store;
+mod streams;
+
+pub use cluster::{bootstrap as formation, membership, status as overview};
+pub use net::tls;
+use store::verify;
+pub use store::{read_index as confirm, space, writer};
+pub use streams::{delivery, hub};

@@ -15,26 +15,20 @@
 //! - [`exposures`]: who saw which variant, counted once; beside the log, never in it.
 //! - [`directory`]: what the parts of a data directory must be to each other.
 //! - [`raft`]: the one facade over openraft. No openraft type is visible outside this crate.
+//!
+//! Source layers, lowest first: `storage`; `model` and `exposures`; `machine`; `plan`, `history` and
+//! `changes`; `consensus`; `backup`.
 
-mod adapter;
 pub mod backup;
 pub mod changes;
-pub mod codec;
-pub mod command;
-pub mod dice;
-pub mod directory;
-pub mod disk;
+mod consensus;
 pub mod exposures;
 pub mod history;
-pub mod identity;
-pub mod level;
-pub mod log;
 pub mod machine;
+mod model;
 pub mod plan;
-pub mod raft;
-mod rpc;
-pub mod snapshot_file;
-mod state_machine;
-mod types;
-pub mod vote;
-pub mod window;
+mod storage;
+
+pub use consensus::{dice, raft};
+pub use model::{command, level, window};
+pub use storage::{codec, directory, disk, identity, log, snapshot_file, vote};

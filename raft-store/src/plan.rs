@@ -22,70 +22,33 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pennon_evaluator::{
-    Application, ApplicationKey, DEPTH_MAX, Digest, EncodedState, Environment, EnvironmentKey,
-    EvaluationState, Fault, Limits, SegmentPolicy, Setting, StateKey, TargetingPolicy, Token,
-    TokenId, Version, check_graph, compact_json,
+    DEPTH_MAX, EncodedState, EnvironmentKey, EvaluationState, Fault, Limits, Setting, StateKey,
+    Version, check_graph, compact_json,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::command::{
-    CompiledChange, Expected, Item, ObjectId, ObjectKind, Origin, Outcome, Refusal, Verdict, Write,
-    WriteResult,
-};
-use crate::level::EXPLICIT_FALLBACKS;
 use crate::machine::{Machine, Object};
-use crate::window::Known;
+use crate::model::command::{
+    CompiledChange, Item, ObjectId, ObjectKind, Outcome, Refusal, Verdict, Write, WriteResult,
+};
+use crate::model::kind::parse_flag;
+use crate::model::level::EXPLICIT_FALLBACKS;
+use crate::model::window::Known;
 
 pub use self::derive::compile_one;
 use self::derive::{
-    StateFault, affected, compile_state, depth_below, name_of, object_of, parse_flag,
-    user_too_far_above, users_left, whole,
+    StateFault, affected, compile_state, depth_below, name_of, object_of, user_too_far_above,
+    users_left,
 };
+pub use crate::model::request::{Ask, AskedWrite, ChangeRequest};
 
 /// Bytes of one batch at most: values as written and compiled states. Half of the longest entry
 /// that the log takes, so that what is wrapped around them always fits.
-pub const BATCH_BYTES_MAX: usize = crate::log::PAYLOAD_LEN_MAX / 2;
+pub const BATCH_BYTES_MAX: usize = crate::storage::log::PAYLOAD_LEN_MAX / 2;
 
 /// Writes in one change set at most.
 pub const WRITES_MAX: usize = 10_000;
-
-/// What people ask of one object.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ask {
-    /// Make it this JSON text.
-    Put(Arc<str>),
-    /// Remove it.
-    Delete,
-    /// Of a policy: switch it on or off, making one that serves the off variant if there is none.
-    Enable(bool),
-    /// Of a token: nothing, but the change set depends on the precondition. So a write and the end of what
-    /// allowed it have an order (I12). Without an id it is about all tokens: `Absent` when there are none.
-    Rely,
-}
-
-/// One write as it was asked for.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskedWrite {
-    /// The object.
-    pub object: ObjectId,
-    /// What to do with it.
-    pub ask: Ask,
-    /// The precondition.
-    pub expected: Expected,
-}
-
-/// One change set as it was asked for: all of it or nothing.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ChangeRequest {
-    /// The writes, at most one per object.
-    pub writes: Vec<AskedWrite>,
-    /// A restore: only onto the ground state that has this digest. It may write any number of
-    /// objects, and change salts, as the subjects were where it takes them back to.
-    pub onto: Option<Digest>,
-    /// Who, which request, why.
-    pub origin: Origin,
-}
 
 /// What to do about a change set.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -474,12 +437,9 @@ impl Draft {
             write: decided.at(object),
             faults,
         };
+        let check_value =
+            || (object.kind().spec().check_value)(object.key(), value).map_err(invalid);
         match object.kind() {
-            ObjectKind::Environment => {
-                let key =
-                    EnvironmentKey::try_from(object.key()).map_err(|why| invalid(whole(&why)))?;
-                Environment::parse(&key, value).map(drop).map_err(invalid)
-            }
             ObjectKind::Flag => {
                 let config = parse_flag(object.key(), value).map_err(invalid)?;
                 config.check_within(limits).map_err(invalid)?;
@@ -491,30 +451,16 @@ impl Draft {
                     _ => Ok(()),
                 }
             }
-            ObjectKind::Segment => SegmentPolicy::parse(value).map(drop).map_err(invalid),
             ObjectKind::Policy => {
                 let flag = ObjectId::flag(object.key_arc());
                 match next.object(&flag) {
                     None => Err(Refusal::NotFound { object: flag }),
                     // It is parsed when it is compiled, and nobody wrote it.
                     Some(_) if decided.switched.contains(object) => Ok(()),
-                    Some(_) => TargetingPolicy::parse(value).map(drop).map_err(invalid),
+                    Some(_) => check_value(),
                 }
             }
-            ObjectKind::Setting => {
-                let setting: Setting =
-                    (object.key().parse()).map_err(|why| invalid(whole(&why)))?;
-                setting.check(value).map_err(invalid)
-            }
-            ObjectKind::Application => {
-                let key =
-                    ApplicationKey::try_from(object.key()).map_err(|why| invalid(whole(&why)))?;
-                Application::parse(&key, value).map(drop).map_err(invalid)
-            }
-            ObjectKind::Token => {
-                let id = TokenId::try_from(object.key()).map_err(|why| invalid(whole(&why)))?;
-                Token::parse(&id, value).map(drop).map_err(invalid)
-            }
+            _ => check_value(),
         }
     }
 
@@ -616,7 +562,7 @@ impl Draft {
             if let Some(user) = user_too_far_above(next, change, DEPTH_MAX - below) {
                 let user = name_of(&change.environment, &user);
                 return Err(invalid(format!(
-                    "with this, what {user} uses would be deeper than {DEPTH_MAX}"
+                    "with this change, the dependencies of {user} would be deeper than {DEPTH_MAX}"
                 )));
             }
         }
@@ -739,7 +685,7 @@ fn check_shape(request: &ChangeRequest) -> Result<(), Refusal> {
 
 fn salt_fault(salt: &str) -> Fault {
     let message = format!(
-        "the salt is fixed at creation ({salt:?}); another one would move every subject. Leave it out or repeat it"
+        "the salt is fixed at creation ({salt:?}); changing it would reassign subjects. Omit it or use the same value"
     );
     Fault::new("/salt", message)
 }

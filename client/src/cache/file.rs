@@ -21,8 +21,8 @@ use pennon_evaluator::Version;
 use tokio::task::JoinHandle;
 
 use super::{CACHE_LEN_MAX, CacheFault, CacheWarning, Identity, Restored, decode, encode};
-use crate::held::Held;
 use crate::session::Event;
+use crate::snapshot::held::Held;
 
 /// How long reading the file may hold up the first connection.
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
@@ -100,10 +100,7 @@ impl CacheFile {
             Err(fault) => return Err(fault),
         };
         if let Some(left) = left.filter(|left| *left > held.snapshot.version()) {
-            let text = format!(
-                "{} holds version {left}, which is later",
-                self.path.display()
-            );
+            let text = format!("{} contains the newer version {left}", self.path.display());
             return Err(CacheWarning::new(CacheFault::NotWritten, text));
         }
         // Set once: one write at a time.
@@ -147,7 +144,7 @@ impl CacheFile {
             Err(error) => return Err(unreadable(&error)),
         };
         if bytes.len() as u64 > CACHE_LEN_MAX {
-            return Err(unreadable(&"it is longer than any cache"));
+            return Err(unreadable(&"the file exceeds the maximum cache size"));
         }
         let named = |warning: CacheWarning| CacheWarning {
             message: format!("{}: {}", self.path.display(), warning.message),
@@ -175,7 +172,7 @@ impl CacheFile {
             )
         };
         if !self.may_be_ours() {
-            return Err(failed(&"it is not this client's to write")); // I6
+            return Err(failed(&"this client does not own the cache file")); // I6
         }
         if !self.is_ours() {
             self.take_over(held)?;
@@ -191,6 +188,10 @@ impl CacheFile {
         file.write_all(bytes)?;
         file.sync_all()?;
         std::fs::rename(&aside, &self.path)?;
+        if cfg!(windows) {
+            // `File::open` cannot open a directory there. A power cut may restore the previous cache.
+            return Ok(());
+        }
         match self.path.parent() {
             Some(parent) if !parent.as_os_str().is_empty() => File::open(parent)?.sync_all(),
             _ => File::open(".")?.sync_all(),
@@ -205,6 +206,7 @@ impl CacheFile {
 }
 
 /// Opens a file for writing that nobody else may read: rules name people.
+/// On Windows the file inherits the permissions of its directory.
 fn private(path: &Path, truncate: bool) -> std::io::Result<File> {
     let mut options = OpenOptions::new();
     options.create(true).write(true).truncate(truncate);
@@ -255,7 +257,7 @@ impl Cache {
             }
             // Whatever is read later is not used, so it is not replaced either. (I6)
             _ => {
-                let why = format!("{} was not read in time", self.status.path.display());
+                let why = format!("timed out reading {}", self.status.path.display());
                 (None, Some(CacheWarning::new(CacheFault::Unreadable, why)))
             }
         };
@@ -318,7 +320,7 @@ impl Cache {
         if let Some(warning) = &warning
             && self.status.warning.as_ref() != Some(warning)
         {
-            tracing::warn!("the cache of flags is not used: {warning}");
+            tracing::warn!("the flag cache is not used: {warning}");
         }
         self.status.warning = warning;
     }

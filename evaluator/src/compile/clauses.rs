@@ -10,17 +10,19 @@ use serde_json::Value;
 use smol_str::SmolStr;
 
 use super::{References, check_count};
-use crate::config::check_name;
-use crate::fault::{self, At, Faults, wrong};
-use crate::ids::SegmentKey;
-use crate::instant::Instant;
-use crate::json::json_kind;
-use crate::limits::Limits;
-use crate::network::Network;
-use crate::pattern::{Pattern, PatternFault};
-use crate::policy::{Clause, Op, SegmentRule, Share, WEIGHT_SUM_MAX};
-use crate::semver::SemVer;
-use crate::state::{ClauseState, Comparison, Number, SegmentRuleState, ShareState, TestState};
+use crate::model::config::check_name;
+use crate::model::fault::{self, At, Faults, wrong};
+use crate::model::ids::SegmentKey;
+use crate::model::json::json_kind;
+use crate::model::limits::Limits;
+use crate::model::policy::{Clause, Op, SegmentRule, Share, WEIGHT_SUM_MAX};
+use crate::operators::instant::Instant;
+use crate::operators::network::Network;
+use crate::operators::pattern::{Pattern, PatternFault};
+use crate::operators::semver::SemVer;
+use crate::snapshot::state::{
+    ClauseState, Comparison, Number, SegmentRuleState, ShareState, TestState,
+};
 
 /// What flags and segments have in common.
 pub(super) struct Compiler<'a> {
@@ -144,7 +146,7 @@ impl<'a> Compiler<'a> {
             Op::InSegment => {
                 self.need_values(clause, &values);
                 if clause.attribute.is_some() {
-                    let message = "\"in_segment\" asks about the subject and takes no attribute";
+                    let message = "\"in_segment\" applies to the subject and takes no attribute";
                     self.faults.push(&at.key("attribute"), message);
                 }
                 ClauseState::Segments {
@@ -292,7 +294,7 @@ impl<'a> Compiler<'a> {
         {
             self.faults.push(
                 at,
-                format!("{value} cannot be compared exactly; whole numbers go to 2^53"),
+                format!("{value} cannot be compared exactly; integers are limited to 2^53"),
             );
             return None;
         }
@@ -310,7 +312,7 @@ impl<'a> Compiler<'a> {
         if self.patterns > max {
             // Checking one may take milliseconds, so those beyond the limit are not.
             if before <= max {
-                let message = format!("a policy has at most {max} regular expressions");
+                let message = format!("a policy can have at most {max} regular expressions");
                 self.faults.push(at, message);
             }
             return sources;
@@ -336,7 +338,7 @@ impl<'a> Compiler<'a> {
         let (len, max) = (source.len(), self.limits.pattern_len_max);
         if len > max {
             return Err(format!(
-                "a regular expression has at most {max} bytes, not {len}"
+                "a regular expression must be at most {max} bytes, not {len}"
             ));
         }
         match Pattern::check(source) {

@@ -5,36 +5,14 @@
 //! is a client of the HTTP surface, through `pennon-client`, and could be written by anybody. A
 //! command returns a `Failure` instead of printing it, so that exit codes are chosen in one place.
 
-mod audit;
-mod backup;
-mod cluster;
-mod connection;
-mod delivery;
-mod dev;
-mod dev_screen;
-mod differ;
-mod doctor;
-mod document;
-mod evaluate;
-mod explain;
+mod commands;
 mod failure;
-mod hints;
-mod lists;
-mod objects;
-mod past;
-mod place;
-mod repository;
-mod serve;
-mod setting;
+mod input;
+mod output;
+#[cfg(test)]
+mod reference;
+mod remote;
 mod signals;
-mod terminal;
-pub(crate) mod tls;
-mod token;
-mod trace;
-mod values;
-mod warnings;
-mod watch;
-mod write;
 
 use std::pin::pin;
 use std::process::ExitCode;
@@ -42,8 +20,14 @@ use std::time::Duration;
 
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use self::connection::ConnectionArgs;
+pub(crate) use self::commands::tls;
+use self::commands::{
+    audit, backup, cluster, completions, delivery, dev, doctor, evaluate, explain, objects,
+    repository, serve, watch, write,
+};
 use self::failure::{Exit, Failure};
+use self::remote::connection::ConnectionArgs;
+use self::remote::hints;
 
 /// How long threads that still work may take once everything else has ended.
 const THREADS_GRACE: Duration = Duration::from_secs(2);
@@ -52,23 +36,23 @@ const THREADS_GRACE: Duration = Duration::from_secs(2);
 #[command(
     name = "pennon",
     version,
-    about = "Feature flags and A/B tests, replicated by their own store",
+    about = "Feature flags and A/B tests with built-in Raft replication",
     arg_required_else_help = true,
     max_term_width = 100,
     after_help = "\
 Examples:
-  pennon dev                                     a cluster of three with sample flags
-  pennon flag list --env production              every flag, and whether it is on
+  pennon dev                                     start three local nodes with sample flags
+  pennon flag list --env production              list flags and their state
   pennon flag disable checkout.new-ui --env production --ack delivered
   pennon eval checkout.new-ui --env production --subject user-42 --attr country=DE
   pennon explain checkout.new-ui --env production --subject user-42
   pennon cluster status
-  pennon doctor                                  what is wrong, and what to do
-  pennon backup flags.backup                     everything, at one version
-  pennon export -f flags                         flags as files, for a repository
+  pennon doctor                                  diagnose problems
+  pennon backup flags.backup                     save a backup
+  pennon export -f flags                         export files for version control
 
 Exit codes: 0 ok, 1 failure, 2 usage, 3 not found, 4 version conflict, 5 no leader or unreachable,
-6 denied, 7 check failed, 8 staler than asked for, 9 outcome unknown, 124 timeout."
+6 denied, 7 check failed, 8 too stale, 9 outcome unknown, 124 timeout."
 )]
 struct Cli {
     #[command(subcommand)]
@@ -82,61 +66,44 @@ struct Cli {
 enum Command {
     /// Run one node of a cluster
     Serve(Box<serve::ServeCommand>),
-    /// Run a whole cluster in this process, with sample flags
+    /// Run a local development cluster with sample flags
     Dev(dev::DevCommand),
-    /// Flags: what they are, and switching them on and off
-    #[command(subcommand)]
-    Flag(objects::FlagCommand),
-    /// Targeting policies: what a flag does in one environment
-    #[command(subcommand)]
-    Policy(objects::PolicyCommand),
-    /// Segments: named groups of subjects in one environment
-    #[command(subcommand)]
-    Segment(objects::SegmentCommand),
-    /// Environments
-    #[command(subcommand)]
-    Env(objects::EnvCommand),
-    /// Applications: which flags a program needs, by their tags
-    #[command(subcommand)]
-    App(objects::AppCommand),
-    /// Settings of the cluster, such as its limits
-    #[command(subcommand)]
-    Setting(setting::SettingCommand),
-    /// Tokens: who may do what
-    #[command(subcommand)]
-    Token(token::TokenCommand),
-    /// Certificates, for a cluster that encrypts
+    #[command(flatten)]
+    Object(objects::args::ObjectCommand),
+    /// Create TLS certificates
     #[command(subcommand)]
     Tls(tls::TlsCommand),
-    /// Make several changes at once, all or nothing
+    /// Apply a change set atomically
     Change(write::ChangeCommand),
-    /// Write all flags to files, for a repository
+    /// Export the configuration to files for version control
     Export(repository::ExportCommand),
-    /// Show what files say otherwise than the cluster
+    /// Compare local files with the cluster
     Diff(repository::CompareCommand),
-    /// Make the cluster what files say, as one change
+    /// Apply local files to the cluster as one atomic change
     Apply(repository::ApplyCommand),
-    /// Show who changed what, when and why, over all objects
+    /// Show the audit log
     Audit(audit::AuditCommand),
     /// Evaluate a flag for a subject
     Eval(evaluate::EvalCommand),
-    /// Evaluate a flag for a subject and show how that was decided
+    /// Evaluate a flag for a subject and show each step
     Explain(explain::ExplainCommand),
-    /// Show how an environment or a flag is: who has its last change, and who lags behind
+    /// Show which clients have received the last change to an environment or flag
     Status(delivery::StatusCommand),
-    /// Follow the changes in an environment
+    /// Stream changes in an environment
     Watch(watch::WatchCommand),
-    /// The cluster itself
+    /// Show cluster health and manage members
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Say what is wrong, with nodes, the network, a token or applications, and what to do
+    /// Diagnose problems with nodes, the network, tokens and clients
     Doctor(doctor::DoctorCommand),
-    /// Save everything, with its history, to a file; or check such a file
+    /// Back up the configuration and its history, or verify a backup
     Backup(backup::BackupCommand),
-    /// Bring the flags of a backup back into a running cluster, as one change
+    /// Restore a backup into a running cluster as one atomic change
     Restore(backup::RestoreCommand),
-    /// Begin a new cluster from a backup, or from what one node of a lost cluster has left
+    /// Create a new cluster from a backup or a surviving node's data
     Recover(backup::RecoverCommand),
+    /// Print a shell completion script
+    Completions(completions::CompletionsCommand),
 }
 
 /// The table of commands, without the options of a connection in the help of those that have none.
@@ -154,6 +121,7 @@ fn command() -> clap::Command {
     command
         .mut_subcommand("serve", without)
         .mut_subcommand("dev", without)
+        .mut_subcommand("completions", without)
         .mut_subcommand("recover", but_output)
         .mut_subcommand("tls", |command| {
             command.mut_subcommand("create", but_output)
@@ -192,13 +160,19 @@ fn run(cli: Cli) -> Result<(), Failure> {
     if is_node {
         runtime.worker_threads(workers());
     }
-    let runtime = runtime
-        .enable_all()
-        .build()
-        .map_err(|why| Failure::new(Exit::Failure, format!("the runtime does not start: {why}")))?;
+    let runtime = runtime.enable_all().build().map_err(|why| {
+        Failure::new(
+            Exit::Failure,
+            format!("cannot start the async runtime: {why}"),
+        )
+    })?;
     let asks = !matches!(
         cli.command,
-        Command::Serve(_) | Command::Dev(_) | Command::Tls(_) | Command::Recover(_)
+        Command::Serve(_)
+            | Command::Dev(_)
+            | Command::Tls(_)
+            | Command::Recover(_)
+            | Command::Completions(_)
     );
     // These say themselves what there is to wait for.
     let waits = asks
@@ -237,13 +211,7 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Serve(command) => serve::run(*command).await,
         Command::Dev(command) => dev::run(command, connection.terminal()).await,
-        Command::Flag(command) => objects::flag(command, connection.asking()?).await,
-        Command::Policy(command) => objects::policy(command, connection.asking()?).await,
-        Command::Segment(command) => objects::segment(command, connection.asking()?).await,
-        Command::Env(command) => objects::environment(command, connection.asking()?).await,
-        Command::App(command) => objects::application(command, connection.asking()?).await,
-        Command::Setting(command) => setting::run(command, connection.asking()?).await,
-        Command::Token(command) => token::run(command, connection.asking()?).await,
+        Command::Object(command) => objects::run(command, connection.asking()?).await,
         Command::Tls(command) => tls::run(command, connection.terminal()),
         Command::Change(command) => write::change(command, connection.asking()?).await,
         Command::Export(command) => repository::export(command, connection.asking()?).await,
@@ -259,6 +227,7 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Backup(command) => backup::backup(command, connection.asking()?).await,
         Command::Restore(command) => backup::restore(command, connection.asking()?).await,
         Command::Recover(command) => backup::recover(command, &connection.terminal()),
+        Command::Completions(args) => args.run(command(), &connection.terminal()),
     }
 }
 

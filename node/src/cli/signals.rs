@@ -2,7 +2,7 @@
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::failure::{Exit, Failure};
+use crate::cli::failure::{Exit, Failure};
 
 /// Receives the signals that ask a process to end.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Signals {
         tokio::select! {
             () = end => Ok(()),
             name = self.next() => {
-                Err(Failure::new(Exit::Failure, format!("stopped at once by a second {name}; open requests were cut")))
+                Err(Failure::new(Exit::Failure, format!("stopped immediately by a second {name}; open requests were aborted")))
             }
         }
     }

@@ -1,5 +1,5 @@
-//! The HTTP surface of CONTRACT: one route table (`routes`), one file per resource, one place
-//! that chooses a status for an error (`problem`).
+//! The HTTP API. `routes` lists every endpoint, `framework` dispatches requests to `handlers`, `openapi` documents
+//! the routes, and `serve` accepts connections.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -9,48 +9,31 @@ use crate::auth::AdminTokens;
 use crate::core::Core;
 use crate::metrics::Metrics;
 
-mod access;
-mod answer;
-mod applications;
-mod audit;
-mod backup;
-mod bare;
-mod call;
-mod changes;
-mod cluster;
-mod console;
-mod dispatch;
-mod environments;
-mod evaluate;
-mod exposures;
-mod flags;
-pub(crate) mod health;
-mod history;
-mod hosts;
-mod json;
-mod objects;
-mod openapi;
-mod openfeature;
-mod parse;
-mod policies;
-mod problem;
-mod read;
-mod receipts;
-mod route;
-mod routes;
-mod schemas;
-mod segments;
-pub mod serve;
-mod settings;
-mod snapshots;
-mod states;
-mod stream;
-mod tokens;
-mod warnings;
-mod write;
+/// A struct expression for a `#[non_exhaustive]` API type. Omitted fields have their defaults.
+macro_rules! build {
+    ($($path:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
+        let mut built = $($path)::+::default();
+        $(built.$field = build!(@value $field $($value)?);)*
+        built
+    }};
+    (@value $field:ident) => { $field };
+    (@value $field:ident $value:expr) => { $value };
+}
 
-pub(crate) use self::hosts::AllowedHosts;
-pub(crate) use self::problem::named;
+mod framework;
+mod handlers;
+mod openapi;
+mod routes;
+pub mod serve;
+
+pub(crate) use self::framework::hosts::AllowedHosts;
+pub(crate) use self::handlers::health;
+pub(crate) use self::openapi::json_schema;
+
+/// An object's name as JSON: `{kind, environment?, key}`.
+pub(crate) fn named(object: &pennon_raft_store::command::ObjectId) -> serde_json::Value {
+    serde_json::json!(framework::problem::named(object))
+}
 
 /// What the HTTP layer serves from. It exists before the node belongs to a cluster, and says what
 /// is waited for until then.

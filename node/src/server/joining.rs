@@ -4,7 +4,7 @@
 //! node says anything in its name. Whatever may mend itself is waited for, and said; what only a person
 //! can mend ends the node.
 //!
-//! Left out: who forms which cluster (`formation.rs`).
+//! Left out: who forms which cluster (`cluster/bootstrap.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -18,10 +18,9 @@ use rand::rngs::StdRng;
 
 use super::{FORMATION_MAX, Shared};
 use crate::auth::AdminTokens;
-use crate::core::Core;
-use crate::formation::{Decision, Hello, Invitation, decide};
+use crate::cluster::bootstrap::{Decision, Hello, Invitation, decide};
 use crate::net::BoxFuture;
-use crate::peer::{Answering, PeerError};
+use crate::peer::{Answering, Handler, PeerError};
 
 impl Shared {
     /// Says, once, that another node was given another admin token file: only a person can mend that.
@@ -53,8 +52,9 @@ impl Shared {
                 .filter(|theirs| *theirs != ours && hello.formed)
             {
                 return Err(format!(
-                    "this data directory belongs to cluster {ours}, but {} at {address} belongs to cluster {theirs}: \
-                     start this node with the directory it had there, or with an empty one and have it added",
+                    "this data directory belongs to cluster {ours}, but {} at {address} belongs to \
+                     cluster {theirs}: start this node with its data directory from that cluster, \
+                     or with an empty one and add it as a new member",
                     hello.member.name
                 ));
             }
@@ -68,7 +68,7 @@ impl Shared {
             return Ok(());
         };
         let known = self.options.features.check(level);
-        known.map_err(|why| format!("{why}; {} answered for the cluster", hello.member.name))
+        known.map_err(|why| format!("{why}; reported by {}", hello.member.name))
     }
 
     /// One step towards belonging to a cluster; true when this node does.
@@ -120,7 +120,7 @@ impl Shared {
         let taken = raft.status().is_member;
         if taken && !self.ask_no_more().await? {
             tracing::warn!(
-                "this node is a member, and its disk has no space to write that down: tried again until it has"
+                "cannot record this node's membership because the disk is full; retrying"
             );
         }
         Ok(taken)
@@ -143,7 +143,7 @@ impl Shared {
     /// Asks a member of the cluster to be taken in as a learner; never true: what the leader then
     /// sends makes this node a member.
     async fn ask_in(&self) -> Result<bool, String> {
-        let mut why = "no node of a cluster answers at any address of --join".to_owned();
+        let mut why = "no cluster member is reachable at any --join address".to_owned();
         for address in &self.options.join {
             let hello = match self.greeter.hello(address, FORMATION_MAX).await {
                 Ok(hello) => hello,
@@ -154,7 +154,7 @@ impl Shared {
                 Err(_) => continue,
             };
             let Some(cluster) = hello.cluster.filter(|_| hello.formed) else {
-                why = format!("{} belongs to no cluster yet", hello.member.name);
+                why = format!("{} does not belong to a cluster yet", hello.member.name);
                 continue;
             };
             self.check_level(&hello)?;
@@ -168,10 +168,10 @@ impl Shared {
                 .await
             {
                 Ok(()) => format!(
-                    "{} took this node in; waiting for the leader",
+                    "{} added this node; waiting for the leader",
                     hello.member.name
                 ),
-                Err(refused) => format!("not taken in yet: {refused}"),
+                Err(refused) => format!("not yet added to the cluster: {refused}"),
             };
             break;
         }
@@ -262,8 +262,8 @@ impl Answering for Shared {
         &self.options.admin_tokens
     }
 
-    fn core(&self) -> Option<Arc<Core>> {
-        self.app.core()
+    fn handler(&self) -> Option<Arc<dyn Handler>> {
+        Some(self.app.core()?)
     }
 
     fn hello(&self) -> Hello {
@@ -288,7 +288,7 @@ impl Answering for Shared {
             let node = self.identity().node;
             if invitation.members.get(&node) != Some(&self.member) {
                 return Err(format!(
-                    "{} is not among the invited as it is",
+                    "{} does not match any member in the bootstrap request",
                     self.member.name
                 ));
             }

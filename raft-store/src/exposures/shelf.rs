@@ -23,7 +23,7 @@ use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::disk::{Disk, DiskFile, Open, read_fully, read_whole};
+use crate::storage::disk::{Disk, DiskFile, Open, read_fully, read_whole};
 
 /// A key with its new value; none removes it.
 pub(super) type Change = (Vec<u8>, Option<Vec<u8>>);
@@ -167,7 +167,7 @@ impl Shelf {
             }
         };
         let Some(last) = state.files.get_mut(&number) else {
-            return Err(damaged("the last file is gone")); // It was found or made just now.
+            return Err(damaged("the last file is missing")); // It was found or made just now.
         };
         last.file.write_at(&bytes, last.len)?;
         last.file.sync_data()?;
@@ -295,7 +295,7 @@ impl Value {
         let mut bytes = vec![0; self.place.len as usize];
         match read_fully(&*self.file, &mut bytes, self.place.at)? {
             len if len == bytes.len() => Ok(bytes),
-            _ => Err(damaged("a file of exposures became shorter")),
+            _ => Err(damaged("an exposure file was truncated")),
         }
     }
 }

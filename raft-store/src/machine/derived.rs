@@ -14,7 +14,7 @@ use pennon_evaluator::{
 use serde::Deserialize;
 
 use super::Machine;
-use crate::command::{ObjectId, ObjectKind};
+use crate::model::command::{ObjectId, ObjectKind};
 
 impl Machine {
     /// The limits in force: the defaults until the setting `limits` says something else.
@@ -58,11 +58,7 @@ impl Machine {
             }
             ObjectKind::Flag => self.tag(id.key(), before, now),
             ObjectKind::Token => self.admit(id, now),
-            ObjectKind::Environment
-            | ObjectKind::Segment
-            | ObjectKind::Policy
-            | ObjectKind::Setting
-            | ObjectKind::Application => {}
+            _ => {}
         }
     }
 

@@ -1,0 +1,117 @@
+//! Runs the commands of the object kinds: `pennon flag`, `policy`, `segment` and so on.
+//!
+//! `-o json` prints the node's response, so scripts see the documented shapes. Tables may change.
+
+pub(crate) mod args;
+mod flag;
+pub(crate) mod lists;
+mod past;
+mod setting;
+
+use http::{HeaderMap, Method};
+use pennon_raft_store::command::ObjectKind;
+use serde_json::{Value, json};
+
+use self::args::{EnvironmentVerb, ObjectCommand, Verb};
+use super::{token, write};
+use crate::cli::failure::Failure;
+use crate::cli::output::terminal::{Paint, pretty, shown};
+use crate::cli::remote::connection::Asking;
+use crate::cli::remote::hints;
+use crate::cli::remote::place::Place;
+
+pub(crate) async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> {
+    match command {
+        ObjectCommand::Generic { kind, env, verb } => {
+            generic(&asking, kind, env.as_deref(), verb).await
+        }
+        ObjectCommand::Flag(verb) => verb.run(&asking).await,
+        ObjectCommand::Environment(EnvironmentVerb::Create { key, why }) => {
+            let place = Place::new(ObjectKind::Environment, None, &key);
+            write::create(&asking, &place, &json!({}), &why).await
+        }
+        ObjectCommand::Token(verb) => token::run(verb, asking).await,
+    }
+}
+
+async fn generic(
+    asking: &Asking,
+    kind: ObjectKind,
+    env: Option<&str>,
+    verb: Verb,
+) -> Result<(), Failure> {
+    // With --env, a flag's history, diff and revert are those of its policy.
+    let place = |key: &str| match (kind, env) {
+        (ObjectKind::Flag, Some(env)) => Place::policy(env, key),
+        _ => Place::new(kind, env, key),
+    };
+    let suggest_policy = |text: &str, command: String| {
+        if kind == ObjectKind::Flag && env.is_none() && asking.terminal.is_table() {
+            asking
+                .terminal
+                .note(format!("{text}:\n  pennon flag {}", shown(&command)));
+        }
+    };
+    match verb {
+        Verb::List => lists::run(asking, kind, env).await,
+        Verb::Get(args) if kind == ObjectKind::Setting => {
+            setting::get(asking, &place(&args.key)).await
+        }
+        Verb::Get(args) => get(asking, &place(&args.key)).await,
+        Verb::Put(command) => command.run(asking, &place(&command.key)).await,
+        Verb::Delete(command) => command.run(asking, &place(&command.key)).await,
+        Verb::Diff(command) => command.run(asking, &place(&command.key)).await,
+        Verb::History(args) => {
+            lists::history(asking, &place(&args.key)).await?;
+            suggest_policy(
+                "To see who enabled or disabled it",
+                format!("history {} --env ENV", args.key),
+            );
+            Ok(())
+        }
+        Verb::Revert(command) => {
+            command.run(asking, &place(&command.key)).await?;
+            suggest_policy(
+                "Targeting policies were not changed. To revert one",
+                format!("revert {} --env ENV --to VERSION", command.key),
+            );
+            Ok(())
+        }
+    }
+}
+
+/// Shows one object.
+async fn get(asking: &Asking, place: &Place) -> Result<(), Failure> {
+    let asked = asking
+        .admin
+        .request(Method::GET, &place.path, HeaderMap::new(), None);
+    let answer = match asked.await {
+        Ok(answer) => answer,
+        Err(error) => return Err(hints::with_place(asking, place, error.into()).await),
+    };
+    let object = answer.body();
+    if !asking.terminal.is_table() {
+        return asking.terminal.value(object);
+    }
+    heading(asking, object)?;
+    asking.terminal.line(shown(&pretty(&object["value"])))
+}
+
+/// Prints which version of an object this is, and whose.
+pub(crate) fn heading(asking: &Asking, object: &Value) -> Result<(), Failure> {
+    let text = |name: &str| object[name].as_str().map(shown).unwrap_or_default();
+    let head = format!(
+        "{}  version {}",
+        asking.terminal.paint(text("key"), Paint::Bold),
+        object["version"]
+    );
+    let since = match (text("updated_at").as_str(), text("updated_by").as_str()) {
+        ("", _) => String::new(),
+        (at, "") => format!("  {at}"),
+        (at, by) => format!("  {at} by {by}"),
+    };
+    asking.terminal.line(format!(
+        "{head}{}",
+        asking.terminal.paint(since, Paint::Dim)
+    ))
+}
