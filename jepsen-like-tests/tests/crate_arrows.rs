@@ -23,7 +23,7 @@ use serde_json::Value;
 const CLIENT_TREE_MAX: usize = 75;
 
 /// Each crate of the workspace with those it may depend on.
-const ARROWS: [(&str, &[&str]); 9] = [
+const ARROWS: [(&str, &[&str]); 8] = [
     ("pennon-evaluator", &[]),
     ("pennon-raft-store", &["pennon-evaluator"]),
     ("pennon-client", &["pennon-evaluator"]),
@@ -43,10 +43,9 @@ const ARROWS: [(&str, &[&str]); 9] = [
     ("pennon-between", &[]),
     ("pennon-bench", TOOL_DEPENDENCIES),
     ("pennon-browser-tests", TOOL_DEPENDENCIES),
-    ("pennon-fuzz", TOOL_DEPENDENCIES),
 ];
 
-/// What benchmarks, browser tests and fuzzers may depend on.
+/// What benchmarks and browser tests may depend on.
 const TOOL_DEPENDENCIES: &[&str] = &[
     "pennon-evaluator",
     "pennon-raft-store",

@@ -130,7 +130,7 @@ async fn a_thousand_streams_are_told_goodbye_and_the_node_ends() {
     assert_eq!(status.code(), Some(0), "{output}");
     assert!(ended < DRAIN, "nobody had to be waited for: {output}");
     assert!(
-        !output.contains("were cut") && !output.contains("panicked"),
+        !output.contains("aborted requests") && !output.contains("panicked"),
         "{output}"
     );
     // A millisecond for each stream that was open, the last one told included.
@@ -267,7 +267,7 @@ async fn readers_that_never_read_cost_nothing_that_grows_and_do_not_hold_up_the_
         asked.elapsed()
     ));
     assert_eq!(status.code(), Some(0), "{output}");
-    assert!(output.contains("were cut"), "{output}");
+    assert!(output.contains("aborted requests"), "{output}");
     drop(sockets);
     cluster.restart(0).await.unwrap();
 }

@@ -571,10 +571,7 @@ async fn a_write_whose_success_cannot_be_read_may_have_happened() {
         let error = read.await.unwrap_err();
         let text = error.to_string();
         assert!(!error.outcome_unknown(), "{text}");
-        assert!(
-            text.starts_with("unexpected response format: "),
-            "{text}"
-        );
+        assert!(text.starts_with("unexpected response format: "), "{text}");
     }
 }
 
@@ -694,7 +691,10 @@ async fn a_node_that_would_have_us_turn_in_a_circle_is_an_error() {
         assert_eq!(query, "actor=a%20b&before=7");
     });
     let error = circle.await.unwrap_err();
-    assert!(error.to_string().contains("previous page cursor"), "{error}");
+    assert!(
+        error.to_string().contains("previous page cursor"),
+        "{error}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -742,11 +742,7 @@ async fn a_snapshot_that_does_not_add_up_is_not_handed_out() {
         (json!({"states": []}), None, "digest"),
         (json!({"environment": "elsewhere"}), None, "elsewhere"),
         (json!({"intent": "none"}), None, "not a full snapshot"),
-        (
-            json!({"version": 10}),
-            Some(9),
-            "version 10 instead of 9",
-        ),
+        (json!({"version": 10}), Some(9), "version 10 instead of 9"),
     ];
     for (changed, at, why) in wrong {
         let refused = answered(changed, at).await.unwrap_err();

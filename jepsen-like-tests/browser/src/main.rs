@@ -524,7 +524,7 @@ impl Desk {
             .write("main [type=password]", "pn_admin_nobody_nothing")
             .await?;
         self.browser.click("main button").await?;
-        self.shows("there is no such token").await?;
+        self.shows("invalid token").await?;
         self.browser
             .write("main [type=password]", guest.text())
             .await?;

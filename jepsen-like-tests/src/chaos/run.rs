@@ -28,8 +28,7 @@ use crate::workloads::access::ELSEWHERE;
 use crate::workloads::backups;
 use crate::{binary, say, until};
 
-/// The environment that everything happens in.
-pub const ENVIRONMENT: &str = "production";
+pub use super::fleet::ENVIRONMENT;
 
 /// Nodes that may join beside those that form the cluster.
 const SPARES: usize = 1;

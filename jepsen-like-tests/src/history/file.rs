@@ -10,9 +10,9 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use super::Demand;
 use super::event::Event;
 use super::register::Operation;
-use crate::checkers::judge::Demand;
 
 /// The number of the layout of histories.
 pub const FORMAT: u32 = 1;

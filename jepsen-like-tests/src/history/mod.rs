@@ -17,6 +17,7 @@
 //! which is paused and moved on by hand in a simulation, or one that the caller gives.
 
 mod access;
+mod demand;
 mod event;
 mod exposure;
 mod file;
@@ -24,6 +25,7 @@ mod recorder;
 mod register;
 
 pub use access::{AccessSeen, TokenSeen};
+pub use demand::Demand;
 pub use event::{
     Attempt, ChangeSet, Evaluation, Event, Fault, FaultStage, FinalRead, GroundAt, GroundObject,
     HistoryLine, NodeDigest, NodeEvent, NodeStage, ObjectSeen, Phase, PhaseEvent, ReadSet,

@@ -15,8 +15,8 @@ use std::time::Duration;
 use rand::RngExt;
 use tokio::time::Instant;
 
+use super::fleet::{Claim, Fleet, LOOK_MAX, State};
 use super::{Act, Kind, TARGET_MAX};
-use crate::chaos::fleet::{Claim, Fleet, LOOK_MAX, State};
 use crate::failure::{Failure, Result};
 use crate::http1::Call;
 use crate::shim::{Calls, Control, Moment};

@@ -14,9 +14,9 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 
+use super::fleet::{Claim, Fleet, LOOK_MAX, State};
 use super::members::rejoin;
 use super::{Act, TARGET_MAX};
-use crate::chaos::fleet::{Claim, Fleet, LOOK_MAX, State};
 use crate::failure::{Failure, Result};
 use crate::http1::Call;
 

@@ -12,8 +12,8 @@ use std::time::Duration;
 use rand::RngExt;
 use tokio::net::TcpStream;
 
+use super::fleet::{Fleet, client_host};
 use super::{Act, Kind, TARGET_MAX};
-use crate::chaos::fleet::{Fleet, client_host};
 use crate::failure::{Failure, Result};
 use crate::proxy::{Counts, Mode, Net, Slow};
 

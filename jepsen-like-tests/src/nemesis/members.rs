@@ -11,8 +11,8 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::fleet::{Fleet, LOOK_MAX, State};
 use super::{Act, Kind, TARGET_MAX};
-use crate::chaos::fleet::{Fleet, LOOK_MAX, State};
 use crate::failure::{Failure, Result};
 use crate::http1::Call;
 

@@ -10,8 +10,10 @@
 //! the cluster does.
 
 mod calls;
+mod casualties;
 mod clocks;
 mod damage;
+pub mod fleet;
 mod kinds;
 mod links;
 mod members;
@@ -33,7 +35,7 @@ use tokio::time::Instant;
 
 pub use kinds::{Family, Kind, parse};
 
-use crate::chaos::fleet::Fleet;
+use self::fleet::Fleet;
 use crate::failure::{Failure, Result};
 use crate::history::{Event, Fault, FaultStage};
 use crate::mounts::SmallDisk;

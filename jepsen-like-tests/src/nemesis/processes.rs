@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::fleet::{Claim, Fleet, State};
 use super::{Act, Kind, TARGET_MAX};
-use crate::chaos::fleet::{Claim, Fleet, State};
 use crate::failure::{Failure, Result};
 
 /// Longest wait for a node that was asked to stop.

@@ -9,8 +9,8 @@ use std::time::Duration;
 use rand::RngExt;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
+use super::fleet::{Claim, Fleet, LOOK_MAX, State};
 use super::{Act, Kind, TARGET_MAX};
-use crate::chaos::fleet::{Claim, Fleet, LOOK_MAX, State};
 use crate::failure::{Failure, Result};
 use crate::http1::Call;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use super::fleet::{Fleet, LOOK_MAX, State};
 use super::{Act, TARGET_MAX};
-use crate::chaos::fleet::{Fleet, LOOK_MAX, State};
 use crate::failure::{Failure, Result};
 use crate::http1::{Call, Connection};
 use crate::workloads::registers::flag_config;

@@ -8,8 +8,8 @@ use rand::RngExt;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::fleet::{Fleet, LOOK_MAX};
 use super::{Act, TARGET_MAX};
-use crate::chaos::fleet::{Fleet, LOOK_MAX};
 use crate::failure::{Failure, Result};
 use crate::history::{Event, TokenSeen};
 use crate::http1::Call;
@@ -33,7 +33,7 @@ pub(super) async fn perform(act: &mut Act) -> Result<()> {
     let revoked = revoke(&fleet, &token).await;
     let noticed = act.wait_for(NOTICED_MAX, || wallet.is_over(holder).then_some(()));
     let noticed = noticed.await.is_some();
-    let new = token_of(holder, wallet.len(), crate::chaos::run::ENVIRONMENT);
+    let new = token_of(holder, wallet.len(), super::fleet::ENVIRONMENT);
     create(&fleet, &new).await?;
     wallet.renew(holder, new);
     revoked?;

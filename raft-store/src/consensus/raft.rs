@@ -203,6 +203,17 @@ impl Raft {
     /// # Errors
     /// When the snapshot or the log cannot be read; the message names the file.
     pub async fn start(parts: RaftParts) -> io::Result<Self> {
+        Self::starting(parts).await
+    }
+
+    /// An async function is compiled in the crate that polls it. The box keeps all of openraft's
+    /// code here, instead of in every build of the node.
+    #[inline(never)]
+    fn starting(parts: RaftParts) -> BoxFuture<io::Result<Self>> {
+        Box::pin(Self::load_and_run(parts))
+    }
+
+    async fn load_and_run(parts: RaftParts) -> io::Result<Self> {
         let RaftParts {
             node,
             cluster,

@@ -27,6 +27,9 @@ use crate::shim::undo::Lost;
 use crate::shim::{Control, Library};
 use crate::workloads::access::Wallet;
 
+/// The environment that everything happens in.
+pub const ENVIRONMENT: &str = "production";
+
 /// Longest wait for one answer of a node about itself.
 pub const LOOK_MAX: Duration = Duration::from_secs(3);
 
