@@ -10,6 +10,8 @@ use std::fmt::Write as _;
 use std::io;
 
 use pennon_client::Error;
+use pennon_client::api::VersionConflictProblem;
+use pennon_evaluator::Version;
 use serde_json::{Map, Value, json};
 
 use crate::cli::output::terminal::shown;
@@ -136,6 +138,12 @@ impl Failure {
             let _ = write!(text, "\n  {}", shown(hint));
         }
         text
+    }
+
+    /// Returns the version that a conflicting object is at, if it exists.
+    pub(crate) fn current_version(&self) -> Option<Version> {
+        let conflict: VersionConflictProblem = serde_json::from_value(self.problem()).ok()?;
+        Some(conflict.current_version).filter(|version| version.get() > 0)
     }
 
     /// Returns the problem document: the node's own when it sent one.

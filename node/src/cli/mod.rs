@@ -23,7 +23,7 @@ use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 pub(crate) use self::commands::tls;
 use self::commands::{
     audit, backup, cluster, completions, delivery, dev, doctor, evaluate, explain, objects,
-    repository, serve, watch, write,
+    repository, schema, serve, watch, write,
 };
 use self::failure::{Exit, Failure};
 use self::remote::connection::ConnectionArgs;
@@ -102,6 +102,8 @@ enum Command {
     Restore(backup::RestoreCommand),
     /// Create a new cluster from a backup or a surviving node's data
     Recover(backup::RecoverCommand),
+    /// Print the JSON Schema of a configuration file
+    Schema(schema::SchemaCommand),
     /// Print a shell completion script
     Completions(completions::CompletionsCommand),
 }
@@ -123,6 +125,7 @@ fn command() -> clap::Command {
         .mut_subcommand("dev", without)
         .mut_subcommand("completions", without)
         .mut_subcommand("recover", but_output)
+        .mut_subcommand("schema", but_output)
         .mut_subcommand("tls", |command| {
             command.mut_subcommand("create", but_output)
         })
@@ -172,6 +175,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
             | Command::Dev(_)
             | Command::Tls(_)
             | Command::Recover(_)
+            | Command::Schema(_)
             | Command::Completions(_)
     );
     // These say themselves what there is to wait for.
@@ -227,6 +231,7 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Backup(command) => backup::backup(command, connection.asking()?).await,
         Command::Restore(command) => backup::restore(command, connection.asking()?).await,
         Command::Recover(command) => backup::recover(command, &connection.terminal()),
+        Command::Schema(command) => command.run(&connection.terminal()),
         Command::Completions(args) => args.run(command(), &connection.terminal()),
     }
 }

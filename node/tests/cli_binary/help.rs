@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use serde_json::{Value, json};
+
 use crate::support::{Single, run};
 
 fn policy_example() -> String {
@@ -49,4 +51,28 @@ fn bash_completes_a_verb() {
         .output()
         .unwrap();
     assert_eq!(output.stdout, b"revert\n", "{output:?}");
+}
+
+#[test]
+fn schemas_accept_valid_documents_and_reject_invalid_ones() {
+    let policy: Value = serde_json::from_str(&policy_example()).unwrap();
+    let flag = json!({"type": "boolean", "variants": {"on": true}, "off_variant": "on"});
+    let changes = json!([{"op": "put", "kind": "flag", "key": "f", "value": flag}]);
+    for (kind, valid, pointer) in [
+        ("flag", flag, "/type"),
+        ("policy", policy, "/rules/0/when/0/op"),
+        ("segment", json!({"included": ["alice"]}), "/included"),
+        ("environment", json!({"protected": true}), "/protected"),
+        ("application", json!({"tags": ["shop"]}), "/tags"),
+        ("setting", json!({"flags": 10}), "/flags"),
+        ("change-set", changes, "/0/op"),
+    ] {
+        let schema = run(&["schema", kind], &[]).exits(0).json();
+        let validator = jsonschema::validator_for(&schema).unwrap();
+        assert!(validator.is_valid(&valid), "{kind}: {valid}");
+        let mut invalid = valid;
+        *invalid.pointer_mut(pointer).unwrap() = json!("nonsense");
+        assert!(!validator.is_valid(&invalid), "{kind}: {invalid}");
+    }
+    run(&["schema", "polcy"], &[]).exits(2).complains("policy");
 }

@@ -5,15 +5,15 @@
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use http::{HeaderMap, Method};
 use pennon_client::Version;
+use pennon_client::api::AuditLine;
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
 use crate::cli::commands::objects::lists::{moment, print_rows};
 use crate::cli::failure::Failure;
-use crate::cli::output::terminal::{Cell, Paint};
-use crate::cli::remote::connection::Asking;
+use crate::cli::output::terminal::{Cell, Paint, object_name};
+use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::place::encoded;
 
 #[derive(Args, Debug)]
@@ -72,10 +72,7 @@ impl AuditCommand {
         let version = loop {
             let left = self.limit as usize - items.len();
             let path = self.path(left, before.as_deref());
-            let answer = asking
-                .admin
-                .request(Method::GET, &path, HeaderMap::new(), None);
-            let mut body = answer.await?.into_body();
+            let mut body = asking.read(&path).await?;
             if let Some(found) = body["items"].as_array_mut() {
                 items.append(found);
             }
@@ -92,7 +89,8 @@ impl AuditCommand {
             return asking.terminal.value(&body);
         }
         let header = ["VERSION", "WHEN", "WHO", "WHAT", "OBJECT", "WHY"];
-        print_rows(&asking, &header, items.iter().map(row))?;
+        let lines: Vec<AuditLine> = decode(&items.into())?;
+        print_rows(&asking, &header, lines.into_iter().map(row))?;
         if let Some(next) = before {
             asking.terminal.note(format!("Next page: --before {next}"));
         }
@@ -121,24 +119,19 @@ impl AuditCommand {
     }
 }
 
-fn row(item: &Value) -> Vec<Cell> {
-    let text = |name: &str| item[name].as_str().unwrap_or_default();
-    let op = text("op");
+fn row(line: AuditLine) -> Vec<Cell> {
+    let op = line.op.as_str();
     let paint = match op {
         "create" => Paint::Good,
         "delete" => Paint::Warn,
         _ => Paint::Dim,
     };
-    let place = match text("environment") {
-        "" => String::new(),
-        environment => format!(" in {environment}"),
-    };
     vec![
-        item["version"].to_string().into(),
-        Cell::painted(moment(text("updated_at")), Paint::Dim),
-        text("updated_by").into(),
+        line.version.to_string().into(),
+        Cell::painted(moment(&line.origin.updated_at), Paint::Dim),
+        line.origin.updated_by.into(),
         Cell::painted(op, paint),
-        format!("{} {}{place}", text("kind"), text("key")).into(),
-        text("reason").into(),
+        object_name(&line.object).into(),
+        line.origin.reason.unwrap_or_default().into(),
     ]
 }

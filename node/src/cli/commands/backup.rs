@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use http::Method;
+use pennon_client::api::{Restored, RestoredObject};
 use pennon_raft_store::backup::{self, Backup, FirstNode, MAGIC, Recovered, Source};
 use pennon_raft_store::command::{ClusterId, ObjectKind};
 use pennon_raft_store::disk::{Disk, RealDisk};
@@ -25,9 +26,10 @@ use crate::cli::commands::objects::lists::print_rows;
 use crate::cli::commands::write::{ReasonArgs, send};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, Terminal, agree, counted, shown};
-use crate::cli::remote::connection::Asking;
+use crate::cli::remote::connection::{Asking, decode};
 use crate::clock::{Clock, SystemClock};
 use crate::http::named;
+use crate::kinds::KindSpec;
 use crate::server::NODE_ID_MAX;
 use crate::settings::{LISTEN_DEFAULT, PEER_LISTEN_DEFAULT};
 use crate::verify;
@@ -230,12 +232,12 @@ fn say(terminal: &Terminal, file: &Path, backup: &Backup, what: &str) -> Result<
 
 /// `2 environments, 14 flags, …`: what there is any of.
 fn content(machine: &Machine) -> String {
-    let kinds = ObjectKind::ALL.map(|kind| (machine.count(kind), kind.as_str()));
+    let kinds = ObjectKind::ALL.map(|kind| (machine.count(kind), KindSpec::of(kind)));
     let some = kinds.into_iter().filter(|(count, _)| *count > 0);
     let words: Vec<String> = some
-        .map(|(count, word)| match (count, word.strip_suffix('y')) {
-            (1, _) | (_, None) => counted(count, word),
-            (_, Some(stem)) => format!("{count} {stem}ies"),
+        .map(|(count, spec)| match count {
+            1 => format!("1 {}", spec.name()),
+            _ => format!("{count} {}", spec.plural),
         })
         .collect();
     match words.is_empty() {
@@ -262,19 +264,18 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         .question(&format!("{path}?dry_run=true"), &body)
         .await?;
     let look = look.into_body();
-    let nothing = look["objects"].as_array().is_none_or(Vec::is_empty);
-    if command.dry_run || nothing {
+    let Restored { objects, onto, .. } = decode(&look)?;
+    if command.dry_run || objects.is_empty() {
         return report(&asking, &look, "would");
     }
     if !command.yes {
         report(&asking, &look, "would")?;
         agree("Restore?", "use --yes to restore or --dry-run to preview")?;
     }
-    let onto = look["onto"].as_str().unwrap_or_default();
     let path = command.why.onto(&asking, format!("{path}?onto={onto}"));
     let answer = send(&asking, Method::POST, path, None, Some(&body)).await?;
     report(&asking, answer.body(), "did")?;
-    delivery::report(&asking, answer.body())
+    delivery::report(&asking, decode::<Restored>(answer.body())?.delivery)
 }
 
 fn report(asking: &Asking, body: &Value, word: &str) -> Result<(), Failure> {
@@ -282,35 +283,37 @@ fn report(asking: &Asking, body: &Value, word: &str) -> Result<(), Failure> {
     if !terminal.is_table() {
         return terminal.value(body);
     }
-    let number = |name: &str| body[name].as_u64().unwrap_or_default();
-    let all = body["objects"].as_array().map_or(&[][..], Vec::as_slice);
-    let tokens = body["tokens_kept"].as_u64().unwrap_or_default();
-    if tokens > 0 && word == "would" {
+    let Restored {
+        version,
+        created,
+        changed,
+        deleted,
+        unchanged,
+        tokens_kept,
+        objects: all,
+        ..
+    } = decode(body)?;
+    if tokens_kept > 0 && word == "would" {
         terminal.note("tokens are not restored; the cluster keeps its current tokens");
     }
     if all.is_empty() {
         return terminal.line(format!(
-            "no differences: the cluster matches the backup at version {}",
-            body["version"]
+            "no differences: the cluster matches the backup at version {version}"
         ));
     }
     if word == "would" {
-        let row = |one: &Value| {
-            let (op, paint) = match one["op"].as_str() {
-                Some("create") => ("create", Paint::Good),
-                Some("delete") => ("delete", Paint::Bad),
+        let row = |one: &RestoredObject| {
+            let (op, paint) = match one.op.as_str() {
+                "create" => ("create", Paint::Good),
+                "delete" => ("delete", Paint::Bad),
                 _ => ("change", Paint::Bold),
             };
-            let text = |name: &str| shown(one[name].as_str().unwrap_or(""));
-            let version = one["version"]
-                .as_u64()
-                .map_or(String::new(), |at| at.to_string());
-            let (kind, environment, key) = (text("kind"), text("environment"), text("key"));
+            let version = one.version.map_or(String::new(), |at| at.to_string());
             vec![
                 Cell::painted(op, paint),
-                kind.into(),
-                environment.into(),
-                key.into(),
+                one.object.kind.as_str().into(),
+                one.object.environment.as_deref().unwrap_or("").into(),
+                one.object.key.as_str().into(),
                 version.into(),
             ]
         };
@@ -320,15 +323,12 @@ fn report(asking: &Asking, body: &Value, word: &str) -> Result<(), Failure> {
             terminal.line(format!("… and {} more", all.len() - SHOWN_MAX))?;
         }
     }
-    let [created, changed, deleted, unchanged] =
-        ["created", "changed", "deleted", "unchanged"].map(number);
     terminal.line(match word {
         "would" => format!(
             "this would create {created}, change {changed}, delete {deleted}; {unchanged} unchanged"
         ),
         _ => format!(
-            "restored as version {}: {created} created, {changed} changed, {deleted} deleted; {unchanged} unchanged",
-            body["version"]
+            "restored as version {version}: {created} created, {changed} changed, {deleted} deleted; {unchanged} unchanged"
         ),
     })
 }

@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use http::{HeaderMap, Method};
-use serde_json::Value;
+use pennon_client::api::{Cluster, Member, MemberChanged, Role};
 
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::output::terminal::{Cell, Paint, age, shown};
-use crate::cli::remote::connection::{Asking, parse_duration};
+use crate::cli::output::terminal::{Cell, Paint, age, json_name, or_dash, shown};
+use crate::cli::remote::connection::{Asking, decode, parse_duration};
 use crate::cli::remote::place::encoded;
 use crate::cli::signals::Signals;
 
-/// What is shown is read here, with whatever the node says; what is acted on is typed.
 const PATH: &str = "/v1/cluster";
 
 /// Digits of a digest in the table: enough to see that two differ.
@@ -142,14 +141,16 @@ async fn show_change(asking: &Asking, method: Method, path: &str) -> Result<(), 
     if !asking.terminal.is_table() {
         return asking.terminal.value(answer.body());
     }
-    let text = |name: &str| shown(answer.body()[name].as_str().unwrap_or("?"));
-    let became = match answer.body()["role"].as_str() {
-        Some("voter") => "is now a voter",
-        Some("leader") => "is now the leader",
-        Some("learner") => "is now a learner",
+    let changed: MemberChanged = decode(answer.body())?;
+    let became = match changed.role.as_str() {
+        "voter" => "is now a voter",
+        "leader" => "is now the leader",
+        "learner" => "is now a learner",
         _ => "was removed and will shut down; delete its data directory before it rejoins",
     };
-    asking.terminal.line(format!("{} {became}", text("name")))
+    asking
+        .terminal
+        .line(format!("{} {became}", shown(&changed.name)))
 }
 
 /// A vote for the new one, then the old one goes: at no time are there fewer voters than before.
@@ -207,12 +208,13 @@ async fn caught_up(asking: &Asking, name: &str, within: Duration) -> Result<(), 
 }
 
 async fn once(asking: &Asking) -> Result<(), Failure> {
-    let cluster = asking.read(PATH).await?;
+    let body = asking.read(PATH).await?;
+    let cluster: Cluster = decode(&body)?;
     match asking.terminal.is_table() {
         true => asking.terminal.line(screen(asking, &cluster))?,
-        false => asking.terminal.value(&cluster)?,
+        false => asking.terminal.value(&body)?,
     }
-    match is_healthy(&cluster) {
+    match cluster.is_healthy() {
         true => Ok(()),
         false => Err(Failure::silent(Exit::CheckFailed)),
     }
@@ -233,7 +235,7 @@ async fn watch(asking: &Asking, interval: Duration) -> Result<(), Failure> {
         };
         match answer {
             Ok(cluster) if !asking.terminal.is_table() => asking.terminal.item(&cluster)?,
-            Ok(cluster) => redraw(asking, &screen(asking, &cluster))?,
+            Ok(cluster) => redraw(asking, &screen(asking, &decode(&cluster)?))?,
             Err(failure) => redraw(asking, &failure.text())?,
         }
     }
@@ -247,137 +249,136 @@ fn redraw(asking: &Asking, screen: &str) -> Result<(), Failure> {
     }
 }
 
-fn is_healthy(cluster: &Value) -> bool {
-    cluster["verdict"].as_str() == Some("healthy")
-}
-
-fn screen(asking: &Asking, cluster: &Value) -> String {
+fn screen(asking: &Asking, cluster: &Cluster) -> String {
     let terminal = &asking.terminal;
-    let mut members: Vec<&Value> = cluster["members"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .collect();
-    members.sort_by_key(|member| member["name"].as_str());
+    let mut members: Vec<&Member> = cluster.members.iter().collect();
+    members.sort_by_key(|member| &member.name);
     let header = [
         "NAME", "ROLE", "VERSION", "LAG", "STALE", "DIGEST", "STREAMS", "API",
     ];
     let table = terminal.table(&header, members.into_iter().map(member));
-    let verdict = shown(cluster["verdict"].as_str().unwrap_or("health unknown"));
-    let paint = if is_healthy(cluster) {
-        Paint::Good
-    } else {
-        Paint::Bad
+    // Any other verdict already says how many more may fail.
+    let (paint, tolerance) = match cluster.is_healthy() {
+        true => (Paint::Good, format!("  {}", tolerance(cluster))),
+        false => (Paint::Bad, String::new()),
     };
-    // Any other verdict says by itself how many more may fail.
-    let tolerance = match cluster["failure_tolerance"]
-        .as_i64()
-        .filter(|_| is_healthy(cluster))
-    {
-        Some(1) => "  tolerates 1 node failure".to_owned(),
-        Some(n) if n > 1 => format!("  tolerates {n} node failures"),
-        Some(_) => "  tolerates no node failures".to_owned(),
-        None => String::new(),
-    };
-    let id = shown(cluster["cluster_id"].as_str().unwrap_or("?"));
+    let notes: String = upgrade(cluster)
+        .into_iter()
+        .chain(changing(cluster))
+        .collect();
     format!(
-        "{}{tolerance}\ncluster {id}, version {}, term {}\n{}\n{table}",
-        terminal.paint(verdict, paint),
-        cluster["version"],
-        cluster["term"],
-        upgrade(cluster)
-            .into_iter()
-            .chain(changing(cluster))
-            .collect::<String>()
+        "{}{tolerance}\ncluster {}, version {}, term {}\n{notes}\n{table}",
+        terminal.paint(shown(&cluster.verdict), paint),
+        shown(&cluster.cluster_id),
+        cluster.version,
+        cluster.term
     )
 }
 
-/// A line on an upgrade that is under way: some members know more than may be used.
-fn upgrade(cluster: &Value) -> Option<String> {
-    let level = cluster["feature_level"].as_u64()?;
-    let members = cluster["members"].as_array()?;
-    let knows_more = |member: &&Value| {
-        let known = member["feature_level"].as_u64();
-        known.is_some_and(|known| known > level)
-    };
-    let behind = members.iter().filter(|member| !knows_more(member));
-    let behind: Vec<String> = behind
-        .filter_map(|member| member["name"].as_str().map(shown))
-        .collect();
-    let under_way = (1..members.len()).contains(&behind.len());
+pub(super) fn tolerance(cluster: &Cluster) -> String {
+    match cluster.failure_tolerance {
+        ..=0 => "tolerates no node failures".to_owned(),
+        1 => "tolerates 1 node failure".to_owned(),
+        n => format!("tolerates {n} node failures"),
+    }
+}
+
+/// A line about an upgrade in progress: only some members support a higher feature level.
+fn upgrade(cluster: &Cluster) -> Option<String> {
+    let level = cluster.feature_level;
+    let behind = cluster
+        .members
+        .iter()
+        .filter(|member| member.feature_level.is_none_or(|known| known <= level));
+    let behind: Vec<String> = behind.map(|member| shown(&member.name)).collect();
+    let under_way = (1..cluster.members.len()).contains(&behind.len());
     let behind = behind.join(", ");
     under_way.then(|| {
         format!("feature level {level}: new features are unavailable until {behind} is upgraded\n")
     })
 }
 
-/// A line on a change of members that is not over.
-fn changing(cluster: &Value) -> Option<String> {
-    let members = cluster["members"].as_array()?.iter();
-    let changing = members.filter(|member| member["changing"] == true);
+/// A line about a membership change in progress.
+fn changing(cluster: &Cluster) -> Option<String> {
+    let changing = cluster.members.iter().filter(|member| member.changing);
     let what: Vec<String> = changing
-        .filter_map(|member| {
-            let name = shown(member["name"].as_str()?);
-            Some(match member["voter"] == true {
-                true => format!("demoting {name}"),
-                false => format!("promoting {name}"),
-            })
+        .map(|member| match member.voter {
+            true => format!("demoting {}", shown(&member.name)),
+            false => format!("promoting {}", shown(&member.name)),
         })
         .collect();
     let what = match what.is_empty() {
         true => String::new(),
         false => format!(": {}", what.join(", ")),
     };
-    (cluster["changing"] == true).then(|| format!("membership change in progress{what}\n"))
+    cluster
+        .changing
+        .then(|| format!("membership change in progress{what}\n"))
 }
 
-fn member(member: &Value) -> Vec<Cell> {
-    let text = |name: &str| member[name].as_str().unwrap_or("-").to_owned();
-    let number = |name: &str| {
-        member[name]
-            .as_u64()
-            .map_or_else(|| "-".to_owned(), |n| n.to_string())
+fn member(member: &Member) -> Vec<Cell> {
+    let role = match &member.role {
+        _ if member.applied.is_none() => Cell::painted("unreachable", Paint::Bad),
+        Role::Leader => Cell::painted("leader", Paint::Bold),
+        role => json_name(role).into(),
     };
-    let silent = member["applied"].is_null();
-    let role = match text("role") {
-        _ if silent => Cell::painted("silent", Paint::Bad),
-        leader if leader == "leader" => Cell::painted(leader, Paint::Bold),
-        role => role.into(),
-    };
-    let lag = match member["lag"].as_u64() {
+    let lag = match member.lag {
         Some(lag) if lag > LAG_USUAL => Cell::painted(lag.to_string(), Paint::Warn),
-        _ => number("lag").into(),
+        lag => or_dash(lag).into(),
     };
-    let stale = member["staleness_ms"]
-        .as_u64()
-        .map_or_else(|| "-".to_owned(), age);
-    let digest: String = text("digest").chars().take(DIGEST_CHARS).collect();
+    let stale = member
+        .staleness
+        .and_then(|time| time.as_millis().try_into().ok());
+    let digest: String = or_dash(member.digest.as_ref())
+        .chars()
+        .take(DIGEST_CHARS)
+        .collect();
     vec![
-        text("name").into(),
+        member.name.as_str().into(),
         role,
-        number("applied").into(),
+        or_dash(member.applied).into(),
         lag,
-        stale.into(),
+        or_dash(stale.map(age)).into(),
         digest.into(),
-        number("streams").into(),
-        text("api").into(),
+        or_dash(member.streams).into(),
+        member.api.as_str().into(),
     ]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
+
+    /// Fills in the required fields that a test leaves out.
+    fn typed(fields: &Value) -> Cluster {
+        let merged = |mut base: Value, fields: &Value| {
+            base.as_object_mut()
+                .unwrap()
+                .extend(fields.as_object().unwrap().clone());
+            base
+        };
+        let base = json!({"cluster_id": "c", "term": 1, "version": 1, "failure_tolerance": 0,
+            "verdict": "", "members": []});
+        let mut cluster = merged(base, fields);
+        for member in cluster["members"].as_array_mut().unwrap() {
+            *member = merged(
+                json!({"id": 1, "api": "", "peer": "", "role": "follower"}),
+                member,
+            );
+        }
+        decode(&cluster).unwrap()
+    }
 
     #[test]
     fn only_the_word_healthy_is_healthy() {
-        assert!(is_healthy(&json!({"verdict": "healthy"})));
+        assert!(typed(&json!({"verdict": "healthy"})).is_healthy());
         for other in [
             json!({"verdict": "degraded: no answer from n2"}),
             json!({"verdict": "unhealthy"}),
             json!({}),
         ] {
-            assert!(!is_healthy(&other), "{other}");
+            assert!(!typed(&other).is_healthy(), "{other}");
         }
     }
 
@@ -387,7 +388,9 @@ mod tests {
             let members = known.iter().zip(1..);
             let members =
                 members.map(|(known, n)| json!({"name": format!("n{n}"), "feature_level": known}));
-            upgrade(&json!({"feature_level": 1, "members": members.collect::<Vec<_>>()}))
+            upgrade(&typed(
+                &json!({"feature_level": 1, "members": members.collect::<Vec<_>>()}),
+            ))
         };
         let said = cluster([Some(2), Some(1), None]).unwrap();
         assert!(said.contains("until n2, n3 is upgraded"), "{said}");
@@ -405,13 +408,16 @@ mod tests {
             json!({"name": "n2"}),
         ];
         assert_eq!(
-            changing(&json!({"changing": true, "members": members})).unwrap(),
+            changing(&typed(&json!({"changing": true, "members": members}))).unwrap(),
             "membership change in progress: demoting n1, promoting n4\n"
         );
         assert_eq!(
-            changing(&json!({"changing": true, "members": []})).unwrap(),
+            changing(&typed(&json!({"changing": true, "members": []}))).unwrap(),
             "membership change in progress\n"
         );
-        assert_eq!(changing(&json!({"changing": false, "members": []})), None);
+        assert_eq!(
+            changing(&typed(&json!({"changing": false, "members": []}))),
+            None
+        );
     }
 }

@@ -23,9 +23,11 @@ use serde_json::Value;
 use tokio::net::TcpListener;
 
 use crate::cli::commands::serve::{self, Wires};
+use crate::cli::commands::write::change_set;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Terminal, counted};
 use crate::cli::remote::connection::Asking;
+use crate::cli::remote::pages::read_list;
 use crate::cli::signals::Signals;
 use crate::net::TcpConnect;
 use crate::server::{Node, NodeOptions};
@@ -324,19 +326,16 @@ async fn show(
         authority: None,
         timeout: READY_MAX,
     };
-    let is_new = crate::cli::remote::pages::read_list(&asking, "/v1/environments")
+    let is_new = read_list(&asking, "/v1/environments")
         .await?
-        .0
+        .items
         .is_empty()
-        && crate::cli::remote::pages::read_list(&asking, "/v1/flags")
-            .await?
-            .0
-            .is_empty();
+        && read_list(&asking, "/v1/flags").await?.items.is_empty();
     let sampled = is_new && !command.no_sample;
     if sampled {
         let sample: Value = serde_json::from_str(SAMPLE)
             .map_err(|why| Failure::new(Exit::Failure, format!("the sample is not JSON: {why}")))?;
-        crate::cli::commands::write::change_set(&asking, &sample, "sample of pennon dev").await?;
+        change_set(&asking, &sample, "sample of pennon dev").await?;
     }
     let screen = screen::screen(&asking, &command.data, sampled).await?;
     terminal.line(screen)

@@ -4,13 +4,13 @@
 //! reason `FLAG_NOT_FOUND`.
 
 use clap::Args;
+use pennon_client::api::{Evaluation, EvaluationList};
 use serde_json::{Value, json};
 
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::input::values::AttributeArgs;
-use crate::cli::input::values::EnvArgs;
+use crate::cli::input::values::{AttributeArgs, EnvArgs};
 use crate::cli::output::terminal::{Cell, Paint, brief, cut, shown};
-use crate::cli::remote::connection::Asking;
+use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
 use crate::cli::remote::place::encoded;
 
@@ -64,7 +64,7 @@ pub(crate) async fn run(command: EvalCommand, asking: Asking) -> Result<(), Fail
         None => {
             let body = with_other_pages(&asking, env, answer.into_body(), &subject).await?;
             match asking.terminal.is_table() {
-                true => all(&asking, body["items"].as_array().map_or(&[], Vec::as_slice)),
+                true => all(&asking, &decode::<EvaluationList>(&body)?.items),
                 false => asking.terminal.value(&body),
             }
         }
@@ -101,9 +101,10 @@ async fn with_other_pages(
 }
 
 async fn one(asking: &Asking, flag: &str, env: &str, body: &Value) -> Result<(), Failure> {
-    let unknown = body["reason"] == "FLAG_NOT_FOUND";
+    let evaluation: &Evaluation = &decode(body)?;
+    let unknown = evaluation.reason == "FLAG_NOT_FOUND";
     if unknown && asking.terminal.is_table() {
-        return Err(not_found(asking, flag, env, body).await);
+        return Err(not_found(asking, flag, env, evaluation).await);
     }
     if !asking.terminal.is_table() {
         asking.terminal.value(body)?;
@@ -115,43 +116,43 @@ async fn one(asking: &Asking, flag: &str, env: &str, body: &Value) -> Result<(),
     }
     let value = asking
         .terminal
-        .paint(shown(&brief(&body["value"])), Paint::Bold);
+        .paint(shown(&brief(served(evaluation))), Paint::Bold);
     asking.terminal.line(format!("{} = {value}", shown(flag)))?;
-    let variant = body["variant"].as_str().unwrap_or("-");
-    let bucket = body["bucket"]
-        .as_u64()
+    let variant = evaluation.variant.as_deref().unwrap_or("-");
+    let bucket = evaluation
+        .bucket
         .map_or_else(String::new, |bucket| format!(", bucket {bucket}"));
     asking
         .terminal
         .line(format!("  variant  {}", shown(variant)))?;
     asking.terminal.line(format!(
         "  reason   {}{bucket}{}{}",
-        reason(body),
-        experiment(body),
-        detail(body)
+        reason(evaluation),
+        experiment(evaluation),
+        detail(evaluation)
     ))?;
     asking.terminal.line(format!(
         "  version  {} (when the flag last changed)",
-        body["config_version"]
+        evaluation.config_version
     ))
 }
 
-fn all(asking: &Asking, evaluations: &[Value]) -> Result<(), Failure> {
+fn all(asking: &Asking, evaluations: &[Evaluation]) -> Result<(), Failure> {
     if evaluations.is_empty() {
         asking.terminal.note("no active flags in this environment");
         return Ok(());
     }
     let rows = evaluations.iter().map(|evaluation| {
-        let value = cut(&brief(&evaluation["value"]), VALUE_CHARS_MAX);
-        let value = match &evaluation["value"] {
+        let value = cut(&brief(served(evaluation)), VALUE_CHARS_MAX);
+        let value = match served(evaluation) {
             Value::Bool(true) => Cell::painted(value, Paint::Good),
             Value::Bool(false) => Cell::painted(value, Paint::Warn),
             _ => value.into(),
         };
         vec![
-            evaluation["flag"].as_str().unwrap_or_default().into(),
+            evaluation.flag.as_str().into(),
             value,
-            evaluation["variant"].as_str().unwrap_or("-").into(),
+            evaluation.variant.as_deref().unwrap_or("-").into(),
             format!(
                 "{}{}{}",
                 reason(evaluation),
@@ -169,9 +170,14 @@ fn all(asking: &Asking, evaluations: &[Value]) -> Result<(), Failure> {
 }
 
 /// Why there is no answer: the answer was `FLAG_NOT_FOUND`.
-pub(crate) async fn not_found(asking: &Asking, flag: &str, env: &str, body: &Value) -> Failure {
+pub(crate) async fn not_found(
+    asking: &Asking,
+    flag: &str,
+    env: &str,
+    evaluation: &Evaluation,
+) -> Failure {
     let (key, place) = (shown(flag), shown(env));
-    let detail = match body["detail"].as_str() {
+    let detail = match evaluation.detail.as_deref() {
         Some("ARCHIVED") => {
             format!("the flag {key} is archived: applications get their own default")
         }
@@ -181,23 +187,28 @@ pub(crate) async fn not_found(asking: &Asking, flag: &str, env: &str, body: &Val
     hints::with_flag(asking, flag, Failure::new(Exit::NotFound, detail)).await
 }
 
+/// The value, or null if the caller's default applies.
+pub(crate) fn served(evaluation: &Evaluation) -> &Value {
+    evaluation.value.as_ref().unwrap_or(&Value::Null)
+}
+
 /// The reason and the rule.
-pub(crate) fn reason(evaluation: &Value) -> String {
-    let reason = shown(evaluation["reason"].as_str().unwrap_or("?"));
-    match evaluation["rule_id"].as_str() {
+pub(crate) fn reason(evaluation: &Evaluation) -> String {
+    let reason = shown(&evaluation.reason);
+    match evaluation.rule_id.as_deref() {
         Some(rule) => format!("{reason} {}", shown(rule)),
         None => reason,
     }
 }
 
 /// The experiment, to stand behind the reason.
-pub(crate) fn experiment(evaluation: &Value) -> String {
-    let key = evaluation["experiment"].as_str();
+pub(crate) fn experiment(evaluation: &Evaluation) -> String {
+    let key = evaluation.experiment.as_deref();
     key.map_or_else(String::new, |key| format!(", experiment {}", shown(key)))
 }
 
 /// The detail of the reason, to stand behind it.
-pub(crate) fn detail(evaluation: &Value) -> String {
-    let detail = evaluation["detail"].as_str();
+pub(crate) fn detail(evaluation: &Evaluation) -> String {
+    let detail = evaluation.detail.as_deref();
     detail.map_or_else(String::new, |detail| format!(", {}", shown(detail)))
 }

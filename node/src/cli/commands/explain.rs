@@ -7,15 +7,15 @@
 //! exit code 3.
 
 use clap::Args;
+use pennon_client::api::Evaluation;
 use serde_json::{Value, json};
 
-use crate::cli::commands::evaluate::{experiment, not_found, reason};
+use crate::cli::commands::evaluate::{detail, experiment, not_found, reason, served};
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::input::values::AttributeArgs;
-use crate::cli::input::values::EnvArgs;
-use crate::cli::output::terminal::{Paint, brief, cut, shown};
+use crate::cli::input::values::{AttributeArgs, EnvArgs};
+use crate::cli::output::terminal::{Paint, brief, cut, or_dash, shown};
 use crate::cli::output::trace::tree;
-use crate::cli::remote::connection::Asking;
+use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
 use crate::cli::remote::place::encoded;
 
@@ -60,7 +60,8 @@ pub(crate) async fn run(command: ExplainCommand, asking: Asking) -> Result<(), F
         Ok(answer) => answer.into_body(),
         Err(failure) => return Err(hints::with_environment(&asking, env, failure).await),
     };
-    let unknown = body["reason"] == "FLAG_NOT_FOUND";
+    let evaluation: &Evaluation = &decode(&body)?;
+    let unknown = evaluation.reason == "FLAG_NOT_FOUND";
     if !asking.terminal.is_table() {
         asking.terminal.value(&body)?;
         return match unknown {
@@ -69,25 +70,31 @@ pub(crate) async fn run(command: ExplainCommand, asking: Asking) -> Result<(), F
         };
     }
     if unknown {
-        return Err(not_found(&asking, flag, env, &body).await);
+        return Err(not_found(&asking, flag, env, evaluation).await);
     }
-    show(&asking, flag, env, &body)
+    show(&asking, flag, env, evaluation, &body)
 }
 
-fn show(asking: &Asking, flag: &str, env: &str, body: &Value) -> Result<(), Failure> {
+fn show(
+    asking: &Asking,
+    flag: &str,
+    env: &str,
+    evaluation: &Evaluation,
+    body: &Value,
+) -> Result<(), Failure> {
     let terminal = &asking.terminal;
-    let value = cut(&shown(&brief(&body["value"])), VALUE_CHARS_MAX);
+    let value = cut(&shown(&brief(served(evaluation))), VALUE_CHARS_MAX);
     let value = terminal.paint(value, Paint::Bold);
-    let variant = shown(body["variant"].as_str().unwrap_or("-"));
+    let variant = shown(evaluation.variant.as_deref().unwrap_or("-"));
     terminal.line(format!("{} = {value}  (variant {variant})", shown(flag)))?;
-    let detail = crate::cli::commands::evaluate::detail(body);
+    let detail = detail(evaluation);
     terminal.line(format!(
         "  {}{}{detail}; last changed at version {}, decided at version {}, {}",
-        reason(body),
-        experiment(body),
-        body["config_version"],
-        body["snapshot_version"],
-        shown(body["freshness"].as_str().unwrap_or("?"))
+        reason(evaluation),
+        experiment(evaluation),
+        evaluation.config_version,
+        or_dash(evaluation.snapshot_version),
+        shown(evaluation.freshness.as_deref().unwrap_or("?"))
     ))?;
     terminal.line("")?;
     let tree = tree(terminal, body);
@@ -95,7 +102,7 @@ fn show(asking: &Asking, flag: &str, env: &str, body: &Value) -> Result<(), Fail
         terminal.line(format!("  {line}"))?;
     }
     if tree.lines().is_empty() {
-        terminal.line(format!("  {}", without_steps(flag, env, body)))?;
+        terminal.line(format!("  {}", without_steps(flag, env, evaluation)))?;
     }
     for (attribute, value) in tree.not_text() {
         terminal.note(format!(
@@ -109,10 +116,10 @@ fn show(asking: &Asking, flag: &str, env: &str, body: &Value) -> Result<(), Fail
 }
 
 /// Why nothing was looked at.
-fn without_steps(flag: &str, env: &str, body: &Value) -> String {
+fn without_steps(flag: &str, env: &str, evaluation: &Evaluation) -> String {
     let (flag, env) = (shown(flag), shown(env));
-    match (body["reason"].as_str(), body["detail"].as_str()) {
-        (Some("DISABLED"), _) => format!(
+    match (evaluation.reason.as_str(), evaluation.detail.as_deref()) {
+        ("DISABLED", _) => format!(
             "The flag is disabled in {env}, so every subject gets its off variant.\n  \
              To enable it: pennon flag enable {flag} --env {env}"
         ),

@@ -11,6 +11,7 @@ pub(crate) mod evaluate;
 pub(crate) mod explain;
 pub(crate) mod objects;
 pub(crate) mod repository;
+pub(crate) mod schema;
 pub(crate) mod serve;
 pub(crate) mod tls;
 pub(crate) mod token;

@@ -8,15 +8,15 @@ pub(crate) mod lists;
 mod past;
 mod setting;
 
-use http::{HeaderMap, Method};
+use pennon_client::api::Object;
 use pennon_raft_store::command::ObjectKind;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use self::args::{EnvironmentVerb, ObjectCommand, Verb};
 use super::{token, write};
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Paint, pretty, shown};
-use crate::cli::remote::connection::Asking;
+use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
 use crate::cli::remote::place::Place;
 
@@ -82,30 +82,30 @@ async fn generic(
 
 /// Shows one object.
 async fn get(asking: &Asking, place: &Place) -> Result<(), Failure> {
-    let asked = asking
-        .admin
-        .request(Method::GET, &place.path, HeaderMap::new(), None);
-    let answer = match asked.await {
-        Ok(answer) => answer,
-        Err(error) => return Err(hints::with_place(asking, place, error.into()).await),
+    let body = match asking.read(&place.path).await {
+        Ok(body) => body,
+        Err(failure) => return Err(hints::with_place(asking, place, failure).await),
     };
-    let object = answer.body();
     if !asking.terminal.is_table() {
-        return asking.terminal.value(object);
+        return asking.terminal.value(&body);
     }
-    heading(asking, object)?;
-    asking.terminal.line(shown(&pretty(&object["value"])))
+    let object: Object = decode(&body)?;
+    heading(asking, &object)?;
+    asking.terminal.line(shown(&pretty(&object.value)))
 }
 
 /// Prints which version of an object this is, and whose.
-pub(crate) fn heading(asking: &Asking, object: &Value) -> Result<(), Failure> {
-    let text = |name: &str| object[name].as_str().map(shown).unwrap_or_default();
+pub(crate) fn heading(asking: &Asking, object: &Object) -> Result<(), Failure> {
+    let text = |text: &Option<String>| text.as_deref().map(shown).unwrap_or_default();
     let head = format!(
         "{}  version {}",
-        asking.terminal.paint(text("key"), Paint::Bold),
-        object["version"]
+        asking.terminal.paint(shown(&object.key), Paint::Bold),
+        object.version
     );
-    let since = match (text("updated_at").as_str(), text("updated_by").as_str()) {
+    let since = match (
+        text(&object.updated_at).as_str(),
+        text(&object.updated_by).as_str(),
+    ) {
         ("", _) => String::new(),
         (at, "") => format!("  {at}"),
         (at, by) => format!("  {at} by {by}"),

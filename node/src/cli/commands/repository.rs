@@ -19,6 +19,7 @@ mod plan;
 use std::path::PathBuf;
 
 use clap::Args;
+use pennon_client::api::ChangesWritten;
 use serde_json::Value;
 
 use self::export::export_to;
@@ -28,7 +29,7 @@ use crate::cli::commands::write::{self, ReasonArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::agree;
 use crate::cli::output::warnings::Configuration;
-use crate::cli::remote::connection::Asking;
+use crate::cli::remote::connection::{Asking, decode};
 
 /// What the reason of a change begins with that came from files. What begins otherwise was done by hand.
 const APPLIED: &str = "applied from files";
@@ -153,6 +154,7 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
     let answer = write::post(&asking, &plan.writes(), &why).await;
     let answer = answer.map_err(|failure| plan.explained(failure))?;
     let body = answer.body();
+    let written: ChangesWritten = decode(body)?;
     match is_table {
         false => {
             let mut body = body.clone();
@@ -161,9 +163,9 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
         }
         true => asking
             .terminal
-            .line(format!("applied as version {}", body["version"]))?,
+            .line(format!("applied as version {}", written.version))?,
     }
-    delivery::report(&asking, body)
+    delivery::report(&asking, written.delivery)
 }
 
 /// Reads everything that the token may see.

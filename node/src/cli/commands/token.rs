@@ -4,9 +4,9 @@
 //! gets its hash.
 
 use clap::{Args, Subcommand};
-use http::{HeaderMap, Method};
-use pennon_client::Version;
+use http::Method;
 use pennon_client::admin::{NewToken, Resource};
+use pennon_client::api::{Object, Written};
 use pennon_evaluator::{TokenId, TokenKind};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use crate::cli::commands::objects::lists;
 use crate::cli::commands::write::{Precondition, ReasonArgs, send};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::shown;
-use crate::cli::remote::connection::Asking;
+use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
 
 #[derive(Debug, Subcommand)]
@@ -117,9 +117,10 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         }
         (Err(failure), None) => return Err(failure),
     };
+    let written: Written = decode(answer.body())?;
     if !asking.terminal.is_table() {
         let mut shown = made(&token);
-        shown["version"] = answer.body()["version"].clone();
+        shown["version"] = json!(written.version);
         return asking.terminal.value(&shown);
     }
     asking.terminal.line(token.text())?;
@@ -134,7 +135,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
             "Authentication is on: every request needs a token, from --token-file or PENNON_TOKEN_FILE.",
         );
     }
-    delivery::report(asking, answer.body())
+    delivery::report(asking, written.delivery)
 }
 
 /// A token as programs get it.
@@ -150,29 +151,22 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     let id = TokenId::of(&command.id).map(|id| id.to_string());
     let id = id.unwrap_or(command.id);
     let path = Resource::token(&id).path();
-    let found = asking
-        .admin
-        .request(Method::GET, &path, HeaderMap::new(), None)
-        .await?;
-    let version = found.body()["version"].as_u64().and_then(Version::new);
-    let version = version.ok_or_else(|| {
-        let message = format!("the response for token {id} has no version");
-        Failure::new(Exit::Failure, message)
-    })?;
+    let found: Object = asking.get(&path).await?;
     let path = command.why.onto(asking, path);
-    let exactly = Precondition::At(version);
+    let exactly = Precondition::At(found.version);
     let answer = send(asking, Method::DELETE, path, Some(&exactly), None).await?;
+    let written: Written = decode(answer.body())?;
     if !asking.terminal.is_table() {
         asking.terminal.value(answer.body())?;
-        return delivery::report(asking, answer.body());
+        return delivery::report(asking, written.delivery);
     }
     asking.terminal.line(format!(
         "{}: revoked at version {}. It was {}; its open streams are closed and further requests are rejected.",
         shown(&id),
-        answer.body()["version"],
-        described(&found.body()["value"])
+        written.version,
+        described(&found.value)
     ))?;
-    delivery::report(asking, answer.body())
+    delivery::report(asking, written.delivery)
 }
 
 /// `a server's for production (the shop)`.

@@ -13,6 +13,7 @@ use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use pennon_client::Version;
 use pennon_client::admin::{self, Answer};
+use pennon_client::api::{ChangesWritten, Object, Written};
 use serde_json::{Value, json};
 
 use crate::auth::Caller;
@@ -20,9 +21,9 @@ use crate::cli::commands::delivery;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::document::read_file;
 use crate::cli::input::values::InputArgs;
-use crate::cli::output::terminal::{Paint, shown};
+use crate::cli::output::terminal::{Paint, object_name, shown};
 use crate::cli::output::warnings;
-use crate::cli::remote::connection::Asking;
+use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
 use crate::cli::remote::place::{Place, encoded};
 
@@ -224,15 +225,7 @@ pub(crate) async fn current(asking: &Asking, place: &Place) -> Result<Preconditi
 }
 
 async fn version_of(asking: &Asking, place: &Place) -> Result<Version, Failure> {
-    let answer = asking
-        .admin
-        .request(Method::GET, &place.path, HeaderMap::new(), None)
-        .await?;
-    let version = answer.body()["version"].as_u64().and_then(Version::new);
-    version.ok_or_else(|| {
-        let message = format!("the response for {} has no version", place.key);
-        Failure::new(Exit::Failure, message)
-    })
+    Ok(asking.get::<Object>(&place.path).await?.version)
 }
 
 /// Switches a flag on or off in an environment.
@@ -267,7 +260,10 @@ pub(crate) async fn switch(
         (Some(previous), new) => format!("{state} in {place}, version {previous} -> {new}"),
         (None, new) => format!("{state} in {place}, policy created at version {new}"),
     })?;
-    if on && asking.terminal.is_table() && versions(answer.body(), &answer).0.is_none() {
+    if on
+        && asking.terminal.is_table()
+        && decode::<Written>(answer.body())?.previous_version.is_none()
+    {
         serves(asking, environment, flag).await;
     }
     Ok(())
@@ -276,12 +272,11 @@ pub(crate) async fn switch(
 /// Says what a flag serves that has just got its first policy, and how to serve something else.
 async fn serves(asking: &Asking, environment: &str, flag: &str) {
     let path = Place::policy(environment, flag).path;
-    let asked = asking
-        .admin
-        .request(Method::GET, &path, HeaderMap::new(), None);
     // It is done whether or not somebody can say more of it.
-    let Ok(policy) = asked.await else { return };
-    let variant = policy.body()["value"]["default"]["variant"].as_str();
+    let Ok(policy) = asking.get::<Object>(&path).await else {
+        return;
+    };
+    let variant = policy.value["default"]["variant"].as_str();
     let (flag, place) = (shown(flag), shown(environment));
     asking.terminal.note(format!(
         "every subject gets {}. To change the variant or add targeting rules:\n  \
@@ -294,29 +289,22 @@ async fn serves(asking: &Asking, environment: &str, flag: &str) {
 pub(crate) async fn change(command: ChangeCommand, asking: Asking) -> Result<(), Failure> {
     let changes = read_file(&command.file)?;
     let answer = post(&asking, &changes, &command.why).await?;
-    if !asking.terminal.is_table() {
-        asking.terminal.value(answer.body())?;
-        return delivery::report(&asking, answer.body());
+    let written: ChangesWritten = decode(answer.body())?;
+    let terminal = &asking.terminal;
+    if !terminal.is_table() {
+        terminal.value(answer.body())?;
+        return delivery::report(&asking, written.delivery);
     }
-    let results = answer.body()["results"]
-        .as_array()
-        .map_or(&[][..], Vec::as_slice);
-    for result in results {
-        let (previous, version) = versions(result, &answer);
-        let what = [result["kind"].as_str(), result["key"].as_str()];
-        let what: Vec<String> = what.into_iter().flatten().map(shown).collect();
-        let place = result["environment"]
-            .as_str()
-            .map_or_else(String::new, |e| format!(" in {}", shown(e)));
-        let from = previous.map_or_else(|| "new".to_owned(), |version| version.to_string());
-        asking
-            .terminal
-            .line(format!("{}{place}: {from} -> {version}", what.join(" ")))?;
+    for result in &written.results {
+        let object = shown(&object_name(&result.object));
+        let from = result
+            .previous_version
+            .map_or_else(|| "new".to_owned(), |version| version.to_string());
+        terminal.line(format!("{object}: {from} -> {}", result.version))?;
     }
-    let version = answer.body()["version"].as_u64().unwrap_or_default();
-    asking.terminal.line(format!("all at version {version}"))?;
-    warnings::report(&asking.terminal, answer.body());
-    delivery::report(&asking, answer.body())
+    terminal.line(format!("all at version {}", written.version))?;
+    warnings::report(terminal, &written.warnings);
+    delivery::report(&asking, written.delivery)
 }
 
 /// Makes several changes at once, for a reason.
@@ -357,29 +345,24 @@ fn report(
     asking: &Asking,
     key: &str,
     answer: &Answer,
-    say: impl Fn((Option<u64>, u64)) -> String,
+    say: impl Fn((Option<Version>, Version)) -> String,
 ) -> Result<(), Failure> {
     let body = answer.body();
+    let written: Written = decode(body)?;
     if !asking.terminal.is_table() {
         asking.terminal.value(body)?;
-        return delivery::report(asking, body);
+        return delivery::report(asking, written.delivery);
     }
-    // A change set of one is answered as a list of one.
-    let versions = versions(body["results"].get(0).unwrap_or(body), answer);
+    // A forced put is sent as a change set of one.
+    let versions = match decode::<ChangesWritten>(body)?.results.first() {
+        Some(result) => (result.previous_version, result.version),
+        None => (written.previous_version, written.version),
+    };
     asking
         .terminal
         .line(format!("{}: {}", shown(key), say(versions)))?;
-    warnings::report(&asking.terminal, body);
-    delivery::report(asking, body)
-}
-
-fn versions(result: &Value, answer: &Answer) -> (Option<u64>, u64) {
-    let decided_at = answer.version().map(|version| version.get());
-    let version = result["version"]
-        .as_u64()
-        .or(decided_at)
-        .unwrap_or_default();
-    (result["previous_version"].as_u64(), version)
+    warnings::report(&asking.terminal, &written.warnings);
+    delivery::report(asking, written.delivery)
 }
 
 /// Adds to a conflict how to try again.
@@ -388,9 +371,9 @@ fn again(failure: Failure, place: &Place, verb: &str) -> Failure {
         return failure;
     }
     let retry = place.command(verb);
-    match failure.problem()["current_version"].as_u64() {
-        None | Some(0) if verb == "delete" => failure,
-        None | Some(0) => failure.hint(format!("To create it:  {retry} --create …")),
+    match failure.current_version() {
+        None if verb == "delete" => failure,
+        None => failure.hint(format!("To create it:  {retry} --create …")),
         Some(version) => failure
             .hint(format!("Review it:     {}", place.command("get")))
             .hint(format!(

@@ -10,6 +10,7 @@ use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::ValueEnum;
 use comfy_table::{ColumnConstraint, ContentArrangement, Row, Table, presets};
+use pennon_client::api::ObjectName;
 use serde_json::Value;
 
 use crate::cli::failure::{Exit, Failure};
@@ -429,6 +430,24 @@ pub(crate) fn agree(question: &str, beforehand: &str) -> Result<(), Failure> {
 pub(crate) fn may_colour() -> bool {
     let set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     !set("NO_COLOR") && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
+}
+
+/// Formats a value, or a dash if there is none.
+pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Formats the name of an object: `policy dark in production`.
+pub(crate) fn object_name(object: &ObjectName) -> String {
+    match &object.environment {
+        Some(environment) => format!("{} {} in {environment}", object.kind, object.key),
+        None => format!("{} {}", object.kind, object.key),
+    }
+}
+
+/// The name that an enum variant has in JSON.
+pub(crate) fn json_name(variant: &impl serde::Serialize) -> String {
+    or_dash(serde_json::to_value(variant).unwrap_or_default().as_str())
 }
 
 /// Formats an age in milliseconds.

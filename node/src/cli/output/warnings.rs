@@ -5,16 +5,15 @@ use std::collections::BTreeMap;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, FlagKey, SegmentKey};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
-use serde::Deserialize;
 use serde_json::Value;
 
 use crate::cli::output::terminal::{Terminal, shown};
 use crate::lint::{self, Objects};
 
 /// Prints the warnings of a write response to stderr.
-pub(crate) fn report(terminal: &Terminal, response: &Value) {
-    for warning in Vec::deserialize(&response["warnings"]).unwrap_or_default() {
-        terminal.note(format!("warning: {}", describe(&warning)));
+pub(crate) fn report(terminal: &Terminal, warnings: &[Warning]) {
+    for warning in warnings {
+        terminal.note(format!("warning: {}", describe(warning)));
     }
 }
 

@@ -15,10 +15,11 @@ use http::{HeaderMap, Method};
 use jiff::SignedDuration;
 use pennon_client::TcpConnector;
 use pennon_client::admin::{Admin, Answer};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Format, Terminal, age};
 
 /// The URL of a node that was started without a word about it.
@@ -99,7 +100,18 @@ pub(crate) struct Asking {
     pub(crate) timeout: Duration,
 }
 
+/// Decodes a response into its API type. `-o json` prints the body instead, to keep unknown fields.
+pub(crate) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
+    T::deserialize(body)
+        .map_err(|why| Failure::new(Exit::Failure, format!("unexpected response: {why}")))
+}
+
 impl Asking {
+    /// Sends a GET request and decodes the response.
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        decode(&self.read(path).await?)
+    }
+
     /// Reads what is at a path, as the node says it: for what is printed as it came.
     ///
     /// # Errors

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use http::{HeaderMap, Method};
+use pennon_client::api::List;
 use pennon_raft_store::command::ObjectKind;
 use strsim::osa_distance;
 
@@ -34,14 +34,12 @@ pub(crate) async fn why_it_takes_long(asking: Option<Asking>) {
     let Some(asking) = asking else { return };
     tokio::time::sleep(SILENCE_MAX).await;
     let admin = asking.admin.with_timeout(SILENCE_MAX);
-    let answer = admin.request(Method::GET, "/v1/cluster", HeaderMap::new(), None);
-    if let Ok(answer) = answer.await
-        && let Some(verdict) = answer.body()["verdict"].as_str()
-        && verdict != "healthy"
+    if let Ok(cluster) = admin.cluster().await
+        && !cluster.is_healthy()
     {
         asking
             .terminal
-            .note(format!("still waiting; {}", shown(verdict)));
+            .note(format!("still waiting; {}", shown(&cluster.verdict)));
     }
 }
 
@@ -104,13 +102,8 @@ pub(crate) async fn with_place(asking: &Asking, place: &Place, failure: Failure)
 
 /// The keys of the first page of a list; `None` when it cannot be read.
 async fn keys(asking: &Asking, path: &str) -> Option<Vec<String>> {
-    let answer = asking
-        .admin
-        .request(Method::GET, path, HeaderMap::new(), None);
-    let answer = answer.await.ok()?;
-    let keys = answer.body()["items"].as_array()?.iter();
-    let keys = keys.filter_map(|item| item["key"].as_str());
-    Some(keys.map(str::to_owned).collect())
+    let list: List = asking.get(path).await.ok()?;
+    Some(list.items.into_iter().map(|item| item.key).collect())
 }
 
 /// The name that is a slip or two away, if it is no other than what was typed.

@@ -1,9 +1,9 @@
 //! Reads paginated lists to the end.
 
-use http::{HeaderMap, Method};
-use serde_json::Value;
+use pennon_client::api::List;
+use serde_json::{Value, json};
 
-use super::connection::Asking;
+use super::connection::{Asking, decode};
 use super::place::encoded;
 use crate::cli::failure::{Exit, Failure};
 
@@ -11,30 +11,26 @@ use crate::cli::failure::{Exit, Failure};
 const PAGES_MAX: usize = 10_000;
 
 /// Reads a whole list, page by page, and the version of its last page.
-pub(crate) async fn read_list(asking: &Asking, path: &str) -> Result<(Vec<Value>, Value), Failure> {
-    read_pages(asking, path, "after").await
+pub(crate) async fn read_list(asking: &Asking, path: &str) -> Result<List, Failure> {
+    decode(&read_pages(asking, path, "after").await?)
 }
 
-/// `cursor` is the parameter that takes the `next` of a page.
+/// Joins all pages into one body, items unchanged. `cursor` is the parameter that takes `next`.
 pub(crate) async fn read_pages(
     asking: &Asking,
     path: &str,
     cursor: &str,
-) -> Result<(Vec<Value>, Value), Failure> {
+) -> Result<Value, Failure> {
     let mut items = Vec::new();
     let mut page = path.to_owned();
     for _ in 0..PAGES_MAX {
-        let mut body = asking
-            .admin
-            .request(Method::GET, &page, HeaderMap::new(), None)
-            .await?
-            .into_body();
+        let mut body = asking.read(&page).await?;
         if let Some(found) = body["items"].as_array_mut() {
             items.append(found);
         }
         match body["next"].as_str() {
             Some(next) => page = format!("{path}?{cursor}={}", encoded(next)),
-            None => return Ok((items, body["version"].take())),
+            None => return Ok(json!({"items": items, "version": body["version"]})),
         }
     }
     Err(Failure::new(

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 
+use pennon_client::api::{List, Object};
+use pennon_raft_store::command::ObjectKind;
 use serde_json::Value;
 
 use crate::cli::commands::objects::lists::{state, summary};
@@ -14,6 +16,7 @@ use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, counted, cut, shown};
 use crate::cli::remote::connection::{Asking, URL_DEFAULT};
 use crate::cli::remote::pages::read_list;
+use crate::cli::remote::place::collection;
 
 /// Flags in the table at most; `pennon flag list` shows them all.
 const FLAGS_MAX: usize = 20;
@@ -41,11 +44,15 @@ const EXPERIMENT: &str = "search.similar-items";
 /// Makes the screen from what the cluster says.
 pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Result<String, Failure> {
     let terminal = &asking.terminal;
-    let cluster = asking.read("/v1/cluster").await?;
-    let members = cluster["members"].as_array().map_or(0, Vec::len);
+    let cluster = asking.admin.cluster().await?;
+    let members = cluster.members.len();
     let dim = |text: &str| terminal.paint(text, Paint::Dim);
-    let id = shown(cluster["cluster_id"].as_str().unwrap_or("?"));
-    let (flags, version) = read_list(asking, "/v1/flags").await?;
+    let id = shown(&cluster.cluster_id);
+    let List {
+        items: flags,
+        version,
+        ..
+    } = read_list(asking, "/v1/flags").await?;
     let mut lines = vec![
         String::new(),
         format!(
@@ -69,10 +76,10 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
         format!("  data     {}, kept between runs", data.display()),
         String::new(),
     ]);
-    let (environments, _) = read_list(asking, "/v1/environments").await?;
+    let environments = read_list(asking, "/v1/environments").await?.items;
     let environments: Vec<&str> = environments
         .iter()
-        .filter_map(|environment| environment["key"].as_str())
+        .map(|environment| environment.key.as_str())
         .collect();
     if flags.is_empty() {
         lines.push("  No flags yet.".into());
@@ -85,7 +92,7 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
     }
     lines.push(table(asking, &flags, &environments).await?);
     lines.push(String::new());
-    let has = |key: &str| flags.iter().any(|flag| flag["key"] == key);
+    let has = |key: &str| flags.iter().any(|flag| flag.key == key);
     let has_sample = environments.contains(&ENVIRONMENT) && has(FLAG) && has(EXPERIMENT);
     lines.extend(if has_sample {
         to_try(asking)
@@ -95,7 +102,11 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
     Ok(lines.join("\n"))
 }
 
-async fn table(asking: &Asking, flags: &[Value], environments: &[&str]) -> Result<String, Failure> {
+async fn table(
+    asking: &Asking,
+    flags: &[Object],
+    environments: &[&str],
+) -> Result<String, Failure> {
     // More columns than these would not fit.
     let shown_environments: Vec<&str> = match environments.contains(&ENVIRONMENT) {
         true => std::iter::once(ENVIRONMENT)
@@ -111,20 +122,14 @@ async fn table(asking: &Asking, flags: &[Value], environments: &[&str]) -> Resul
     };
     let mut policies = Vec::new();
     for environment in &shown_environments {
-        let path = format!(
-            "/v1/environments/{}/policies",
-            crate::cli::remote::place::encoded(environment)
-        );
-        let (items, _) = read_list(asking, &path).await?;
-        let of_flag = items
-            .into_iter()
-            .filter_map(|mut item| Some((item["key"].as_str()?.to_owned(), item["value"].take())));
+        let list = read_list(asking, &collection(ObjectKind::Policy, Some(environment))).await?;
+        let of_flag = list.items.into_iter().map(|item| (item.key, item.value));
         policies.push(of_flag.collect::<BTreeMap<String, Value>>());
     }
     let keys: Vec<&str> = flags
         .iter()
         .take(FLAGS_MAX)
-        .filter_map(|flag| flag["key"].as_str())
+        .map(|flag| flag.key.as_str())
         .collect();
     let key_width = keys
         .iter()

@@ -14,6 +14,7 @@ use super::environments::environments;
 use super::finding::{Finding, State};
 use super::member::{self, is_loopback};
 use super::seen::{Access, Given, Reached, Ready, Refusal, Seen, Silence};
+use crate::cli::commands::cluster::tolerance;
 
 /// An answer that took longer is worth a look, in milliseconds.
 const ANSWER_MS_MAX: u128 = 1_000;
@@ -211,11 +212,7 @@ fn cut_off(cluster: &Cluster, seen: &Seen) -> Option<Finding> {
 fn verdict(cluster: &Cluster) -> Finding {
     const CHECK: &str = "cluster";
     if cluster.is_healthy() {
-        let may = match cluster.failure_tolerance {
-            0 => "tolerates no node failures".to_owned(),
-            1 => "tolerates 1 node failure".to_owned(),
-            n => format!("tolerates {n} node failures"),
-        };
+        let may = tolerance(cluster);
         let text = format!(
             "the cluster is healthy, at version {}; {may}",
             cluster.version

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use pennon_client::api::{HistoryPage, List, Object};
 use pennon_evaluator::Setting;
 use pennon_raft_store::command::ObjectKind;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::cli::failure::Failure;
-use crate::cli::output::terminal::{Cell, Paint, cut};
-use crate::cli::remote::connection::Asking;
+use crate::cli::output::terminal::{Cell, Paint, cut, or_dash};
+use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::pages::{read_list, read_pages};
 use crate::cli::remote::place::{Place, collection};
 
@@ -38,20 +39,17 @@ async fn list(
     asking: &Asking,
     path: &str,
     header: &[&str],
-    row: impl Fn(&Value, &str) -> Vec<Cell>,
+    row: impl Fn(&Object, &str) -> Vec<Cell>,
 ) -> Result<(), Failure> {
-    let (items, version) = read_list(asking, path).await?;
+    let body = read_pages(asking, path, "after").await?;
     if !asking.terminal.is_table() {
-        return asking
-            .terminal
-            .value(&json!({"items": items, "version": version}));
+        return asking.terminal.value(&body);
     }
+    let List { items, .. } = decode(&body)?;
     print_rows(
         asking,
         header,
-        items
-            .iter()
-            .map(|item| row(item, item["key"].as_str().unwrap_or_default())),
+        items.iter().map(|item| row(item, item.key.as_str())),
     )
 }
 
@@ -80,23 +78,23 @@ async fn list_flags(asking: &Asking, path: &str, env: Option<&str>) -> Result<()
         })
         .await;
     };
-    let (mut flags, version) = read_list(asking, path).await?;
-    let (policies, _) = read_list(asking, &collection(ObjectKind::Policy, Some(env))).await?;
+    let mut body = read_pages(asking, path, "after").await?;
+    let policies = read_list(asking, &collection(ObjectKind::Policy, Some(env))).await?;
     let policies = policies
+        .items
         .iter()
-        .filter_map(|policy| Some((policy["key"].as_str()?, &policy["value"])));
+        .map(|policy| (policy.key.as_str(), &policy.value));
     let policies: BTreeMap<&str, &Value> = policies.collect();
     if !asking.terminal.is_table() {
-        for flag in &mut flags {
+        for flag in body["items"].as_array_mut().into_iter().flatten() {
             let policy = flag["key"].as_str().and_then(|key| policies.get(key));
             flag["enabled"] = policy.map_or(Value::Null, |policy| policy["enabled"].clone());
         }
-        return asking
-            .terminal
-            .value(&json!({"items": flags, "version": version}));
+        return asking.terminal.value(&body);
     }
-    let rows = flags.iter().map(|item| {
-        let key = item["key"].as_str().unwrap_or_default();
+    let flags: List = decode(&body)?;
+    let rows = flags.items.iter().map(|item| {
+        let key = item.key.as_str();
         let policy = policies.get(key).copied();
         vec![
             key.into(),
@@ -120,7 +118,7 @@ async fn list_policies(asking: &Asking, path: &str) -> Result<(), Failure> {
         path,
         &["FLAG", "STATE", "VERSION", "UPDATED", "SERVES"],
         |item, key| {
-            let policy = Some(&item["value"]);
+            let policy = Some(&item.value);
             vec![
                 key.into(),
                 state(policy),
@@ -135,12 +133,8 @@ async fn list_policies(asking: &Asking, path: &str) -> Result<(), Failure> {
 
 /// Lists the segments of an environment.
 async fn list_segments(asking: &Asking, path: &str) -> Result<(), Failure> {
-    let count = |item: &Value, name: &str| {
-        item["value"][name]
-            .as_array()
-            .map_or(0, Vec::len)
-            .to_string()
-    };
+    let count =
+        |item: &Object, name: &str| item.value[name].as_array().map_or(0, Vec::len).to_string();
     list(
         asking,
         path,
@@ -170,11 +164,11 @@ async fn list_environments(asking: &Asking, path: &str) -> Result<(), Failure> {
         path,
         &["ENVIRONMENT", "NAME", "PROTECTED", "VERSION", "UPDATED"],
         |item, key| {
-            let protected = match item["value"]["protected"].as_bool() {
+            let protected = match item.value["protected"].as_bool() {
                 Some(true) => Cell::painted("yes", Paint::Warn),
                 _ => Cell::painted("no", Paint::Dim),
             };
-            let name = item["value"]["name"].as_str().unwrap_or_default();
+            let name = item.value["name"].as_str().unwrap_or_default();
             vec![
                 key.into(),
                 name.into(),
@@ -191,7 +185,7 @@ async fn list_environments(asking: &Asking, path: &str) -> Result<(), Failure> {
 async fn list_applications(asking: &Asking, path: &str) -> Result<(), Failure> {
     let header = ["APPLICATION", "TAGS", "VERSION", "UPDATED", "DESCRIPTION"];
     list(asking, path, &header, |item, key| {
-        let tags = item["value"]["tags"].as_array().into_iter().flatten();
+        let tags = item.value["tags"].as_array().into_iter().flatten();
         let tags: Vec<&str> = tags.filter_map(Value::as_str).collect();
         vec![
             key.into(),
@@ -206,21 +200,20 @@ async fn list_applications(asking: &Asking, path: &str) -> Result<(), Failure> {
 
 /// Lists keys and values. Settings that are not stored are listed too.
 async fn list_values(asking: &Asking, path: &str, kind: ObjectKind) -> Result<(), Failure> {
-    let (items, version) = read_list(asking, path).await?;
+    let body = read_pages(asking, path, "after").await?;
     if !asking.terminal.is_table() {
-        return asking
-            .terminal
-            .value(&json!({"items": items, "version": version}));
+        return asking.terminal.value(&body);
     }
+    let List { items, .. } = decode(&body)?;
     let stored = items.iter().map(|item| {
-        let key = item["key"].as_str().unwrap_or_default();
-        let value = cut(&item["value"].to_string(), TEXT_CHARS_MAX);
+        let key = item.key.as_str();
+        let value = cut(&item.value.to_string(), TEXT_CHARS_MAX);
         vec![key.into(), number(item), updated(item), value.into()]
     });
     let unset = Setting::ALL
         .into_iter()
         .filter(|_| kind == ObjectKind::Setting)
-        .filter(|setting| !items.iter().any(|item| item["key"] == setting.as_str()));
+        .filter(|setting| !items.iter().any(|item| item.key == setting.as_str()));
     let unset = unset.map(|setting| {
         let dim = |text: &str| Cell::painted(text, Paint::Dim);
         let see = format!("defaults; see pennon setting get {setting}");
@@ -243,14 +236,14 @@ async fn list_tokens(asking: &Asking, path: &str) -> Result<(), Failure> {
     ];
     list(asking, path, &header, |item, key| {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let environments = item["value"]["environments"].as_array();
+        let environments = item.value["environments"].as_array();
         let environments: Vec<String> = environments.into_iter().flatten().map(text).collect();
         vec![
             key.into(),
-            text(&item["value"]["kind"]).into(),
+            text(&item.value["kind"]).into(),
             cut(&environments.join(", "), TEXT_CHARS_MAX).into(),
             updated(item),
-            text(&item["updated_by"]).into(),
+            item.updated_by.as_deref().unwrap_or_default().into(),
             description(item),
         ]
     })
@@ -259,56 +252,51 @@ async fn list_tokens(asking: &Asking, path: &str) -> Result<(), Failure> {
 
 /// Shows the history of one object, from the newest.
 pub(crate) async fn history(asking: &Asking, place: &Place) -> Result<(), Failure> {
-    let (items, version) = read_pages(asking, &format!("{}/history", place.path), "before").await?;
+    let body = read_pages(asking, &format!("{}/history", place.path), "before").await?;
     if !asking.terminal.is_table() {
-        return asking
-            .terminal
-            .value(&json!({"items": items, "version": version}));
+        return asking.terminal.value(&body);
     }
-    let text = |item: &Value, name: &str| item[name].as_str().unwrap_or_default().to_owned();
+    let history: HistoryPage = decode(&body)?;
+    let rows = history.items.into_iter().map(|line| {
+        let value = match line.value {
+            None => Cell::painted("deleted", Paint::Warn),
+            Some(value) => cut(&value.to_string(), TEXT_CHARS_MAX).into(),
+        };
+        vec![
+            line.version.to_string().into(),
+            or_dash(line.previous_version).into(),
+            Cell::painted(moment(&line.origin.updated_at), Paint::Dim),
+            line.origin.updated_by.into(),
+            line.origin.reason.unwrap_or_default().into(),
+            value,
+        ]
+    });
     print_rows(
         asking,
         &["VERSION", "BEFORE", "WHEN", "WHO", "WHY", "VALUE"],
-        items.iter().map(|item| {
-            let value = match &item["value"] {
-                Value::Null => Cell::painted("deleted", Paint::Warn),
-                value => cut(&value.to_string(), TEXT_CHARS_MAX).into(),
-            };
-            let before = item["previous_version"]
-                .as_u64()
-                .map_or_else(|| "-".to_owned(), |v| v.to_string());
-            let (who, why) = (text(item, "updated_by"), text(item, "reason"));
-            vec![
-                number(item),
-                before.into(),
-                updated(item),
-                who.into(),
-                why.into(),
-                value,
-            ]
-        }),
+        rows,
     )
 }
 
-fn kind(item: &Value) -> Cell {
-    item["value"]["type"].as_str().unwrap_or("?").into()
+fn kind(item: &Object) -> Cell {
+    item.value["type"].as_str().unwrap_or("?").into()
 }
 
-fn number(item: &Value) -> Cell {
-    item["version"].to_string().into()
+fn number(item: &Object) -> Cell {
+    item.version.to_string().into()
 }
 
-fn description(item: &Value) -> Cell {
+fn description(item: &Object) -> Cell {
     cut(
-        item["value"]["description"].as_str().unwrap_or_default(),
+        item.value["description"].as_str().unwrap_or_default(),
         TEXT_CHARS_MAX,
     )
     .into()
 }
 
-fn updated(item: &Value) -> Cell {
+fn updated(item: &Object) -> Cell {
     Cell::painted(
-        moment(item["updated_at"].as_str().unwrap_or_default()),
+        moment(item.updated_at.as_deref().unwrap_or_default()),
         Paint::Dim,
     )
 }
@@ -373,6 +361,7 @@ fn serve(serve: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn a_policy_is_summed_up_in_a_few_words() {

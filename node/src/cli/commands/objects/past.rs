@@ -9,6 +9,7 @@
 
 use clap::Args;
 use pennon_client::Version;
+use pennon_client::api::{HistoryPage, Object, Replaced};
 use serde_json::{Value, json};
 
 use crate::cli::commands::write::{self, Precondition, ReasonArgs};
@@ -55,15 +56,15 @@ pub(crate) struct RevertCommand {
 /// One side of a comparison; both are missing where the object was not there.
 #[derive(Debug, Default)]
 struct Side {
-    version: Option<u64>,
+    version: Option<Version>,
     value: Option<Value>,
 }
 
 impl Side {
-    fn of(object: &Value) -> Side {
+    fn of(object: Object) -> Side {
         Side {
-            version: object["version"].as_u64(),
-            value: Some(object["value"].clone()),
+            version: Some(object.version),
+            value: Some(object.value),
         }
     }
 
@@ -130,8 +131,8 @@ impl RevertCommand {
 
 fn conflict(failure: Failure, retry: &str) -> Failure {
     let failure = failure.hint("The object was modified concurrently; nothing was written.");
-    match failure.problem()["current_version"].as_u64() {
-        None | Some(0) => failure,
+    match failure.current_version() {
+        None => failure,
         Some(version) => failure.hint(format!(
             "To replace that change:  {retry} --if-version {version}"
         )),
@@ -144,12 +145,12 @@ fn is_missing(failure: &Failure) -> bool {
 }
 
 async fn now(asking: &Asking, place: &Place) -> Result<Side, Failure> {
-    Ok(Side::of(&asking.read(&place.path).await?))
+    Ok(Side::of(asking.get(&place.path).await?))
 }
 
 async fn as_of(asking: &Asking, place: &Place, version: Version) -> Result<Side, Failure> {
     let path = format!("{}/history?at={version}", place.path);
-    Ok(Side::of(&asking.read(&path).await?))
+    Ok(Side::of(asking.get(&path).await?))
 }
 
 /// What the newest change up to a version replaced.
@@ -157,16 +158,13 @@ async fn replaced(asking: &Asking, place: &Place, to: Option<Version>) -> Result
     let before = to.and_then(|to| to.checked_add(1));
     let before = before.map_or_else(String::new, |before| format!("&before={before}"));
     let path = format!("{}/history?limit=1{before}", place.path);
-    let body = asking.read(&path).await?;
-    let line = &body["items"][0];
-    let version = line["previous_version"].as_u64();
-    match (line.get("before"), version) {
-        (Some(_), None) => Ok(Side::default()),
-        (Some(value), version) => Ok(Side {
-            version,
-            value: Some(value.clone()),
+    let page: HistoryPage = asking.get(&path).await?;
+    match page.items.into_iter().next() {
+        Some(line) if line.before != Replaced::NotRetained => Ok(Side {
+            version: line.previous_version,
+            value: line.before.value().cloned(),
         }),
-        (None, _) => {
+        _ => {
             let message = format!(
                 "the previous value of {} is no longer retained; choose a version with --from",
                 place.key

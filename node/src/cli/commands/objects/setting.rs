@@ -3,7 +3,7 @@
 //! What must hold: a setting that nobody stored has its defaults, and those are shown; so `get` asks
 //! for what is in force, and its `-o json` is that answer.
 
-use http::{HeaderMap, Method};
+use pennon_client::api::EffectiveSetting;
 use pennon_evaluator::{Limit, Limits, Retention, Setting};
 use serde_json::Value;
 
@@ -11,38 +11,36 @@ use super::heading;
 use super::lists::print_rows;
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint};
-use crate::cli::remote::connection::Asking;
+use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::place::Place;
 
 pub(super) async fn get(asking: &Asking, place: &Place) -> Result<(), Failure> {
     let path = format!("{}/effective", place.path);
-    let answer = asking
-        .admin
-        .request(Method::GET, &path, HeaderMap::new(), None)
-        .await?;
-    let body = answer.body();
+    let body = &asking.read(&path).await?;
     if !asking.terminal.is_table() {
         return asking.terminal.value(body);
     }
-    match &body["stored"] {
-        Value::Null => {
+    let setting: EffectiveSetting = decode(body)?;
+    match &setting.stored {
+        None => {
             let name = asking.terminal.paint(&place.key, Paint::Bold);
             asking
                 .terminal
                 .line(format!("{name}  not set: using defaults"))?;
         }
-        stored => heading(asking, stored)?,
+        Some(stored) => heading(asking, stored)?,
     }
     let meaning = |name: &str| match place.key == Setting::Limits.as_str() {
         true => about(Limits::DEFAULT.list(), name),
         false => about(Retention::DEFAULT.list(), name),
     };
-    let fields = body["effective"].as_object().into_iter().flatten();
+    let fields = setting.effective.iter();
     print_rows(
         asking,
         &["NAME", "EFFECTIVE", "DEFAULT", "MAXIMUM", "DESCRIPTION"],
         fields.map(|(name, value)| {
-            let default = &body["default"][name];
+            let default = setting.default.get(name).unwrap_or(&Value::Null);
+            let greatest = setting.greatest.get(name).unwrap_or(&Value::Null);
             let in_force = match value == default {
                 true => Cell::from(value.to_string()),
                 false => Cell::painted(value.to_string(), Paint::Good),
@@ -51,7 +49,7 @@ pub(super) async fn get(asking: &Asking, place: &Place) -> Result<(), Failure> {
                 name.as_str().into(),
                 in_force,
                 default.to_string().into(),
-                body["greatest"][name].to_string().into(),
+                greatest.to_string().into(),
                 meaning(name).into(),
             ]
         }),

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use pennon_client::api::Object;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use serde_json::{Map, Value};
@@ -49,9 +50,8 @@ pub(super) struct Past {
 impl Cluster {
     /// Reads it.
     pub(super) async fn read(asking: &Asking) -> Result<Cluster, Failure> {
-        let id = asking.read("/v1/cluster").await?["cluster_id"].take();
         let mut cluster = Cluster {
-            id: id.as_str().unwrap_or_default().to_owned(),
+            id: asking.admin.cluster().await?.cluster_id,
             objects: BTreeMap::new(),
         };
         for spec in exported_kinds(false) {
@@ -87,15 +87,17 @@ impl Cluster {
         environment: Option<&EnvironmentKey>,
     ) -> Result<(), Failure> {
         let path = collection(kind, environment.map(EnvironmentKey::as_str));
-        let (items, _) = read_list(asking, &path).await?;
-        for mut item in items {
-            let key = item["key"].as_str().unwrap_or_default();
-            let Some(object) = object_of(kind, environment, key) else {
-                continue;
-            };
-            let version = item["version"].as_u64().unwrap_or_default();
-            let value = item["value"].take();
-            self.objects.insert(object, Held { version, value });
+        for Object {
+            key,
+            version,
+            value,
+            ..
+        } in read_list(asking, &path).await?.items
+        {
+            if let Some(object) = object_of(kind, environment, &key) {
+                let version = version.get();
+                self.objects.insert(object, Held { version, value });
+            }
         }
         Ok(())
     }
