@@ -106,7 +106,7 @@ fn limits_are_shown_whether_set_or_not() {
         .exits(0)
         .prints("not set: using defaults")
         .prints("variant_value_bytes")
-        .prints("rules of a policy or segment");
+        .prints("rules per policy or segment");
     let put = |more: &str, value: &str| {
         node.run_with(&format!("setting put limits {more} --value"), &[value])
     };
@@ -130,7 +130,7 @@ fn limits_are_shown_whether_set_or_not() {
     node.run("setting get limits").exits(0).prints("not set");
     node.run("setting get limts")
         .exits(3)
-        .complains("there is: limits");
+        .complains("allowed: limits");
 }
 
 #[test]

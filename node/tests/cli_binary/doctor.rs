@@ -118,7 +118,7 @@ fn a_node_that_died_is_named_and_so_is_a_lost_majority() {
     drop(second);
     doctor(&urls, &[])
         .exits(7)
-        .prints("no quorum: 1 of 3 voters answer")
+        .prints("no quorum: 1 of 3 voters reachable")
         .prints("pennon recover --help")
         .prints("bad      n2: unreachable from its peers and from this machine");
     drop(first);
@@ -220,7 +220,7 @@ fn a_token_that_may_do_little_is_enough_to_look() {
         .exits(0)
         .prints("the token has admin access");
     let said = by(server, "doctor").exits(0);
-    said.prints("a server's for prod\n")
+    said.prints("a server token for prod\n")
         .prints("unknown  not authorized to read the cluster status")
         .prints("good     n1: ready")
         .prints("pennon doctor --env ENV");
@@ -237,7 +237,7 @@ fn a_token_that_may_do_little_is_enough_to_look() {
     by(&admin, &format!("token revoke {server}")).exits(0);
     by(server, "doctor --env prod")
         .exits(7)
-        .prints("the token was rejected: there is no such token");
+        .prints("the token was rejected: invalid token");
 }
 
 #[test]

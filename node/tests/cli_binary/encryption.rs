@@ -141,8 +141,8 @@ fn a_node_with_a_certificate_of_another_authority_is_no_member() {
         unreachable!()
     };
     for node in [first, stranger] {
-        node.says("is not taken for a node: its certificate was not signed by");
-        node.says("did not get through to the peer port");
+        node.says("failed: its certificate was not signed by");
+        node.says("rejected a peer connection from");
         node.says("still waiting");
         assert!(!node.err().contains("is ready"));
     }
@@ -272,7 +272,7 @@ fn a_node_does_not_start_with_certificates_that_cannot_work() {
     ];
     serve(&[&args[..], &elsewhere].concat())
         .exits(2)
-        .complains("not take it for 10.0.0.9")
+        .complains("reject this certificate for 10.0.0.9")
         .complains("--peer-advertise");
     // Others are told an address, and the certificate is for a name.
     let named = TempDir::new().unwrap();
@@ -281,7 +281,7 @@ fn a_node_does_not_start_with_certificates_that_cannot_work() {
     args.extend(["--peer-listen".to_owned(), "localhost:0".to_owned()]);
     serve(&args.iter().map(String::as_str).collect::<Vec<_>>())
         .exits(2)
-        .complains("not take it for")
+        .complains("reject this certificate for")
         .complains("--peer-advertise");
     assert!(!data.path().join("n1").exists());
 }

@@ -309,7 +309,7 @@ fn faults_are_named_by_file() {
     let here = Repository::new();
     here.write("flags/bad.json", r#"{"type": "boolean", "varants": {}}"#);
     let refused = here.run("apply --yes").exits(1);
-    refused.complains(r#"flags/bad.json /varants: there is no field "varants""#);
+    refused.complains(r#"flags/bad.json /varants: unknown field "varants""#);
     let refused = here.run("apply --yes -o json").exits(1);
     assert!(!refused.err.contains("/0/value"), "{}", refused.err);
     here.write("flags/bad.json", "{");

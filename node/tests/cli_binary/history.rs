@@ -146,7 +146,7 @@ fn what_is_not_kept_is_not_reverted_to() {
     node.run("setting get history")
         .exits(0)
         .prints("per_object")
-        .prints("newest changes of an object");
+        .prints("changes retained per object");
     for n in 0..4 {
         let value = format!(r#"{{"tags":["t{n}"]}}"#);
         node.run_with("app put shop --value", &[&value]).exits(0);
@@ -157,7 +157,7 @@ fn what_is_not_kept_is_not_reverted_to() {
         format!("app revert shop --to {first}"),
         format!("app diff shop --from {first}"),
     ] {
-        node.run(&line).exits(3).complains("not kept any more");
+        node.run(&line).exits(3).complains("no longer retained");
     }
     assert_eq!(version(&node, "app get shop"), versions[3]);
 }
@@ -242,7 +242,7 @@ fn a_change_between_look_and_revert_is_a_conflict() {
     let url = format!("http://{}", listener.local_addr().unwrap());
     let object = |version: u64| json!({"key": "a", "version": version, "value": {"tags": []}});
     let lost = json!({"type": "/problems/version-conflict", "title": "t", "status": 412, "detail": "d",
-        "current_version": 8, "current": object(8)});
+        "current_version": 8, "current": object(8), "object": {"kind": "application", "key": "a"}});
     let answers = vec![
         ("200 OK", object(3)),
         ("200 OK", object(7)),

@@ -94,7 +94,7 @@ fn a_node_is_added_leads_and_takes_the_place_of_one_that_died() {
     places
         .run("cluster transfer-leader n4")
         .exits(1)
-        .complains("no vote");
+        .complains("not a voter");
     places
         .run("cluster add n4")
         .exits(0)
@@ -108,7 +108,7 @@ fn a_node_is_added_leads_and_takes_the_place_of_one_that_died() {
     places
         .run("cluster transfer-leader n9")
         .exits(3)
-        .complains("there are n1");
+        .complains("members: n1");
 
     // The leader dies, and a new node takes its place.
     nodes[3].signal("KILL");
@@ -134,7 +134,7 @@ fn a_node_is_added_leads_and_takes_the_place_of_one_that_died() {
     // A leader that stops hands over: the next write does not wait.
     let leader: usize = places.leader()[1..].parse().unwrap();
     nodes[leader - 1].signal("TERM");
-    nodes[leader - 1].says("leads now");
+    nodes[leader - 1].says("transferred leadership to");
     assert_eq!(nodes[leader - 1].ended(), Some(0));
     places.run("flag disable f --env prod").exits(0);
 }

@@ -106,7 +106,7 @@ fn breaking_a_promise_on_purpose_is_for_debug_builds() {
     } else {
         run(&serve(&data, &[]), &asked)
             .exits(2)
-            .complains("only debug builds do that");
+            .complains("only debug builds support bug injection");
         assert!(!data.exists());
     }
 }
@@ -223,7 +223,7 @@ impl Three {
 fn three_nodes_say_what_they_wait_for_form_a_cluster_and_a_dead_one_shows() {
     let three = Three::new();
     let mut first = three.start(0);
-    first.says("1 of 3 nodes are here");
+    first.says("found 1 of 3 nodes");
     first.says("still waiting");
     let (mut second, mut third) = (three.start(1), three.start(2));
     for node in [&mut first, &mut second, &mut third] {
@@ -244,7 +244,7 @@ fn three_nodes_say_what_they_wait_for_form_a_cluster_and_a_dead_one_shows() {
     let degraded = eventually("a verdict about n3", || {
         Some(status(0)).filter(|said| said.out.contains("0 more may fail"))
     });
-    degraded.exits(7).prints("n3").prints("silent");
+    degraded.exits(7).prints("n3").prints("unreachable");
     let watch = Process::start(
         &[
             "cluster",
@@ -290,7 +290,7 @@ fn without_a_majority_people_hear_why_and_can_still_read() {
     by("flag enable f --env prod").exits(0);
     let [_left, second, third] = nodes;
     drop([second, third]);
-    let waiting = "still waiting; no quorum: 1 of 3 voters answer";
+    let waiting = "still waiting; no quorum: 1 of 3 voters reachable";
     let refused = by("flag disable f --env prod --timeout 6s").complains(waiting);
     // Unless the one that is left led, and had it in its log by the time it noticed.
     let unknown = refused.err.contains("the outcome is unknown");

@@ -271,7 +271,7 @@ fn serve(data: &Path, listen: &str) -> Process {
 /// server listens as servers do (with `SO_REUSEADDR`). A listener that was dropped would not do: a
 /// process that another test starts at that moment keeps a copy of it until it has become its program.
 pub(crate) struct Held {
-    _socket: TcpSocket,
+    _socket: Option<TcpSocket>,
     pub(crate) address: SocketAddr,
 }
 
@@ -287,7 +287,8 @@ impl Held {
         socket.set_reuseaddr(true)?;
         let address = socket.local_addr()?;
         Ok(Held {
-            _socket: socket,
+            // Only Linux lets a server bind an address that is still held.
+            _socket: cfg!(target_os = "linux").then_some(socket),
             address,
         })
     }

@@ -22,7 +22,9 @@ fn a_token_is_printed_alone_and_closes_the_cluster() {
         let said = node.run("token create --kind server --env prod");
         (!said.err.contains("older release")).then_some(said)
     });
-    refused.exits(1).complains("make that before any other");
+    refused
+        .exits(1)
+        .complains("the first token must be an admin token");
     let made = node.run("token create --kind admin").exits(0);
     made.complains("It is not shown again");
     let made = node.run("flag list").exits(6).complains("--token-file").out;
@@ -85,7 +87,7 @@ fn a_token_does_what_it_is_for_until_it_is_revoked() {
     by(text, eval).exits(0);
     by(text, "flag list")
         .exits(6)
-        .complains("a server's for prod");
+        .complains("a server token for prod");
     let variables = [("PENNON_URL", node.url.as_str()), ("PENNON_TOKEN", text)];
     let mut watching = Process::start(&["watch", "--env", "prod"], &variables);
     watching.says("connected: prod");

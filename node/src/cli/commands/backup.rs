@@ -25,7 +25,7 @@ use crate::cli::commands::delivery;
 use crate::cli::commands::objects::lists::print_rows;
 use crate::cli::commands::write::{ReasonArgs, send};
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::output::terminal::{Cell, Paint, Terminal, agree, counted, shown};
+use crate::cli::output::terminal::{Cell, Paint, Terminal, agree, counted};
 use crate::cli::remote::connection::{Asking, decode};
 use crate::clock::{Clock, SystemClock};
 use crate::http::named;

@@ -24,10 +24,10 @@ use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::may_colour;
 use crate::cli::signals::Signals;
 use crate::clock::SystemClock;
+use crate::net::tls::{self, Identity, TlsConnect, TlsListener};
 use crate::net::{self, Connect, Listen, TcpConnect};
 use crate::server::{Node, NodeOptions, Storage, Surroundings};
 use crate::settings::{self, Additional, Given, Settings, SettingsError};
-use crate::tls::{self, Identity, TlsConnect, TlsListener};
 
 /// Between two lines about what is still waited for.
 const STILL_WAITING: Duration = Duration::from_secs(5);

@@ -20,7 +20,7 @@ use serde_json::json;
 
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Terminal, shown};
-use crate::tls::{Files, Identity};
+use crate::net::tls::{Files, Identity};
 
 /// The name of an authority, before what tells it from others.
 const AUTHORITY: &str = "Pennon cluster authority";

@@ -156,8 +156,11 @@ fn token(access: &Access, cluster: Option<&Cluster>) -> Finding {
         )
         .todo("Ask a cluster administrator for a new one: pennon token create."),
         (Some(_), Some(403)) => {
-            // It says whose it is, and then what it is not for.
-            let whose = refusal.why.split(", and this needs").next();
+            // Keep the part that describes the token. Older nodes use the second wording.
+            let separators = [", but this request requires", ", and this needs"];
+            let whose = separators
+                .iter()
+                .find_map(|text| Some(refusal.why.split_once(text)?.0));
             finding(State::Good, whose.unwrap_or(&refusal.why))
         }
         _ => unseen(CHECK, "the token's permissions", refusal),
