@@ -7,6 +7,7 @@
 
 use pennon_client::api;
 use pennon_evaluator::{Limit, Limits, Retention, Setting};
+use pennon_raft_store::command::ObjectId;
 use serde_json::{Map, Value};
 
 use super::objects;
@@ -24,7 +25,8 @@ fn setting(call: &Call) -> Result<Setting, Problem> {
 
 /// What is in force, what would be without the setting, and how far it can go.
 pub(crate) async fn effective(call: Call) -> Result<Answer, Problem> {
-    let (setting, object) = (setting(&call)?, objects::requested(&call)?);
+    let setting = setting(&call)?;
+    let object = ObjectId::setting(setting.as_str());
     let read = read::global(&call, Consistency::Linearizable).await?;
     let (effective, default, greatest) = match setting {
         Setting::Limits => (
