@@ -317,7 +317,7 @@ async fn values_that_an_operator_cannot_compare() {
     for (op, value, says) in [
         ("matches", json!("("), "unclosed"),
         ("matches", json!("\\bword\\b"), "(?-u:"),
-        ("matches", json!("(?:a|b)*a(?:a|b){40}"), "large"),
+        ("matches", json!("(?:a|b)*a(?:a|b){40}"), "too complex"),
         ("matches", json!("x".repeat(4_097)), "4096"),
         ("matches", json!(7), "string"),
         ("before", json!("2026-13-01T00:00:00Z"), "RFC 3339"),
