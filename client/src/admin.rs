@@ -40,9 +40,9 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use self::attempts::{Limits, Pool, RawAnswer, Repeat};
-use crate::endpoint::{Connector, Endpoint};
 use crate::error::Error;
-use crate::http1::{self, Outgoing};
+use crate::net::endpoint::{Connector, Endpoint};
+use crate::net::http1::{self, Outgoing};
 
 pub use self::audit::{Audit, AuditFilter, AuditLine, Moment};
 pub use self::evaluate::{Evaluation, EvaluationList, Explanation};
@@ -231,7 +231,7 @@ impl Admin {
     /// When it holds no certificate.
     #[cfg(feature = "tls")]
     pub fn with_root_certificate(self, pem: &[u8]) -> Result<Admin, Error> {
-        let tls = crate::tls::Tls::trusting(&[pem.to_vec()])?;
+        let tls = crate::net::tls::Tls::trusting(&[pem.to_vec()])?;
         let pool = Arc::new(self.pool.trusting(&tls));
         Ok(Admin { pool, ..self })
     }

@@ -87,6 +87,3 @@ pub use platform::text_file::read_text;
 pub use session::{Counters, Polling};
 pub use snapshot::changes::{Change, Changes};
 pub use snapshot::held::Source;
-
-use net::{endpoint, http1, tls};
-use snapshot::readable;

@@ -105,10 +105,15 @@ impl Released {
             Call::get(path).header("authorization", &format!("Bearer {}", self.text("token")));
         let recorded: Value = serde_json::from_str(&self.text(file)).unwrap();
         assert!(recorded["items"].as_array().unwrap().len() > 10);
-        assert_eq!(
-            call.to(&self.address, WITHIN).await.unwrap().json()["items"],
-            recorded["items"]
-        );
+        let served = call.to(&self.address, WITHIN).await.unwrap().json();
+        // Exposure cursors name the start of the node that issued them.
+        let [served, recorded] = [served, recorded].map(|mut page| {
+            for item in page["items"].as_array_mut().unwrap() {
+                item["cursor"] = Value::Null;
+            }
+            page["items"].take()
+        });
+        assert_eq!(served, recorded);
     }
 
     async fn assert_assignments(&self, cache: &str) {

@@ -19,9 +19,9 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use super::HEADER_STALENESS_MS;
-use crate::endpoint::{Connector, Endpoint};
 use crate::error::{Error, Problem};
-use crate::http1::{self, Connection, NoAnswer, Outgoing};
+use crate::net::endpoint::{Connector, Endpoint};
+use crate::net::http1::{self, Connection, NoAnswer, Outgoing};
 
 /// Idle connections kept per endpoint.
 const IDLE_MAX: usize = 4;
@@ -173,7 +173,7 @@ impl Pool {
 
     /// The same nodes with other trust, and no connection yet.
     #[cfg(feature = "tls")]
-    pub(crate) fn trusting(&self, tls: &crate::tls::Tls) -> Pool {
+    pub(crate) fn trusting(&self, tls: &crate::net::tls::Tls) -> Pool {
         let trusting = self.endpoints.iter().map(|at| at.clone().trusting(tls));
         Pool::new(trusting.collect(), Arc::clone(&self.connector))
     }

@@ -15,7 +15,7 @@ use super::objects::Kind;
 use super::pages::{Question, sealed::Sealed};
 use super::{Admin, Page, Pages, Resource};
 use crate::api::{self, Replaced};
-use crate::http1::segment;
+use crate::net::http1::segment;
 
 /// Which changes are wanted: those that everything said here holds for.
 ///

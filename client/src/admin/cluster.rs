@@ -8,7 +8,7 @@ use http::{HeaderMap, Method};
 use super::Admin;
 use crate::api::{Cluster, MemberChanged};
 use crate::error::Error;
-use crate::http1::segment;
+use crate::net::http1::segment;
 
 impl Admin {
     /// Reads who is in the cluster and how they are. The node asks every member, and waits a second at

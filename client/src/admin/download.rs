@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::{Admin, Answer};
 use crate::error::Error;
-use crate::http1::{self, Connection};
+use crate::net::http1::{self, Connection};
 
 impl Admin {
     /// Reads a file from the first node that gives it, handing its bytes to `take` as they come. The

@@ -14,7 +14,7 @@ use super::pages::{Question, sealed::Sealed};
 use super::{Admin, Page, Pages};
 use crate::api::{self, Trace};
 use crate::error::Error;
-use crate::http1::segment;
+use crate::net::http1::segment;
 
 /// An attribute that would mean the subject key; nobody can set it.
 const SUBJECT_KEY: &str = "subject_key";

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::receipts::Delivery;
 use crate::api;
-use crate::http1::segment;
+use crate::net::http1::segment;
 
 /// One object of ground state.
 ///

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::{Admin, Collection, List, Object};
 use crate::error::Error;
-use crate::http1::segment;
+use crate::net::http1::segment;
 
 /// One page of a list: [`List`], [`History`](super::History), [`Audit`](super::Audit) or
 /// [`EvaluationList`](super::EvaluationList).

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::Admin;
 use crate::api::{self, Laggard, LaggardState, LastChange, NodePart};
 use crate::error::Error;
-use crate::http1::segment;
+use crate::net::http1::segment;
 
 /// The longest time that a node lets a write wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);

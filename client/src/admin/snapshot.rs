@@ -11,8 +11,8 @@ use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, Version};
 use super::Admin;
 use super::attempts::Repeat;
 use crate::error::Error;
-use crate::http1::segment;
-use crate::readable;
+use crate::net::http1::segment;
+use crate::snapshot::readable;
 
 /// All states of an environment, or of what an application needs of it, at one version.
 #[derive(Clone, Debug)]

@@ -130,7 +130,7 @@ async fn without_an_answer_the_default_of_the_caller_holds() {
     let ask = async |flag: &str| sdk.get_bool_value(flag, None, None).await;
     let expected = (
         EvaluationErrorCode::FlagNotFound,
-        "there is no flag none here".to_owned(),
+        "flag none was not found".to_owned(),
     );
     assert_eq!(refusal(ask("none").await), expected);
     flags.set_stale(true);
@@ -196,7 +196,7 @@ fn flag(key: &str, policy: &serde_json::Value) -> EncodedState {
     EncodedState::new(&environment(), &state)
 }
 
-/// The words are those of `node/src/http/openfeature.rs`.
+/// The words are those of `node/src/http/handlers/openfeature.rs`.
 #[tokio::test(start_paused = true)]
 async fn reasons_and_metadata_are_those_that_nodes_tell_other_languages() {
     let off_for = |subject: &str| json!({"targets": [{"variant": "off", "subjects": [subject]}]});

@@ -1,6 +1,6 @@
 //! Why a command did not do what it was asked: one exit code, and what to say about it.
 //!
-//! What must hold: the exit codes are those of CONTRACT and are chosen here alone; a write that may
+//! What must hold: the exit codes are a stable interface and are chosen here alone; a write that may
 //! have happened is never called failed (I9); what a node said is shown whole: its faults with
 //! their places, who uses a thing, the version that is current.
 //!

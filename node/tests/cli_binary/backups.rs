@@ -47,7 +47,7 @@ fn a_backup_is_taken_checked_and_restored() {
     let look = node.run_with("restore --dry-run", &[name]).exits(0);
     assert!(
         look.out
-            .contains("would create 0, change 1, delete 1; 2 stay"),
+            .contains("would create 0, change 1, delete 1; 2 unchanged"),
         "{}",
         look.out
     );
@@ -61,7 +61,7 @@ fn a_backup_is_taken_checked_and_restored() {
         .run_with("restore --yes --ack delivered --reason", &["oops", name])
         .exits(0);
     assert!(done.out.contains("restored as version"), "{}", done.out);
-    let counts = ": 0 created, 1 changed, 1 deleted; 2 stayed";
+    let counts = ": 0 created, 1 changed, 1 deleted; 2 unchanged";
     assert!(done.out.contains(counts), "{}", done.out);
     node.run("flag get other").exits(3);
     let again = node.run_with("restore --yes", &[name]).exits(0);

@@ -56,7 +56,7 @@ pub(crate) const ENCODED_ANSWERS: &[&str] = &[
     "malformed",
     "unknown kind of state",
     "a key is too long",
-    "a key is not text",
+    "a key is not valid UTF-8",
 ];
 
 /// Explaining writes down up to 10,000 steps, so it is asked for in small snapshots only.

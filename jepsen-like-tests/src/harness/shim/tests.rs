@@ -100,7 +100,7 @@ impl Place {
 
     fn run(&self, part: &str) -> Output {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "shim::tests::child", "--nocapture"]);
+        command.args(["--exact", "harness::shim::tests::child", "--nocapture"]);
         command.env(CHILD, part).envs(self.control.environment());
         command.output().unwrap()
     }

@@ -5,7 +5,7 @@
 //! next, and the fields that the slug promises. A write whose outcome is not known is never
 //! answered as a plain failure (I9). A refusal says at which version it was decided (I2).
 //!
-//! Statuses chosen here where CONTRACT is silent: what the sender has to mend is 400 when the
+//! Statuses: what the sender has to mend is 400 when the
 //! request is wrong in itself, 409 when it is wrong because of others, 412 and 428 for
 //! preconditions, 422 when it is well formed and can never be accepted (a used-up quota too, and
 //! not 507: nothing is known to be broken, and a 5xx makes clients doubt the outcome of a write).

@@ -251,7 +251,7 @@ fn subject(body: Value, limits: &Limits) -> Result<Subject, Vec<Fault>> {
 /// Says of a flag that is not in the environment what is missing.
 pub(super) fn why_not_found(caller: &Caller, asked: &Asked<'_>, flag: &FlagKey) -> String {
     if !caller.may_see_flags() {
-        return format!("there is no flag {flag} here"); // I12
+        return format!("flag {flag} was not found"); // I12
     }
     match asked.view.object(&ObjectId::flag(flag.as_str())) {
         None => format!("there is no flag {flag}"),

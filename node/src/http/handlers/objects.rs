@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use pennon_client::api;
-use pennon_evaluator::{ApplicationKey, EnvironmentKey, FlagKey, SegmentKey, Setting, TokenId};
+use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Change, Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Object, View};
 use pennon_raft_store::plan::Ask;
@@ -30,33 +30,11 @@ pub(crate) fn id_of(
     environment: Option<EnvironmentKey>,
     key: String,
 ) -> Option<Result<ObjectId, String>> {
-    let flag = |key| FlagKey::try_from(key).map(|key| key.shared());
-    let object = match kind {
-        ObjectKind::Flag => flag(key).map(ObjectId::flag),
-        ObjectKind::Environment => {
-            EnvironmentKey::try_from(key).map(|key| ObjectId::environment_object(key.shared()))
-        }
-        ObjectKind::Policy => {
-            let environment = environment?;
-            flag(key).map(|key| ObjectId::policy(environment, key))
-        }
-        ObjectKind::Segment => {
-            let environment = environment?;
-            SegmentKey::try_from(key).map(|key| ObjectId::segment(environment, key.shared()))
-        }
-        ObjectKind::Application => {
-            ApplicationKey::try_from(key).map(|key| ObjectId::application(key.shared()))
-        }
-        ObjectKind::Token => {
-            let id = TokenId::try_from(key.as_str()).map_err(|why| why.to_string());
-            return Some(id.map(|id| ObjectId::token(id.shared())));
-        }
-        ObjectKind::Setting => {
-            let setting = key.parse::<Setting>().map_err(|why| why.to_string());
-            return Some(setting.map(|setting| ObjectId::setting(setting.as_str())));
-        }
+    let environment = match kind.is_scoped() {
+        true => Some(environment?),
+        false => None,
     };
-    Some(object.map_err(|why| why.to_string()))
+    Some(ObjectId::new(kind, environment, &key).map_err(|why| why.to_string()))
 }
 
 fn kind_of(call: &Call) -> Result<&'static KindSpec, Problem> {

@@ -443,7 +443,7 @@ fn a_member_is_judged_by_its_own_words() {
         (
             "free_bytes 4294967296",
             "free_bytes 268435455",
-            ["disk bad n3", "keeps 256"],
+            ["disk bad n3", "minimum is 256"],
         ),
         (
             "free_bytes 4294967296",
@@ -602,6 +602,6 @@ fn an_environment_that_is_not_served_says_why() {
     );
     assert_has(
         &one_after(|seen| seen.environments_left = 2),
-        &["2 environments more"],
+        &["2 environments skipped"],
     );
 }
