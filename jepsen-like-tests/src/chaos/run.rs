@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::admin::NewToken;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -89,7 +90,7 @@ pub async fn run(settings: &Settings, directory: &Path) -> Result<Ran> {
     let arguments = ["--min-free", MIN_FREE, "--admin-token-file", &file];
     let mut arguments: Vec<String> = arguments.map(str::to_owned).into();
     if parameters.encrypted {
-        arguments.extend(certificates(&binary, directory)?);
+        arguments.extend(certificates(directory)?);
     }
     let layout = Layout {
         binary,
@@ -130,15 +131,28 @@ fn admin_token(directory: &Path) -> Result<(String, String)> {
     Ok((token, file.to_string_lossy().into_owned()))
 }
 
-/// Has the binary make certificates for all nodes; returns the options that use them.
-fn certificates(binary: &Path, directory: &Path) -> Result<Vec<String>> {
+/// The PEM files of a CA and a node. They are valid for centuries, unlike those of `pennon tls create`:
+/// clock faults jump by ten years, and a node refuses to start outside its certificate's validity.
+fn lasting_certificates() -> Result<[(&'static str, String); 3], rcgen::Error> {
+    let mut ca = CertificateParams::default();
+    ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    ca.distinguished_name.push(DnType::CommonName, "chaos CA");
+    let ca = CertifiedIssuer::self_signed(ca, KeyPair::generate()?)?;
+    let key = KeyPair::generate()?;
+    let node = CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &ca)?;
+    Ok([
+        ("ca.pem", ca.pem()),
+        ("node.pem", node.pem()),
+        ("node.key", key.serialize_pem()),
+    ])
+}
+
+/// Writes certificates for all nodes; returns the options that use them.
+fn certificates(directory: &Path) -> Result<Vec<String>> {
     let directory = directory.join("tls");
-    let mut command = Command::new(binary);
-    let made = command.args(["tls", "create", "127.0.0.1", "--dir"]);
-    let made = made.arg(&directory).output()?;
-    if !made.status.success() {
-        let why = String::from_utf8_lossy(&made.stderr).into_owned();
-        return Err(Failure::new(format!("no certificates: {why}")));
+    std::fs::create_dir_all(&directory)?;
+    for (file, pem) in lasting_certificates().map_err(Failure::new)? {
+        std::fs::write(directory.join(file), pem)?;
     }
     let options = [
         ("--peer-cert", "node.pem"),
