@@ -69,6 +69,14 @@ async fn run(settings: Settings) -> Result<Judgement> {
         ..Options::default()
     };
     let mut cluster = Cluster::start(NODES, options).await?;
+    // The default retention takes longer than a run to fill, which would look like a leak.
+    let retention = Call::put("/v1/settings/history", &json!({"per_object": 99})).if_absent();
+    let answer = retention
+        .to(cluster.address(0), Duration::from_secs(30))
+        .await?;
+    if answer.status != StatusCode::OK {
+        return Err(Failure::new(answer.shown()));
+    }
     let work = Arc::new(Work {
         addresses: cluster.addresses(),
         flags: settings.flags,
