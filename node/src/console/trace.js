@@ -104,13 +104,13 @@ function experiment({ key, holdout, layer, takes_part: part }) {
 function split(rollout) {
   if (!rollout) return null;
   const { bucket: number, shares = [], total } = rollout;
-  const hit = number === null ? shares.length - 1 : shares.findIndex((share) => isWithin(share, number));
+  const hit = shares.findIndex((share) => isWithin(share, number));
   const all = shares.length <= SHARES_MAX;
   const lines = shares.map((share, at) => (all || at === hit) && line(
     at === hit ? true : null, `${share.variant} ${percent(share.to - share.from, total)}% ${range(share)}`,
   ));
   const last = number === null ? '; so the fallback variant is served' : '';
-  return line(null, `${bucket('bucket', rollout)}${last}`, lines, !all && line(null, `… and ${shares.length - 1} more`));
+  return line(null, `${bucket('bucket', rollout)}${last}`, lines, !all && line(null, `… and ${shares.length - (hit < 0 ? 0 : 1)} more`));
 }
 
 function bucket(what, { bucket: number, bucket_by: by, total, algorithm, input }) {

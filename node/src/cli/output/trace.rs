@@ -307,7 +307,7 @@ impl Tree<'_> {
         self.line(depth, Mark::Neither, text);
         let shares = list(&rollout["shares"]);
         let hit = match bucket.is_null() {
-            true => shares.len().checked_sub(1),
+            true => None,
             false => shares.iter().position(|share| is_within(share, bucket)),
         };
         let names: Vec<String> = shares.iter().map(|share| name(&share["variant"])).collect();
@@ -540,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_bucket_the_last_share_is_served() {
+    fn without_a_bucket_no_share_is_marked() {
         let mut rollout = rollout(Value::Null, 2);
         rollout["input"] = Value::Null;
         assert_eq!(
@@ -549,7 +549,7 @@ mod tests {
                 "✓ default serves on",
                 "  · no bucket: team of the subject is not a string or an integer; so the fallback variant is served",
                 "    · v0     5%  [0, 10)",
-                "    ✓ v1     5%  [10, 20)",
+                "    · v1     5%  [10, 20)",
             ]
         );
     }
