@@ -11,10 +11,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use jepsen_like_tests::browser::Browser;
 use jepsen_like_tests::cluster::{Cluster, Options};
 use jepsen_like_tests::http1::{Answer, Call, Connection};
 use jepsen_like_tests::{Failure, Result, tool, until};
-use pennon_browser_tests::Browser;
 use pennon_client::admin::NewToken;
 use pennon_client::{Client, Subject};
 use serde_json::{Value, json};

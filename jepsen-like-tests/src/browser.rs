@@ -10,10 +10,10 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::Method;
 use serde_json::{Value, json};
 
-use jepsen_like_tests::http1::Call;
-use jepsen_like_tests::ports;
-use jepsen_like_tests::process::Process;
-use jepsen_like_tests::{Failure, Result};
+use crate::http1::Call;
+use crate::ports;
+use crate::process::Process;
+use crate::{Failure, Result};
 
 /// The driver, as Debian's package `chromium-driver` has it.
 pub const DRIVER: &str = "chromedriver";
