@@ -34,6 +34,19 @@ pub(super) fn all() -> Value {
         all[&list]["properties"]["items"]["items"] = reference(&object);
     }
 
+    // Generated clients name these schemas, in which every field of a setting is present.
+    let complete = ["Limits", "Retention"].map(|setting| {
+        let (name, mut schema) = (format!("All{setting}"), all[setting].clone());
+        let fields = all[setting]["properties"].as_object().into_iter();
+        schema["required"] = fields.flat_map(Map::keys).cloned().collect();
+        all[&name] = schema;
+        reference(&name)
+    });
+    for field in ["effective", "default", "greatest"] {
+        let schema = &mut all["EffectiveSetting"]["properties"][field];
+        *schema = json!({ "anyOf": complete, "description": schema["description"] });
+    }
+
     let types = Slug::all().map(|slug| format!("/problems/{}", slug.as_str()));
     all["Problem"]["properties"]["type"]["enum"] = types.collect();
     let base = merged(&all["OpenFeatureError"], &all["Problem"]);
@@ -159,6 +172,19 @@ pub(crate) fn json_schema(name: &str) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn effective_settings_keep_their_released_schema_names() {
+        let used = used_by(&reference("EffectiveSetting"), &all());
+        for name in ["AllLimits", "AllRetention"] {
+            let fields: Vec<_> = used[name]["properties"]
+                .as_object()
+                .unwrap()
+                .keys()
+                .collect();
+            assert_eq!(used[name]["required"], json!(fields));
+        }
+    }
 
     #[test]
     fn editor_schemas_accept_exported_files_and_reject_unknown_fields() {
