@@ -8,6 +8,7 @@
 mod commands;
 mod failure;
 mod input;
+mod log_targets;
 mod output;
 #[cfg(test)]
 mod reference;

@@ -21,6 +21,7 @@ use tracing_subscriber::EnvFilter;
 use crate::auth::AdminTokens;
 use crate::broken::{Broken, VARIABLE};
 use crate::cli::failure::{Exit, Failure};
+use crate::cli::log_targets;
 use crate::cli::output::terminal::may_colour;
 use crate::cli::signals::Signals;
 use crate::clock::SystemClock;
@@ -351,7 +352,7 @@ pub(crate) fn start_logging(log: &str) -> Result<(), Failure> {
             || level.parse::<u8>().is_ok_and(|n| n <= 5)
             || modules.iter().any(|module| level.starts_with(module));
         match is_filter {
-            true => Ok(given.trim().replace("=warning", "=warn")),
+            true => Ok(log_targets::resolve(given.trim()).replace("=warning", "=warn")),
             false => Err(Failure::usage(format!(
                 "unknown --log level {given:?}; use one of {}, or MODULE=LEVEL",
                 levels.join(", ")
