@@ -414,7 +414,12 @@ impl ClientBuilder {
             environment: name.clone(),
             token: token.clone(),
         };
-        let exposures = exposures::Sender::new(self.exposures, destination, dice(self.seed));
+        let exposures = exposures::Sender::new(
+            self.exposures,
+            destination,
+            dice(self.seed),
+            Arc::clone(&self.clock),
+        );
         let first = Report {
             // The list is not empty, and the session chose from it.
             endpoint: endpoints[session.endpoint()].clone(),

@@ -10,17 +10,16 @@
 //! even to wake somebody up. Only the first of its kind copies names and subject key into the queue. What
 //! finds the queue full is dropped and counted, and the next evaluation of the kind tries again.
 //!
-//! Left out: what becomes of exposures at the nodes; when they were made, because a client reads no
-//! clock that people know: nodes know when they came.
+//! Outcomes share the queue, so that they never overtake the exposure that preceded them.
 
 mod lately;
 mod sender;
 mod uploads;
 
 use std::fmt;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime};
 
 use pennon_evaluator::{Decision, Snapshot, Subject, Version};
 use serde::Serialize;
@@ -29,6 +28,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use self::lately::Lately;
 pub(crate) use self::sender::{Destination, Sender};
 use self::uploads::Settled;
+use crate::platform::clock::Clock;
 
 /// For how long the same exposure is not recorded again: subject, flag, variant and the version at which
 /// the flag, or what it uses, last changed. It is shorter where there are more than some
@@ -70,7 +70,30 @@ pub struct ExposureEvent {
     pub experiment: Option<String>,
 }
 
-/// What became of the exposures of a client since it started.
+/// What [`Client::track`](crate::Client::track) records.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct OutcomeEvent {
+    /// The key of the metric.
+    pub metric: String,
+    /// The subject key.
+    pub subject_key: String,
+    /// The value, for a sum metric.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<f64>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub(crate) enum Event {
+    Exposure(ExposureEvent),
+    Outcome(OutcomeEvent),
+}
+
+/// An event and its time of day.
+pub(crate) type Queued = (Event, Option<SystemTime>);
+
+/// What became of the exposures and outcomes of a client since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExposureCounters {
@@ -93,7 +116,8 @@ pub(crate) struct Recorder {
     taken: AtomicBool,
     /// Made for the first exposure, because most clients have none.
     lately: OnceLock<Lately>,
-    queue: mpsc::Sender<ExposureEvent>,
+    queue: mpsc::Sender<Queued>,
+    clock: Arc<dyn Clock>,
     recorded: AtomicU64,
     /// What never got onto the queue.
     refused: AtomicU64,
@@ -104,12 +128,16 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     /// Makes a recorder, and where its exposures come out.
-    pub(crate) fn new(mode: Exposures) -> (Recorder, mpsc::Receiver<ExposureEvent>) {
+    pub(crate) fn new(
+        mode: Exposures,
+        clock: Arc<dyn Clock>,
+    ) -> (Recorder, mpsc::Receiver<Queued>) {
         let (queue, waiting) = mpsc::channel(QUEUE_LEN_MAX);
         let recorder = Recorder {
             mode,
             taken: AtomicBool::new(true),
             lately: OnceLock::new(),
+            clock,
             queue,
             recorded: AtomicU64::new(0),
             refused: AtomicU64::new(0),
@@ -163,8 +191,26 @@ impl Recorder {
             && let Some(event) = event(on, decision, subject)
         {
             self.recorded.fetch_add(1, Ordering::Relaxed);
-            room.send(event);
+            room.send((Event::Exposure(event), self.clock.time_of_day()));
         }
+    }
+
+    /// Queues an outcome, or counts it as dropped.
+    pub(crate) fn track(&self, metric: &str, subject: &Subject, value: Option<f64>) {
+        let is_valid = (1..=SUBJECT_KEY_LEN_MAX).contains(&subject.key().len())
+            && metric.len() <= pennon_evaluator::KEY_LEN_MAX
+            && value.is_none_or(f64::is_finite);
+        let Some(room) = self.queue.try_reserve().ok().filter(|_| is_valid) else {
+            self.refused.fetch_add(1, Ordering::Relaxed);
+            return;
+        };
+        self.recorded.fetch_add(1, Ordering::Relaxed);
+        let event = OutcomeEvent {
+            metric: metric.to_owned(),
+            subject_key: subject.key().to_owned(),
+            value,
+        };
+        room.send((Event::Outcome(event), self.clock.time_of_day()));
     }
 
     /// Returns what became of everything so far.

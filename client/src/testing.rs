@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::eval::evaluation::StalePolicy;
 use crate::eval::flags::{Client, Shared};
 use crate::eval::status::Report;
-use crate::exposures::{ExposureEvent, Exposures, Recorder};
+use crate::exposures::{Event, ExposureEvent, Exposures, OutcomeEvent, Queued, Recorder};
 use crate::net::endpoint::Endpoint;
 use crate::platform::clock::Clock;
 use crate::session::Counters;
@@ -68,7 +68,8 @@ pub struct TestClient {
 /// The exposures so far, and where further ones come out.
 struct Seen {
     events: Vec<ExposureEvent>,
-    waiting: mpsc::Receiver<ExposureEvent>,
+    outcomes: Vec<OutcomeEvent>,
+    waiting: mpsc::Receiver<Queued>,
 }
 
 #[derive(Default)]
@@ -110,7 +111,10 @@ impl TestClient {
 
     /// The same with what to answer beyond the staleness bound.
     pub fn with_policy(policy: StalePolicy) -> TestClient {
-        let (recorder, waiting) = Recorder::new(Exposures::Automatic);
+        let (recorder, waiting) = Recorder::new(
+            Exposures::Automatic,
+            Arc::new(crate::platform::clock::BootClock),
+        );
         let first = Report {
             endpoint: Endpoint::nowhere(),
             connected_since: Some(Duration::ZERO),
@@ -133,6 +137,7 @@ impl TestClient {
             state: Arc::default(),
             seen: Arc::new(Mutex::new(Seen {
                 events: Vec::new(),
+                outcomes: Vec::new(),
                 waiting,
             })),
         };
@@ -195,11 +200,23 @@ impl TestClient {
     /// Returns the exposures that would have been sent to the nodes so far, oldest first. At most 8,192
     /// are kept between two calls.
     pub fn exposures(&self) -> Vec<ExposureEvent> {
+        self.seen().events.clone()
+    }
+
+    /// Returns the outcomes that were tracked so far, oldest first.
+    pub fn outcomes(&self) -> Vec<OutcomeEvent> {
+        self.seen().outcomes.clone()
+    }
+
+    fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        while let Ok(event) = seen.waiting.try_recv() {
-            seen.events.push(event);
+        while let Ok((event, _)) = seen.waiting.try_recv() {
+            match event {
+                Event::Exposure(event) => seen.events.push(event),
+                Event::Outcome(event) => seen.outcomes.push(event),
+            }
         }
-        seen.events.clone()
+        seen
     }
 
     /// Removes a flag: it is evaluated as one that is not there.

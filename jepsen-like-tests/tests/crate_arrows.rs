@@ -65,7 +65,15 @@ const OWNED: [(&str, &[&str]); 3] = [
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
 /// rest on it; above all not how old a state is (I5).
-const TIME_OF_DAY: [(&str, &str); 9] = [
+const TIME_OF_DAY: [(&str, &str); 11] = [
+    (
+        "client/src/platform/clock.rs",
+        "supplies the times of events",
+    ),
+    (
+        "node/src/exposures/sharing.rs",
+        "timestamps events that have no time",
+    ),
     ("node/src/clock.rs", "hands it in"),
     ("node/src/store/writer.rs", "stamps entries, for people"),
     (

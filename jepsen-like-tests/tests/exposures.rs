@@ -111,3 +111,52 @@ async fn what_subjects_saw_is_counted_once_on_every_node_whoever_dies() {
         all_count(&cluster, seen).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tracked_outcomes_reach_the_results_of_every_node() {
+    let mut cluster = Cluster::start(3, Options::default()).await.unwrap();
+    furnish(&cluster).await;
+    let set = json!([
+        {"op": "put", "kind": "metric", "key": "m", "value": {"kind": "sum"}},
+        {"op": "put", "kind": "experiment", "environment": "e", "key": "similar",
+         "value": {"flag": "f", "control": "off", "metrics": ["m"]}},
+    ]);
+    until("feature level 4", WAIT, async || {
+        let made = Call::post("/v1/changes?ack=applied", &set)
+            .to(cluster.address(0), WAIT)
+            .await
+            .unwrap();
+        made.status.is_success().then_some(()).ok_or(made.shown())
+    })
+    .await
+    .unwrap();
+    let client = Client::builder(cluster.urls())
+        .environment("e")
+        .connect()
+        .await
+        .unwrap();
+    cluster.kill(0).unwrap();
+    let mut expected = [0.0; 2];
+    for n in 0..700 {
+        let subject = Subject::new(format!("user-{n}"));
+        expected[usize::from(client.is_enabled("f", &subject))] += f64::from(n);
+        client.track("m", &subject, f64::from(n));
+    }
+    client.track("unknown", &Subject::new("user-1"), None);
+    client.flush_exposures(WAIT).await.unwrap();
+    let told = client.status().exposures;
+    assert_eq!((told.sent, told.rejected, told.dropped), (1_400, 1, 0));
+    cluster.restart(0).await.unwrap();
+    for address in cluster.addresses() {
+        let results = Call::get("/v1/environments/e/experiments/similar/results")
+            .to(&address, WAIT)
+            .await
+            .unwrap()
+            .json();
+        assert_eq!(
+            [0, 1].map(|at| results["variants"][at]["metrics"][0]["sum"].clone()),
+            expected,
+            "{results}"
+        );
+    }
+}

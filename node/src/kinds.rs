@@ -4,6 +4,8 @@
 //! export folder. Its name, scope and validation belong to [`ObjectKind`] in the store.
 
 use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::values::{EventRetention, ExperimentConfig, Metric};
+use schemars::{Schema, SchemaGenerator};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -18,6 +20,8 @@ pub(crate) struct KindSpec {
     pub(crate) key_parameter: &'static str,
     /// The component schema of the value.
     pub(crate) schema: &'static str,
+    /// Generates that schema from the value's type, unless the API types declare it.
+    pub(crate) generate: Option<fn(&mut SchemaGenerator) -> Schema>,
     /// The maximum size of a PUT body, in bytes.
     pub(crate) value_len_max: usize,
     pub(crate) access: Access,
@@ -47,6 +51,7 @@ pub(crate) static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         plural: "flags",
         key_parameter: "flag",
         schema: "FlagConfig",
+        generate: None,
         value_len_max: 16 * MIB,
         access: Access::Writer,
         exported: true,
@@ -58,6 +63,7 @@ pub(crate) static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         plural: "environments",
         key_parameter: "environment",
         schema: "Environment",
+        generate: None,
         value_len_max: 64 * KIB,
         access: Access::Writer,
         exported: true,
@@ -69,6 +75,7 @@ pub(crate) static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         plural: "policies",
         key_parameter: "flag",
         schema: "TargetingPolicy",
+        generate: None,
         value_len_max: 16 * MIB,
         access: Access::Writer,
         exported: true,
@@ -80,6 +87,7 @@ pub(crate) static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         plural: "segments",
         key_parameter: "segment",
         schema: "SegmentPolicy",
+        generate: None,
         value_len_max: 16 * MIB,
         access: Access::Writer,
         exported: true,
@@ -87,10 +95,48 @@ pub(crate) static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage segments: reusable groups of subjects in one environment",
     },
     KindSpec {
+        kind: ObjectKind::Metric,
+        plural: "metrics",
+        key_parameter: "metric",
+        schema: "Metric",
+        generate: Some(SchemaGenerator::subschema_for::<Metric>),
+        value_len_max: 64 * KIB,
+        access: Access::Writer,
+        exported: true,
+        command: "metric",
+        about: "Manage metrics: what experiments measure",
+    },
+    KindSpec {
+        kind: ObjectKind::Experiment,
+        plural: "experiments",
+        key_parameter: "experiment",
+        schema: "ExperimentConfig",
+        generate: Some(SchemaGenerator::subschema_for::<ExperimentConfig>),
+        value_len_max: 16 * MIB,
+        access: Access::Writer,
+        // The cluster maintains its phases, so a file would always drift.
+        exported: false,
+        command: "experiment",
+        about: "Start and stop A/B tests, and read their results",
+    },
+    KindSpec {
+        kind: ObjectKind::Retention,
+        plural: "retentions",
+        key_parameter: "environment",
+        schema: "EventRetention",
+        generate: Some(SchemaGenerator::subschema_for::<EventRetention>),
+        value_len_max: 64 * KIB,
+        access: Access::Writer,
+        exported: true,
+        command: "retention",
+        about: "Manage how long each environment keeps its events",
+    },
+    KindSpec {
         kind: ObjectKind::Application,
         plural: "applications",
         key_parameter: "application",
         schema: "Application",
+        generate: None,
         value_len_max: 256 * KIB,
         access: Access::Writer,
         exported: true,
@@ -102,6 +148,7 @@ pub(crate) static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         plural: "settings",
         key_parameter: "setting",
         schema: "Setting",
+        generate: None,
         value_len_max: 64 * KIB,
         // Shortening retention can erase the audit log.
         access: Access::AdminWrites(&["history"]),
@@ -114,6 +161,7 @@ pub(crate) static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         plural: "tokens",
         key_parameter: "token",
         schema: "Token",
+        generate: None,
         value_len_max: 64 * KIB,
         access: Access::Admin,
         exported: false,

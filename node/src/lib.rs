@@ -7,6 +7,8 @@
 //!  server                         starts, connects and stops the services
 //!  http                           the API and the console
 //!  core                           a facade over the services
+//!  sinks                          delivery of events to ClickHouse, Kafka and files
+//!  experiments                    their lifecycle, sums and statistics
 //!  cluster  streams  exposures    membership and failover; client streams; exposure events
 //!  store                          linearizable reads and group-committed writes
 //!  peer                           messages between nodes, their client and their server
@@ -16,6 +18,17 @@
 //! Every source of IO, time and randomness is handed in (`net`, `clock`, `Surroundings`), so that
 //! the whole node runs in a simulation.
 
+/// A struct expression for a `#[non_exhaustive]` API type. Omitted fields have their defaults.
+macro_rules! build {
+    ($($path:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
+        let mut built = $($path)::+::default();
+        $(built.$field = build!(@value $field $($value)?);)*
+        built
+    }};
+    (@value $field:ident) => { $field };
+    (@value $field:ident $value:expr) => { $value };
+}
+
 pub mod auth;
 #[doc(hidden)]
 pub mod broken;
@@ -23,6 +36,7 @@ pub mod cli;
 pub mod clock;
 mod cluster;
 pub mod core;
+pub mod experiments;
 pub mod exposures;
 pub mod http;
 mod kinds;
@@ -32,6 +46,7 @@ pub mod net;
 pub mod peer;
 pub mod server;
 pub mod settings;
+mod sinks;
 mod store;
 mod streams;
 

@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use http::StatusCode;
+use pennon_client::api::EventStatus;
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::raft::Role;
 use prometheus_client::encoding::text::encode;
@@ -64,6 +65,9 @@ pub(crate) struct MemberSample {
     pub(crate) space: SpaceReport,
     pub(crate) streams: u64,
     pub(crate) has_health_error: bool,
+    /// By environment.
+    pub(crate) events: Vec<(String, EventStatus)>,
+    pub(crate) dropped_exposures: u64,
 }
 
 /// What a node counts.
@@ -171,6 +175,7 @@ impl Metrics {
         );
         if let Some(member) = &sample.member {
             page.member(member);
+            page.events(member);
         }
         page.process();
         let mut text = String::new();
@@ -194,6 +199,50 @@ struct Page(Registry);
 type Value = Gauge<f64, AtomicU64>;
 
 impl Page {
+    fn events(&mut self, member: &MemberSample) {
+        let [retained, limit] = [(); 2].map(|()| Family::<Labels<1>, Value>::default());
+        let [lag, stalled, gap] = [(); 3].map(|()| Family::<Labels<2>, Value>::default());
+        let (evicted, dropped) = (
+            Family::<Labels<1>, Counter>::default(),
+            Counter::<u64>::default(),
+        );
+        for (environment, status) in &member.events {
+            let labels = [("environment", environment.clone())];
+            retained.get_or_create(&labels).set(whole(status.retained));
+            limit.get_or_create(&labels).set(whole(status.max_events));
+            evicted.get_or_create(&labels).inc_by(status.evicted);
+            for sink in &status.sinks {
+                let labels = [("sink", sink.name.clone()), labels[0].clone()];
+                lag.get_or_create(&labels).set(whole(sink.lag));
+                stalled
+                    .get_or_create(&labels)
+                    .set(whole(sink.stalled_seconds));
+                gap.get_or_create(&labels).set(truth(sink.gap));
+            }
+        }
+        dropped.inc_by(member.dropped_exposures);
+        let page = &mut self.0;
+        page.register("pennon_events_retained", "Stored events", retained);
+        page.register("pennon_events_limit", "Maximum stored events", limit);
+        page.register("pennon_events_evicted", "Evicted events", evicted);
+        page.register(
+            "pennon_exposures_dropped",
+            "Exposures of evaluations on this node that were not recorded",
+            dropped,
+        );
+        page.register("pennon_sink_lag_events", "Undelivered events", lag);
+        page.register(
+            "pennon_sink_stalled_seconds",
+            "Time for which undelivered events have made no progress",
+            stalled,
+        );
+        page.register(
+            "pennon_sink_gap",
+            "Whether events were evicted before delivery",
+            gap,
+        );
+    }
+
     fn one(&mut self, name: &str, help: &str, value: f64) {
         let gauge = Value::default();
         gauge.set(value);

@@ -142,12 +142,12 @@ pub struct Given {
     #[arg(long, env = "PENNON_SNAPSHOT_EVERY", value_name = "N")]
     pub snapshot_every: Option<u64>,
 
-    /// Maximum exposures per second that this node accepts; above it, clients are asked to retry later
-    /// [default: 3000]
+    /// Maximum events per second that this node accepts; above it, clients are asked to retry later
+    /// [default: 20000]
     #[arg(long, env = "PENNON_EXPOSURES_RATE", value_name = "N")]
     pub exposures_rate: Option<u32>,
 
-    /// Approximate number of exposure events to retain; older events are kept only as counts. Use the
+    /// Events to retain per environment, unless `pennon retention` sets its own limit. Use the
     /// same value on every node [default: 5000000]
     #[arg(long, env = "PENNON_EXPOSURES_HELD", value_name = "N")]
     pub exposures_held: Option<u64>,
@@ -170,6 +170,10 @@ pub(crate) struct Additional {
         value_delimiter = ','
     )]
     allowed_host: Vec<String>,
+
+    /// TOML file of the ClickHouse, Kafka and file sinks that receive events. Use the same one on every node
+    #[arg(long, env = "PENNON_SINKS_FILE", value_name = "FILE")]
+    pub(crate) sinks_file: Option<PathBuf>,
 }
 
 impl Additional {
@@ -200,6 +204,7 @@ pub(crate) fn read_file(file: &Path) -> Result<(Given, Additional), SettingsErro
 fn parse_file(text: &str) -> Result<(Given, Additional), SettingsError> {
     let parsed = toml::de::DeTable::parse(text).and_then(|mut table| {
         table.get_mut().remove("allowed-host");
+        table.get_mut().remove("sinks-file");
         Ok((
             Given::deserialize(toml::de::Deserializer::from(table))?,
             toml::from_str(text)?,

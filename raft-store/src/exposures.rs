@@ -12,11 +12,13 @@
 //!   another one, and none that can be set is read: a period ends when it is full, or after a time that the
 //!   store was open.
 //!
+//! The store also holds outcomes (`event.rs`). `reading.rs` serves exports and results, `exchange.rs` replication.
 //! `book.rs` is what is known of the events, pure and in memory; `records.rs` the layout; `shelf.rs` where
 //! records stand on a [`Disk`].
 //!
 //! Left out: how many nodes have to hold an event, and how they find out what they missed (the node's part).
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,10 +29,17 @@ use serde::{Deserialize, Serialize};
 use crate::storage::disk::{Disk, Space};
 
 mod book;
+mod event;
+mod exchange;
+mod partition;
+mod reading;
 mod records;
 mod shelf;
 
-pub use book::{Counted, PERIODS, Stored};
+pub use book::{Budget, Counted, PERIODS, Stored};
+pub use event::{Body, Event, parse_time};
+pub use exchange::{Checkpoint, Evicted, Offer};
+pub use reading::{Cursor, EventPage, Select, Usage};
 
 use book::Book;
 use records::{Chunk, Meta};
@@ -114,6 +123,17 @@ pub enum Batch {
     },
 }
 
+/// Events to store together: a [`Batch`] that may also hold outcomes.
+#[derive(Clone, Debug, Default)]
+pub struct Input {
+    /// Each with its period, if another node has assigned one.
+    pub events: Vec<(Option<u64>, Event)>,
+    /// The time since a client first sent them, if this is a retry.
+    pub tried: Option<Duration>,
+    /// The node that they were copied from, and where to continue there.
+    pub copied: Option<(u64, Place)>,
+}
+
 /// Some events in the order in which this store took them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
@@ -191,6 +211,7 @@ pub struct Exposures {
     /// Held by whoever writes, from the first look at the book until all is durable.
     writing: Mutex<Writing>,
     book: Mutex<Book>,
+    exchange: Mutex<exchange::State>,
     shelf: Shelf,
 }
 
@@ -265,6 +286,10 @@ impl Exposures {
                 failed: None,
                 closed: false,
             }),
+            exchange: Mutex::new(exchange::State::new(
+                book.readers.clone(),
+                records::checkpoints(&shelf)?,
+            )),
             book: Mutex::new(book),
             shelf,
         };
@@ -281,78 +306,143 @@ impl Exposures {
     /// # Errors
     /// The disk is nearly full (`StorageFull`: nothing was done), or failed: then nothing is taken any more.
     pub fn store(&self, batches: Vec<Batch>, now: Duration) -> io::Result<Vec<Vec<Stored>>> {
+        self.ingest(
+            &mut batches.into_iter().map(Input::from).collect::<Vec<_>>(),
+            now,
+        )
+    }
+
+    /// As [`Exposures::store`]. Afterwards each event has the period and time with which it is held, or no period.
+    ///
+    /// # Errors
+    /// Also an outcome before [`Exposures::isolate`].
+    pub fn ingest(&self, inputs: &mut [Input], now: Duration) -> io::Result<Vec<Vec<Stored>>> {
         let mut writing = lock(&self.writing);
         writing.check()?;
         self.check_space()?;
         let ran_ms = self.ran_ms(now);
-        let mut changes = Vec::new();
-        let mut said = Vec::with_capacity(batches.len());
+        let (mut changes, mut chunks, mut said) = (Vec::new(), BTreeMap::new(), Vec::new());
         let mut book = lock(&self.book);
-        for batch in batches {
-            let again = match &batch {
-                Batch::Again(_, since) => {
-                    let since = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-                    Some(ran_ms.saturating_sub(since))
-                }
-                _ => None,
-            };
-            let (events, copied) = dated(batch);
-            if let Some((node, next)) = copied
+        let is_isolated = book.is_isolated;
+        if !is_isolated
+            && inputs
+                .iter()
+                .flat_map(|input| &input.events)
+                .any(|(_, event)| event.is_outcome())
+        {
+            return Err(io::Error::other("outcomes need feature level 4"));
+        }
+        for input in inputs {
+            let first_ms = input.tried.map(|since| {
+                ran_ms.saturating_sub(since.as_millis().try_into().unwrap_or(u64::MAX))
+            });
+            if let Some((node, next)) = input.copied
                 && book.read_up_to(node, next)
             {
                 changes.push(records::reader(node, next)?);
             }
-            let events = events.into_iter();
-            said.push(
-                events
-                    .map(|(period, event)| match again {
-                        Some(first_ms) => book.enter_again(event, first_ms, ran_ms),
-                        None => book.enter(event, period, ran_ms),
-                    })
-                    .collect(),
-            );
+            let enter = |(period, event): &mut (Option<u64>, Event)| {
+                let stored = match first_ms {
+                    Some(first_ms) => book.enter_again(event, first_ms, ran_ms),
+                    None => book.enter(event, *period, ran_ms),
+                };
+                if let Stored::Held(_) = stored {
+                    event.time_ms = book.time_of(event).unwrap_or(event.time_ms);
+                }
+                *period = stored.period();
+                stored
+            };
+            said.push(input.events.iter_mut().map(enter).collect());
+            self.redate(&mut book, &mut chunks)
+                .inspect_err(|why| writing.fail(why))?;
+            // A batch forms the same chunks on every node, which therefore need not copy them from each other.
+            for chunk in book.take_chunks(ran_ms) {
+                lock(&self.exchange).remember(&chunk);
+                chunks.insert(chunk.first, chunk);
+            }
         }
-        let redated = self.redate(&mut book);
-        changes.extend(redated.inspect_err(|why| writing.fail(why))?);
-        for chunk in book.take_chunks(ran_ms) {
-            changes.push(chunk.record()?);
+        for chunk in chunks.into_values() {
+            changes.push(chunk.record(is_isolated)?);
         }
         self.finish(&mut writing, book, changes, now)?;
         Ok(said)
+    }
+
+    /// Gives each environment its own periods and allows outcomes. Nodes below feature level 4 can neither replicate
+    /// with such a store nor open it.
+    pub fn isolate(&self) {
+        lock(&self.book).is_isolated = true;
+    }
+
+    /// Whether the store was [isolated](Exposures::isolate).
+    pub fn is_isolated(&self) -> bool {
+        lock(&self.book).is_isolated
+    }
+
+    /// The budget of an environment that has none of its own.
+    pub fn default_budget(&self) -> Budget {
+        Budget {
+            events: self.options.events_max,
+            age: self.options.held_min,
+        }
+    }
+
+    /// Sets the budgets of the environments, evicts expired events and saves checkpoints. Call it periodically on an
+    /// isolated store.
+    ///
+    /// # Errors
+    /// As [`Exposures::store`].
+    pub fn maintain(&self, budgets: Vec<(String, Budget)>, now: Duration) -> io::Result<()> {
+        lock(&self.book).budgets = budgets
+            .into_iter()
+            .map(|(name, budget)| (name.into(), budget))
+            .collect();
+        self.update(now, Book::expire)
+    }
+
+    fn update(&self, now: Duration, change: impl FnOnce(&mut Book, u64)) -> io::Result<()> {
+        let mut writing = lock(&self.writing);
+        writing.check()?;
+        self.check_space()?;
+        let mut book = lock(&self.book);
+        change(&mut book, self.ran_ms(now));
+        self.finish(&mut writing, book, Vec::new(), now)
     }
 
     /// Whether another store can say more of events that were first sent so long ago: this one is younger than that, and
     /// does not know what was held at the time. After some minutes it is as good as any.
     pub fn is_too_young(&self, since: Duration, now: Duration) -> bool {
         let ran = Duration::from_millis(self.ran_ms(now));
-        ran < since.min(YOUNG_MAX) && lock(&self.book).floor() > 0
+        ran < since.min(YOUNG_MAX) && {
+            let book = lock(&self.book);
+            book.newest() >= PERIODS || book.partitions.values().any(|one| one.evicted > 0)
+        }
     }
 
     /// Whether what another store has forgotten, whose newest period this is, was never here. That store may be
     /// as new as this one and have taken the counts over itself, which [`Page::has_forgotten`] does not say.
     pub fn has_missed(&self, newest: u64) -> bool {
-        lock(&self.book).has_missed(newest)
+        lock(&self.book).has_missed(None, newest)
     }
 
     /// Writes events anew that belong to an older period than the one they were written in: seldom any, and late ones.
-    fn redate(&self, book: &mut Book) -> io::Result<Vec<shelf::Change>> {
-        let mut changes = Vec::new();
-        for (written_in, mut ids) in book.take_redated() {
-            for first in book.chunks_of(written_in) {
+    fn redate(&self, book: &mut Book, unwritten: &mut BTreeMap<u64, Chunk>) -> io::Result<()> {
+        for ((environment, written_in), mut ids) in book.take_redated() {
+            for first in book.chunks_of(&environment, written_in) {
                 if ids.is_empty() {
                     break;
                 }
-                if let Some(chunk) = records::chunk(&self.shelf, first)? {
-                    let pieces = book.split(chunk, &mut ids).into_iter();
-                    changes.extend(
-                        pieces
-                            .map(|piece| piece.record())
-                            .collect::<io::Result<Vec<_>>>()?,
-                    );
-                }
+                let chunk = match unwritten.get(&first) {
+                    Some(chunk) => Some(chunk.clone()),
+                    None => records::chunk(&self.shelf, first)?,
+                };
+                let pieces = chunk
+                    .into_iter()
+                    .flat_map(|chunk| book.split(chunk, &mut ids));
+                unwritten.extend(pieces.map(|piece| (piece.first, piece)));
             }
         }
-        Ok(changes)
+        Ok(())
     }
 
     /// Takes over the counts of what another store has forgotten before it was read here ([`Page::has_forgotten`],
@@ -361,12 +451,10 @@ impl Exposures {
     /// # Errors
     /// As [`Exposures::store`].
     pub fn merge(&self, newest: u64, counts: Vec<(Counted, u64)>, now: Duration) -> io::Result<()> {
-        let mut writing = lock(&self.writing);
-        writing.check()?;
-        self.check_space()?;
-        let mut book = lock(&self.book);
-        book.merge(newest, counts);
-        self.finish(&mut writing, book, Vec::new(), now)
+        self.update(now, |book, _| {
+            book.rise(newest);
+            book.merge(counts);
+        })
     }
 
     /// Writes what the book says has changed, without holding up those who read it.
@@ -381,9 +469,18 @@ impl Exposures {
             changes.push(records::old_count(&counted, count)?);
         }
         writing.forgotten.extend(book.take_forgotten());
-        let next = book.next();
+        let (next, readers, is_isolated) = (book.next(), book.readers.clone(), book.is_isolated);
+        for (environment, partition) in &mut book.partitions {
+            if is_isolated && partition.saved.as_ref() != Some(&partition.head) {
+                changes.push(records::head(
+                    environment,
+                    partition.saved.insert(partition.head.clone()),
+                )?);
+            }
+        }
         drop(book);
-        if changes.is_empty() {
+        changes.extend(lock(&self.exchange).take_unsaved()?);
+        if changes.is_empty() && (!is_isolated || writing.forgotten.is_empty()) {
             return Ok(());
         }
         let removed = writing.forgotten.len().min(REMOVED_LEN_MAX);
@@ -392,6 +489,7 @@ impl Exposures {
         let applied = self.shelf.apply(&changes);
         applied.inspect_err(|why| writing.fail(why))?;
         self.readable.store(next, Ordering::Release);
+        lock(&self.exchange).copied = readers;
         Ok(())
     }
 
@@ -432,35 +530,11 @@ impl Exposures {
     /// Damage, or the disk.
     pub fn page(&self, from: Place, environment: Option<&str>, limit: usize) -> io::Result<Page> {
         let begin = self.resume(from).unwrap_or(0);
-        let next = self.readable.load(Ordering::Acquire);
-        let floor = lock(&self.book).floor();
-        let limit = limit.clamp(1, PAGE_LEN_MAX);
-        let (mut events, mut at, mut seen) = (Vec::new(), begin, 0);
-        let full = |events: &Vec<_>, seen| events.len() >= limit || seen >= SCAN_LEN_MAX;
-        records::chunks(&self.shelf, begin, &mut |chunk| {
-            let chunk_end = chunk.end();
-            let wanted = |event: &Exposure| {
-                environment.is_none_or(|environment| *event.environment == *environment)
-            };
-            let numbers = chunk.first..;
-            for (number, event) in numbers.zip(chunk.events) {
-                if number < at || number >= next {
-                    continue;
-                }
-                if full(&events, seen) {
-                    return Ok(false);
-                }
-                (at, seen) = (number + 1, seen + 1);
-                if chunk.period >= floor && wanted(&event) {
-                    let period = chunk.period;
-                    events.push((self.place(at), Dated { period, event }));
-                }
-            }
-            at = at.max(chunk_end.min(next));
-            Ok(true)
+        let (events, at, more) = self.read_from(begin, limit, |at, period, event| {
+            let wanted = environment.is_none_or(|environment| event.environment == environment);
+            let event = wanted.then(|| event.to_exposure())??;
+            Some((self.place(at), Dated { period, event }))
         })?;
-        let more = full(&events, seen) && at < next;
-        let at = if more { at } else { at.max(next) };
         Ok(Page {
             events,
             next: self.place(at),
@@ -468,6 +542,39 @@ impl Exposures {
             // What is forgotten while this reads is perhaps not in it.
             has_forgotten: begin < lock(&self.book).kept_from(),
         })
+    }
+
+    /// Reads the retained events of all environments. `pick` gets each with the number after it and its period.
+    /// Returns what it picked, where to continue, and whether there is more.
+    fn read_from<T>(
+        &self,
+        begin: u64,
+        limit: usize,
+        pick: impl Fn(u64, u64, Event) -> Option<T>,
+    ) -> io::Result<(Vec<T>, u64, bool)> {
+        let next = self.readable.load(Ordering::Acquire);
+        let limit = limit.clamp(1, PAGE_LEN_MAX);
+        let (mut events, mut at, mut seen) = (Vec::new(), begin, 0);
+        let full = |events: &Vec<_>, seen| events.len() >= limit || seen >= SCAN_LEN_MAX;
+        records::chunks(&self.shelf, begin, &mut |chunk| {
+            let (chunk_end, book) = (chunk.end(), lock(&self.book));
+            for (number, event) in (chunk.first..).zip(chunk.events) {
+                if number < at || number >= next {
+                    continue;
+                }
+                if full(&events, seen) {
+                    return Ok(false);
+                }
+                (at, seen) = (number + 1, seen + 1);
+                if chunk.period >= book.floor(&event.environment) {
+                    events.extend(pick(at, chunk.period, event));
+                }
+            }
+            at = at.max(chunk_end.min(next));
+            Ok(true)
+        })?;
+        let more = full(&events, seen) && at < next;
+        Ok((events, if more { at } else { at.max(next) }, more))
     }
 
     fn place(&self, at: u64) -> Place {
@@ -500,7 +607,14 @@ impl Exposures {
 
     /// The newest period and the counts of those that are not held any more, for [`Exposures::merge`].
     pub fn old_counts(&self) -> (u64, Vec<(Counted, u64)>) {
-        lock(&self.book).old_counts()
+        let book = lock(&self.book);
+        (
+            book.newest(),
+            book.partitions
+                .keys()
+                .flat_map(|name| book.old_counts(name))
+                .collect(),
+        )
     }
 
     /// What went wrong, if nothing is stored any more because of that.
@@ -521,23 +635,31 @@ impl Drop for Exposures {
     }
 }
 
-type Events = Vec<(Option<u64>, Exposure)>;
-
-/// The events of a batch, with their period if they have one; and what was read where.
-fn dated(batch: Batch) -> (Events, Option<(u64, Place)>) {
-    let with = |events: Vec<Dated>| {
-        let events = events.into_iter();
-        events
-            .map(|dated| (Some(dated.period), dated.event))
-            .collect()
-    };
-    match batch {
-        Batch::New(events) | Batch::Again(events, _) => {
-            let events = Arc::unwrap_or_clone(events).into_iter();
-            (events.map(|event| (None, event)).collect(), None)
+impl From<Batch> for Input {
+    fn from(batch: Batch) -> Self {
+        let new = |events: Arc<Vec<Exposure>>| {
+            Arc::unwrap_or_clone(events)
+                .into_iter()
+                .map(|event| (None, event.into()))
+                .collect()
+        };
+        let dated = |events: Vec<Dated>| {
+            events
+                .into_iter()
+                .map(|dated| (Some(dated.period), dated.event.into()))
+                .collect()
+        };
+        let (events, tried, copied) = match batch {
+            Batch::New(events) => (new(events), None, None),
+            Batch::Again(events, tried) => (new(events), Some(tried), None),
+            Batch::Held(events) => (dated(events), None, None),
+            Batch::Copied { node, next, events } => (dated(events), None, Some((node, next))),
+        };
+        Self {
+            events,
+            tried,
+            copied,
         }
-        Batch::Held(events) => (with(events), None),
-        Batch::Copied { node, next, events } => (with(events), Some((node, next))),
     }
 }
 

@@ -16,6 +16,7 @@
 mod bounds;
 mod derive;
 mod experiments;
+mod phases;
 mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,6 +72,8 @@ pub struct Draft {
     bytes: usize,
     /// How much is in the batch.
     items: usize,
+    /// The leader's time, in Unix milliseconds.
+    time_ms: u64,
 }
 
 impl Draft {
@@ -83,7 +86,14 @@ impl Draft {
             touched: BTreeSet::new(),
             bytes: 0,
             items: 0,
+            time_ms: machine.time_ms(),
         }
+    }
+
+    /// Sets the time at which phases of experiments begin and end. The default is that of the last entry.
+    #[must_use]
+    pub fn at(self, time_ms: u64) -> Self {
+        Self { time_ms, ..self }
     }
 
     /// The version the batch is decided at.
@@ -140,7 +150,16 @@ impl Draft {
             {
                 return Planned::Later;
             }
+            // A policy write also writes its experiments.
+            Ok((decided, _))
+                if decided
+                    .experiments()
+                    .any(|object| self.touched.contains(object)) =>
+            {
+                return Planned::Later;
+            }
             Ok((decided, next)) => {
+                self.touched.extend(decided.experiments().cloned());
                 self.machine = next;
                 self.items += 1;
                 self.bytes += decided.bytes();
@@ -264,6 +283,9 @@ impl Draft {
                 continue; // It holds (`fallen`).
             }
             self.resolve(at as u32, asked, &mut decided)?;
+        }
+        if request.onto.is_none() {
+            phases::update(self, &mut decided)?;
         }
         let mut next = self.machine.clone();
         for write in &decided.writes {
@@ -460,6 +482,11 @@ impl Draft {
                     Some(_) => check_value(),
                 }
             }
+            ObjectKind::Retention if !restores => {
+                let object = ObjectId::environment_object(object.key_arc());
+                next.object(&object).ok_or(Refusal::NotFound { object })?;
+                check_value()
+            }
             _ => check_value(),
         }
     }
@@ -597,6 +624,13 @@ struct Decided {
 }
 
 impl Decided {
+    fn experiments(&self) -> impl Iterator<Item = &ObjectId> {
+        self.writes
+            .iter()
+            .map(|write| &write.object)
+            .filter(|object| object.kind() == ObjectKind::Experiment)
+    }
+
     /// The limits for compiling a state: they bound its policy when that is written here. A
     /// FlagConfig that is written was held against them before (`check_alone`).
     fn limits_of(&self, environment: &EnvironmentKey, key: &StateKey, limits: &Limits) -> Limits {

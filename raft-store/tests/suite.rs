@@ -6,6 +6,7 @@
     reason = "a test that cannot go on fails"
 )]
 
+mod events;
 mod exposures;
 mod frozen_directories;
 mod history_damage;

@@ -18,7 +18,7 @@ api_types! {
         version: u64 as "schema::Version",
         /// The experiment that assigned the variant.
         experiment?: String [length(min = 1)],
-        /// The client's timestamp. It is stored but not interpreted.
+        /// The time in RFC 3339. Other text is stored as sent, and the node's time is used for results.
         at?: String,
     }
 
@@ -39,6 +39,8 @@ api_types! {
         next: String,
         /// Whether more events are available now.
         more: bool,
+        /// Present and true if unread events were evicted since the cursor was issued.
+        gap?: bool,
     }
 
     /// The result of uploading exposures.

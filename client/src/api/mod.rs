@@ -16,6 +16,8 @@ mod macros;
 mod cluster;
 mod delivery;
 mod evaluation;
+mod events;
+mod experiments;
 mod exposures;
 mod fields;
 mod history;
@@ -25,5 +27,6 @@ mod problems;
 pub mod schema;
 
 pub use self::{
-    cluster::*, delivery::*, evaluation::*, exposures::*, history::*, objects::*, problems::*,
+    cluster::*, delivery::*, evaluation::*, events::*, experiments::*, exposures::*, history::*,
+    objects::*, problems::*,
 };

@@ -409,7 +409,26 @@ impl Client {
         }
     }
 
-    /// Sends the exposures recorded so far, without waiting for company, and waits until nodes have said
+    /// Records an outcome for experiments, such as a purchase. Sum metrics need a value; pass `None` otherwise.
+    ///
+    /// It never waits. Outcomes are queued, retried, deduplicated, flushed and counted together with exposures. An empty
+    /// subject key, a value that is not finite or a full queue counts as dropped.
+    ///
+    /// ```
+    /// use pennon_client::{Subject, testing::TestClient};
+    /// let (test, user) = (TestClient::new(), Subject::new("user-42"));
+    /// let flags: &pennon_client::Client = &test;
+    /// flags.track("purchase", &user, None);
+    /// flags.track("revenue", &user, 19.99);
+    /// flags.track("revenue", &user, f64::NAN);
+    /// assert_eq!(test.outcomes()[1].value, Some(19.99));
+    /// assert_eq!(flags.status().exposures.dropped, 1);
+    /// ```
+    pub fn track(&self, metric: &str, subject: &Subject, value: impl Into<Option<f64>>) {
+        self.shared.exposures.track(metric, subject, value.into());
+    }
+
+    /// Sends the exposures and outcomes recorded so far, without waiting for company, and waits until nodes have said
     /// what became of each; [`Status::exposures`](crate::Status) tells. Dropping the last client sends
     /// them too, but only while its runtime goes on, so a program that ends calls this first.
     ///

@@ -21,7 +21,7 @@ use serde::Deserialize;
 use tokio::sync::mpsc;
 
 use super::uploads::{Answer, Outcome, Upload, UploadId, Uploads};
-use super::{ExposureEvent, Exposures, Recorder};
+use super::{Exposures, Queued, Recorder};
 use crate::error::Error;
 use crate::net::endpoint::{Connector, Endpoint};
 use crate::net::http1::{self, Connection, NoAnswer, Outgoing};
@@ -87,7 +87,7 @@ struct Open {
 pub(crate) struct Sender {
     uploads: Uploads,
     recorder: Arc<Recorder>,
-    waiting: mpsc::Receiver<ExposureEvent>,
+    waiting: mpsc::Receiver<Queued>,
     destination: Destination,
     sending: Option<(UploadId, Sending)>,
     /// The answer to the last upload, until the next turn.
@@ -104,8 +104,13 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    pub(crate) fn new(mode: Exposures, destination: Destination, rng: StdRng) -> Sender {
-        let (recorder, waiting) = Recorder::new(mode);
+    pub(crate) fn new(
+        mode: Exposures,
+        destination: Destination,
+        rng: StdRng,
+        clock: Arc<dyn Clock>,
+    ) -> Sender {
+        let (recorder, waiting) = Recorder::new(mode, clock);
         Sender {
             uploads: Uploads::new(destination.endpoints.len(), rng),
             recorder: Arc::new(recorder),
@@ -233,7 +238,7 @@ impl Sender {
         let environment = http1::segment(environment);
         let outgoing = Outgoing {
             method: Method::POST,
-            path: format!("/v1/environments/{environment}/exposures"),
+            path: format!("/v1/environments/{environment}/{}", upload.collection),
             headers,
             body: Bytes::from(upload.body),
         };
@@ -314,6 +319,9 @@ async fn ask(
         let why = format!("invalid response to an exposure upload: {e}");
         Unsettled::lost(Error::protocol(why).at(endpoint))
     })?;
+    if let Some(why) = outcomes.results.iter().find_map(|one| one.detail.as_ref()) {
+        tracing::warn!("a node rejected an event: {why}");
+    }
     Ok(outcomes.results)
 }
 
@@ -346,17 +354,26 @@ mod tests {
             token: None,
         };
         let rng = StdRng::seed_from_u64(1);
-        let mut sender = Sender::new(Exposures::Automatic, destination, rng);
+        let mut sender = Sender::new(
+            Exposures::Automatic,
+            destination,
+            rng,
+            Arc::new(crate::BootClock),
+        );
         let ms = Duration::from_millis;
         sender.turn(None, ms(0));
-        let event = ExposureEvent {
+        let event = crate::ExposureEvent {
             flag: "f".to_owned(),
             variant: "on".to_owned(),
             subject_key: "user-1".to_owned(),
             version: pennon_evaluator::Version::ZERO,
             experiment: None,
         };
-        sender.recorder.queue.try_send(event).unwrap();
+        sender
+            .recorder
+            .queue
+            .try_send((crate::exposures::Event::Exposure(event), None))
+            .unwrap();
         for now in (100..1_000).step_by(100) {
             assert_eq!(sender.turn_if_due(None, ms(now)), ms(1_000));
         }

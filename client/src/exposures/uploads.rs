@@ -17,13 +17,13 @@
 //! Left out: the queue (`exposures.rs`), connections (`sender.rs`).
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rand::RngExt;
 use rand::rngs::StdRng;
 use serde::{Deserialize, Serialize};
 
-use super::ExposureEvent;
+use super::{Event, Queued};
 
 /// The most events of a batch; nodes take a thousand.
 const BATCH_LEN_MAX: usize = 1_000;
@@ -53,6 +53,8 @@ pub(crate) struct Upload {
     pub(crate) tried: Option<Duration>,
     /// JSON, as nodes take it.
     pub(crate) body: String,
+    /// `exposures`, which every release accepts, or `events` if the batch has outcomes.
+    pub(crate) collection: &'static str,
 }
 
 /// How an upload went.
@@ -76,6 +78,7 @@ pub(crate) enum Answer {
 pub(crate) struct Outcome {
     pub(crate) id: String,
     pub(crate) outcome: Fate,
+    pub(crate) detail: Option<String>,
 }
 
 /// What can become of an event.
@@ -118,6 +121,7 @@ enum Phase {
 struct Numbered {
     id: String,
     json: String,
+    is_outcome: bool,
 }
 
 /// The batch of a client, and how sending it goes.
@@ -199,12 +203,14 @@ impl Uploads {
     }
 
     /// Takes an event from the queue. Only while there is room.
-    pub(crate) fn add(&mut self, event: &ExposureEvent, now: Duration) {
+    pub(crate) fn add(&mut self, (event, time): &Queued, now: Duration) {
         #[derive(Serialize)]
         struct Sent<'a> {
             id: &'a str,
             #[serde(flatten)]
-            event: &'a ExposureEvent,
+            event: &'a Event,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            at: Option<String>,
         }
         if self.off {
             self.settled.dropped += 1;
@@ -212,13 +218,21 @@ impl Uploads {
         }
         self.numbered += 1;
         let id = format!("{}-{}", self.prefix, self.numbered);
+        // A clock that was never set, or that RFC 3339 cannot express, leaves the time to the node.
+        let is_plausible = |since: Duration| (1 << 30..1 << 37).contains(&since.as_secs());
+        let time = time.filter(|time| time.duration_since(UNIX_EPOCH).is_ok_and(is_plausible));
+        let at = time.map(|time| humantime::format_rfc3339_millis(time).to_string());
         // Texts, numbers and nothing else: it cannot fail.
-        let json = serde_json::to_string(&Sent { id: &id, event }).unwrap_or_default();
+        let json = serde_json::to_string(&Sent { id: &id, event, at }).unwrap_or_default();
         if self.batch.is_empty() {
             self.began = now;
         }
         self.size += json.len();
-        self.batch.push(Numbered { id, json });
+        self.batch.push(Numbered {
+            id,
+            json,
+            is_outcome: matches!(event, Event::Outcome(_)),
+        });
     }
 
     /// A stream was opened: its node, or the cluster, may be another one than before.
@@ -288,6 +302,10 @@ impl Uploads {
             id,
             endpoint: self.endpoint,
             tried,
+            collection: match self.batch.iter().any(|one| one.is_outcome) {
+                true => "events",
+                false => "exposures",
+            },
             body: format!("{{\"events\":[{}]}}", events.join(",")),
         })
     }
@@ -320,9 +338,14 @@ impl Uploads {
                 self.unknown += 1;
                 self.endpoint = (self.endpoint + 1) % self.endpoints.max(1);
                 if self.unknown >= self.endpoints {
-                    self.off = true;
-                    self.settled.dropped += self.batch.len() as u64;
-                    self.clear();
+                    // A release without outcomes may still accept the exposures.
+                    let outcomes = self.batch.extract_if(.., |one| one.is_outcome).count();
+                    self.settled.dropped += outcomes as u64;
+                    (self.off, self.unknown) = (outcomes == 0, 0);
+                    if self.off || self.batch.is_empty() {
+                        self.settled.dropped += self.batch.len() as u64;
+                        self.clear();
+                    }
                 }
             }
         }

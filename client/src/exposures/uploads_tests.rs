@@ -4,6 +4,7 @@ use rand::SeedableRng;
 
 use super::*;
 use crate::states::version;
+use crate::{ExposureEvent, OutcomeEvent};
 
 const fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
@@ -24,7 +25,7 @@ fn event(n: usize) -> ExposureEvent {
 }
 
 fn add(uploads: &mut Uploads, count: usize, now: Duration) {
-    (0..count).for_each(|n| uploads.add(&event(n), now));
+    (0..count).for_each(|n| uploads.add(&(Event::Exposure(event(n)), None), now));
 }
 
 /// The ids in a batch, in its order.
@@ -40,6 +41,7 @@ fn outcomes(ids: &[String], outcome: Fate) -> Answer {
     let of = |id: &String| Outcome {
         id: id.clone(),
         outcome,
+        detail: None,
     };
     Answer::Outcomes(ids.iter().map(of).collect())
 }
@@ -226,4 +228,32 @@ fn nodes_are_told_for_how_long_a_batch_was_tried_that_may_have_arrived() {
     assert_eq!((uploads.settled().dropped, uploads.are_empty()), (2, true));
     add(&mut uploads, 1, now);
     assert_eq!(send(&mut uploads, &mut now).tried, None);
+}
+
+#[test]
+fn a_cluster_without_outcomes_still_gets_the_exposures() {
+    let mut uploads = Uploads::new(1, rand::SeedableRng::seed_from_u64(1));
+    add(&mut uploads, 1, ms(0));
+    let outcome = OutcomeEvent {
+        metric: "m".into(),
+        subject_key: "s".into(),
+        value: None,
+    };
+    uploads.add(
+        &(
+            Event::Outcome(outcome),
+            Some(UNIX_EPOCH + ms(1_767_225_600_005)),
+        ),
+        ms(0),
+    );
+    let both = uploads.next(GATHER_TIME).unwrap();
+    assert_eq!(both.collection, "events");
+    assert!(
+        both.body.contains(r#""at":"2026-01-01T00:00:00.005Z""#),
+        "{}",
+        both.body
+    );
+    uploads.landed(both.id, Answer::Unknown, GATHER_TIME);
+    assert_eq!(uploads.next(GATHER_TIME).unwrap().collection, "exposures");
+    assert_eq!((uploads.settled().dropped, uploads.are_off()), (1, false));
 }

@@ -15,7 +15,7 @@
 //! Left out: waiting. That is `tokio::time`, so that a simulated runtime can jump.
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// A source of instants, each the time since a fixed point.
 pub trait Clock: fmt::Debug + Send + Sync + 'static {
@@ -26,6 +26,11 @@ pub trait Clock: fmt::Debug + Send + Sync + 'static {
     /// What is fresh then is fresh now.
     fn now_at_latest(&self) -> Duration {
         self.now()
+    }
+
+    /// Returns the time of day, which only timestamps exposures and outcomes. Without one, nodes use their own.
+    fn time_of_day(&self) -> Option<SystemTime> {
+        None
     }
 }
 
@@ -55,6 +60,10 @@ const CLOCK: rustix::time::ClockId = rustix::time::ClockId::Monotonic;
 
 #[cfg(not(unix))]
 impl Clock for BootClock {
+    fn time_of_day(&self) -> Option<SystemTime> {
+        Some(SystemTime::now())
+    }
+
     fn now(&self) -> Duration {
         static START: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
         START.get_or_init(std::time::Instant::now).elapsed()
@@ -63,6 +72,10 @@ impl Clock for BootClock {
 
 #[cfg(unix)]
 impl Clock for BootClock {
+    fn time_of_day(&self) -> Option<SystemTime> {
+        Some(SystemTime::now())
+    }
+
     fn now(&self) -> Duration {
         read(CLOCK)
     }

@@ -23,7 +23,7 @@ use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub(crate) use self::commands::tls;
 use self::commands::{
-    audit, backup, cluster, completions, delivery, dev, doctor, evaluate, explain, objects,
+    audit, backup, cluster, completions, delivery, dev, doctor, evaluate, events, explain, objects,
     repository, schema, serve, watch, write,
 };
 use self::failure::{Exit, Failure};
@@ -84,6 +84,9 @@ enum Command {
     Apply(repository::ApplyCommand),
     /// Show the audit log
     Audit(audit::AuditCommand),
+    /// Export and import exposures and outcomes
+    #[command(subcommand)]
+    Events(events::EventsCommand),
     /// Evaluate a flag for a subject
     Eval(evaluate::EvalCommand),
     /// Evaluate a flag for a subject and show each step
@@ -223,6 +226,7 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Diff(command) => repository::compare(command, connection.asking()?).await,
         Command::Apply(command) => repository::apply(command, connection.asking()?).await,
         Command::Audit(command) => command.run(connection.asking()?).await,
+        Command::Events(command) => command.run(&connection.asking()?).await,
         Command::Eval(command) => evaluate::run(command, connection.asking()?).await,
         Command::Explain(command) => explain::run(command, connection.asking()?).await,
         Command::Status(command) => delivery::status(command, connection.asking()?).await,

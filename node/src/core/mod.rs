@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use pennon_client::api::{EventStatus, SinkStatus};
 use pennon_evaluator::{Environment, EnvironmentKey, Snapshot, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome, Refusal};
-use pennon_raft_store::exposures::{Exposure, Stored};
+use pennon_raft_store::exposures::{Exposure, Exposures, Stored};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::ChangeRequest;
 use pennon_raft_store::raft::{Blocking, Member, MemberChange, MemberStatus, Raft, Status};
@@ -20,9 +21,11 @@ use crate::broken::Broken;
 use crate::cluster::failover::Failover;
 use crate::cluster::membership::{Membership, MembershipError};
 use crate::cluster::status::{ClusterView, cluster_view};
+use crate::exposures::recorder::Recorder;
 use crate::exposures::sharing::Sharing;
-use crate::exposures::{Collector, ExposureError};
+use crate::exposures::{Collector, ExposureError, retention};
 use crate::peer::PeerClient;
+use crate::sinks::Sinks;
 pub use crate::store::read_index::ReadError;
 use crate::store::replica::{self, Replica};
 use crate::store::space::{Shortage, SpaceWatch};
@@ -45,6 +48,10 @@ pub struct Core {
     pub(crate) membership: Arc<Membership>,
     pub(crate) failover: Arc<Failover>,
     pub(crate) sharing: Arc<Sharing>,
+    pub(crate) recorder: Arc<Recorder>,
+    pub(crate) sinks: Arc<Sinks>,
+    /// Held while results are computed, which bounds their memory.
+    pub(crate) summing: Arc<tokio::sync::Mutex<()>>,
     /// Cancelled when the node drains: open streams say goodbye, readiness goes red.
     pub(crate) draining: CancellationToken,
     /// The first thing that this node found wrong with itself (I4).
@@ -248,6 +255,51 @@ impl Core {
         &self.sharing.exposures
     }
 
+    /// The retention and delivery of an environment's events.
+    pub(crate) fn event_status(&self, store: &Exposures, environment: &str) -> EventStatus {
+        let (usage, sinks) = (
+            store.usage(environment),
+            self.sinks.status(store, environment),
+        );
+        let mut warnings = Vec::from_iter(retention::warning(
+            environment,
+            usage,
+            self.sharing.time_ms(),
+        ));
+        for SinkStatus {
+            name,
+            lag,
+            stalled_seconds,
+            gap,
+            error,
+            ..
+        } in &sinks
+        {
+            if error.is_some() || *stalled_seconds >= 15 {
+                let why = error.as_deref().unwrap_or("see the leader's log");
+                warnings.push(format!(
+                    "sink {name} is stalled, {lag} events behind: {why}"
+                ));
+            }
+            if *gap {
+                warnings.push(format!(
+                    "sink {name} lacks events that were evicted before delivery"
+                ));
+            }
+        }
+        if let dropped @ 1.. = self.recorder.dropped() {
+            warnings.push(format!("node {} dropped {dropped} exposures of its own evaluations, in all environments; see --exposures-rate", self.name));
+        }
+        build!(EventStatus {
+            retained: usage.retained,
+            evicted: usage.evicted,
+            max_events: usage.budget.events,
+            days: usage.budget.age.as_secs() / retention::DAY.as_secs(),
+            sinks,
+            warnings
+        })
+    }
+
     /// What this node found wrong with itself: compiled state that its ground state does not
     /// compile to, a history or exposures that cannot be kept, or a disk that is nearly full.
     pub fn complaint(&self) -> Option<String> {
@@ -344,7 +396,9 @@ impl Core {
         tried: Option<Duration>,
         within: Duration,
     ) -> Result<Vec<Stored>, ExposureError> {
-        self.sharing.take_exposures(events, tried, within).await
+        self.sharing
+            .take_exposures(events.into_iter().map(Into::into).collect(), tried, within)
+            .await
     }
 }
 

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use http::StatusCode;
 use pennon_raft_store::codec;
 use pennon_raft_store::command::ClusterId;
+use pennon_raft_store::exposures::Batch;
 use pennon_raft_store::plan::ChangeRequest;
 use pennon_raft_store::raft::Rpc;
 use tokio::time::{Instant, timeout};
@@ -15,8 +16,8 @@ use tokio::time::{Instant, timeout};
 use super::Core;
 use crate::net::BoxFuture;
 use crate::peer::messages::{
-    Announcement, AppliedCall, FORMAT, HoldCall, MemberCall, MissedCall, ReceiptsCall, Reign,
-    RollCall, WriteCall, WriteReply, WritesCall, decoded, encoded,
+    Announcement, AppliedCall, FORMAT, HoldCall, HoldEventsCall, MemberCall, MissedCall, OfferCall,
+    ReceiptsCall, Reign, RollCall, WriteCall, WriteReply, WritesCall, decoded, encoded,
 };
 use crate::peer::{Handler, PeerStatus, Reply};
 use crate::store::writer::{Writer, Written};
@@ -116,7 +117,11 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
             let call = decoded(core.blocking, Bytes::copy_from_slice(body)).await;
             let call: HoldCall = call.map_err(unreadable)?;
             ours(call.cluster)?;
-            codec::encode(FORMAT, &core.sharing.hold_exposures(call.events).await).map_err(bad)
+            codec::encode(
+                FORMAT,
+                &core.sharing.hold(Batch::Held(call.events).into()).await,
+            )
+            .map_err(bad)
         }
         "exposures-missed" => {
             let call: MissedCall = codec::decode(FORMAT, body).map_err(bad)?;
@@ -128,6 +133,34 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
             ours(codec::decode(FORMAT, body).map_err(bad)?)?;
             let old = core.sharing.old_exposures().await;
             encoded(core.blocking, old).await.map_err(unreadable)
+        }
+        "events-hold" => {
+            let call = decoded(core.blocking, Bytes::copy_from_slice(body)).await;
+            let (cluster, events): HoldEventsCall = call.map_err(unreadable)?;
+            ours(cluster)?;
+            codec::encode(FORMAT, &core.sharing.hold_events(events).await).map_err(bad)
+        }
+        "events-offer" => {
+            let (cluster, from, with_events): OfferCall =
+                codec::decode(FORMAT, body).map_err(bad)?;
+            ours(cluster)?;
+            let offer = core
+                .sharing
+                .with_store(move |store| store.offer(from, with_events).ok());
+            encoded(core.blocking, offer.await)
+                .await
+                .map_err(unreadable)
+        }
+        "events-evicted" => {
+            let (cluster, environment): (ClusterId, String) =
+                codec::decode(FORMAT, body).map_err(bad)?;
+            ours(cluster)?;
+            let evicted = core
+                .sharing
+                .with_store(move |store| Some(store.evicted(&environment)));
+            encoded(core.blocking, evicted.await)
+                .await
+                .map_err(unreadable)
         }
         "judgement" => {
             let (cluster, reign): (ClusterId, Reign) = codec::decode(FORMAT, body).map_err(bad)?;

@@ -8,12 +8,13 @@
 //!
 //! Left out: what the events are (`http/handlers/exposures.rs`), and how they are kept (`pennon_raft_store::exposures`).
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use pennon_raft_store::disk::is_out_of_files;
-use pennon_raft_store::exposures::{Batch, Exposures, Stored};
+use pennon_raft_store::exposures::{Exposures, Input, Stored};
 use pennon_raft_store::raft::Blocking;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -21,18 +22,23 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
 
+pub(crate) mod json;
 mod quorum;
 mod rate;
+pub(crate) mod recorder;
+pub(crate) mod retention;
 pub(crate) mod sharing;
 
 use rate::Rate;
 
-/// Events taken from clients a second, unless told otherwise. Three nodes on two cores, with 16 writers, had a p99 of
-/// writes of 7.0 and 8.4 ms without exposures, 10.2 ms under a flood with this, and 12.7 ms with 10,000.
-pub const RATE_DEFAULT: u32 = 3_000;
+/// Events taken from clients a second, unless told otherwise.
+pub const RATE_DEFAULT: u32 = 20_000;
 
-/// Events held, unless told otherwise.
+/// Events held per environment, unless told otherwise.
 pub const HELD_DEFAULT: u64 = 5_000_000;
+
+/// The browser tokens of an environment, which are public, get this fraction of the rate.
+const BROWSER_DIVISOR: u32 = 20;
 
 /// Requests of clients that are worked on at once.
 const REQUESTS_MAX: usize = 16;
@@ -63,10 +69,10 @@ pub enum ExposureError {
     Unusable(String),
 }
 
-type Answer = Result<Vec<Stored>, ExposureError>;
+type Answer = Result<(Input, Vec<Stored>), ExposureError>;
 
 struct Waiting {
-    batch: Batch,
+    batch: Input,
     answer: oneshot::Sender<Answer>,
 }
 
@@ -75,6 +81,8 @@ pub struct Collector {
     store: Arc<OnceLock<Result<Arc<Exposures>, String>>>,
     queue: mpsc::Sender<Waiting>,
     rate: Mutex<Rate>,
+    browser_rate: u32,
+    browsers: Mutex<BTreeMap<String, Rate>>,
     requests: Semaphore,
     /// Whether a majority said which period it is.
     ready: watch::Sender<bool>,
@@ -124,6 +132,8 @@ impl Collector {
             store,
             queue,
             rate: Mutex::new(Rate::new(rate)),
+            browser_rate: rate / BROWSER_DIVISOR,
+            browsers: Mutex::default(),
             requests: Semaphore::new(REQUESTS_MAX),
             ready: watch::channel(false).0,
         }
@@ -161,6 +171,22 @@ impl Collector {
         permit.map_err(|_| ExposureError::Busy(Duration::ZERO))
     }
 
+    /// Admits and counts events from the browser tokens of an environment.
+    pub(crate) fn admit_browser(
+        &self,
+        environment: &str,
+        events: usize,
+        now: Duration,
+    ) -> Result<(), ExposureError> {
+        let mut browsers = self.browsers.lock().unwrap_or_else(PoisonError::into_inner);
+        let rate = browsers
+            .entry(environment.into())
+            .or_insert_with(|| Rate::new(self.browser_rate));
+        rate.admit(now).map_err(ExposureError::Busy)?;
+        rate.count(events, now);
+        Ok(())
+    }
+
     /// Waits until this node can take events of clients.
     async fn ready(&self, deadline: Instant) -> Result<(), ExposureError> {
         let mut ready = self.ready.subscribe();
@@ -186,7 +212,7 @@ impl Collector {
     }
 
     /// Has a batch stored, if there is room for it.
-    async fn submit(&self, batch: Batch) -> Answer {
+    async fn submit(&self, batch: Input) -> Answer {
         let (answer, answered) = oneshot::channel();
         let full = |_| ExposureError::Busy(Duration::ZERO);
         self.queue
@@ -196,7 +222,7 @@ impl Collector {
     }
 
     /// The same, as soon as there is room.
-    async fn submit_in_turn(&self, batch: Batch) -> Answer {
+    async fn submit_in_turn(&self, batch: Input) -> Answer {
         let (answer, answered) = oneshot::channel();
         let sent = self.queue.send(Waiting { batch, answer }).await;
         sent.map_err(|_| stopping())?;
@@ -213,17 +239,23 @@ async fn store_all(
 ) {
     while let Some(first) = queue.recv().await {
         let began = Instant::now();
-        let mut len = batch_len(&first.batch);
+        let mut len = first.batch.events.len();
         let (mut batches, mut answers) = (vec![first.batch], vec![first.answer]);
         while len < BATCH_LEN_MAX
             && let Ok(next) = queue.try_recv()
         {
-            len += batch_len(&next.batch);
+            len += next.batch.events.len();
             batches.push(next.batch);
             answers.push(next.answer);
         }
         let (store, now) = (store.clone(), clock.monotonic());
-        let stored = blocking.run(move || store.store(batches, now)).await;
+        let stored = blocking
+            .run(move || {
+                store
+                    .ingest(&mut batches, now)
+                    .map(|said| batches.into_iter().zip(said))
+            })
+            .await;
         match stored.flatten() {
             Ok(said) => {
                 for (answer, said) in answers.into_iter().zip(said) {
@@ -247,11 +279,4 @@ async fn store_all(
 
 fn stopping() -> ExposureError {
     ExposureError::Unusable("this node is stopping".to_owned())
-}
-
-fn batch_len(batch: &Batch) -> usize {
-    match batch {
-        Batch::New(events) | Batch::Again(events, _) => events.len(),
-        Batch::Held(events) | Batch::Copied { events, .. } => events.len(),
-    }
 }

@@ -13,19 +13,22 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use pennon_raft_store::codec;
-use pennon_raft_store::exposures::{Batch, Dated, Exposure, Exposures, Place, Stored};
+use pennon_raft_store::exposures::{Batch, Dated, Event, Exposures, Input, Offer, Place, Stored};
+use pennon_raft_store::level::EXPERIMENTS;
 use pennon_raft_store::raft::{Blocking, Member, MemberStatus, Raft};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::quorum::is_majority;
+use super::retention::Retention;
 use super::{Collector, ExposureError};
 use crate::clock::Clock;
 use crate::peer::PeerClient;
 use crate::peer::messages::{
     FORMAT, Held, HoldCall, Missed, MissedCall, OldCounts, decoded, encoded,
 };
+use crate::store::read_index::Confirm;
 
 /// Between two looks at what others took.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -46,60 +49,123 @@ pub(crate) struct Sharing {
     pub(crate) node: u64,
     pub(crate) raft: Raft,
     pub(crate) peers: PeerClient,
+    pub(crate) confirm: Confirm,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) blocking: Blocking,
     pub(crate) exposures: Collector,
 }
 
 impl Sharing {
+    /// The store, isolated as soon as the cluster's feature level allows it.
+    pub(crate) fn store(&self) -> Result<Arc<Exposures>, ExposureError> {
+        let store = self.exposures.store()?;
+        if self.raft.view().level() >= EXPERIMENTS {
+            store.isolate();
+        }
+        Ok(store)
+    }
+
+    /// The time of day, for the times of events.
+    pub(crate) fn time_ms(&self) -> u64 {
+        self.clock.unix_ms()
+    }
+
+    /// The voters, on which cursors keep a place.
+    pub(crate) fn voters(&self) -> Vec<u64> {
+        let members = self.raft.status().members.into_iter();
+        members
+            .filter(|member| member.vote.counts())
+            .map(|member| member.id)
+            .collect()
+    }
+
+    /// Runs blocking work on the store; `None` while it is unusable.
+    pub(crate) async fn with_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Exposures) -> Option<T> + Send + 'static,
+    ) -> Option<T> {
+        let store = self.store().ok()?;
+        self.blocking.run(move || work(&store)).await.ok()?
+    }
+
     /// Takes exposures of a client: stores them here, then at the other voters, and returns when a majority holds
     /// them. What it says of each is in their order. `tried`: for how long the client has been sending them, if this is
     /// not the first time.
     pub(crate) async fn take_exposures(
         &self,
-        events: Vec<Exposure>,
+        events: Vec<Event>,
         tried: Option<Duration>,
         within: Duration,
     ) -> Result<Vec<Stored>, ExposureError> {
         let deadline = Instant::now() + within;
         self.exposures.ready(deadline).await?;
-        let is_too_young = |tried| {
-            let store = self.exposures.store();
-            store.is_ok_and(|store| store.is_too_young(tried, self.clock.monotonic()))
-        };
-        if tried.is_some_and(is_too_young) {
+        let store = self.store()?;
+        if tried.is_some_and(|tried| store.is_too_young(tried, self.clock.monotonic())) {
             return Err(ExposureError::NoMajority);
         }
-        let events = Arc::new(events);
-        let batch = match tried {
-            None => Batch::New(events.clone()),
-            Some(tried) => Batch::Again(events.clone(), tried),
+        let first_sent_ms = self
+            .time_ms()
+            .saturating_sub(tried.unwrap_or_default().as_millis() as u64)
+            .max(1);
+        let events = events.into_iter().map(|event| match event.time_ms {
+            0 => (
+                None,
+                Event {
+                    time_ms: first_sent_ms,
+                    ..event
+                },
+            ),
+            _ => (None, event),
+        });
+        let batch = Input {
+            events: events.collect(),
+            tried,
+            copied: None,
         };
         let taken = timeout_at(deadline, self.exposures.submit(batch)).await;
-        let said = taken.unwrap_or(Err(ExposureError::NoMajority))?;
-        let (cluster, periods) = (self.raft.cluster(), said.clone());
-        let call = self.blocking.run(move || {
-            let held = events.iter().zip(periods);
-            let held = held.filter_map(|(event, said)| {
-                let (period, event) = (said.period()?, event.clone());
-                Some(Dated { period, event })
-            });
-            let events = held.collect();
-            HoldCall { cluster, events }
-        });
-        let call = call
-            .await
-            .map_err(|why| ExposureError::Unusable(why.to_string()))?;
-        if !call.events.is_empty() {
-            let call = encoded(self.blocking, call).await;
-            self.share(call.map_err(ExposureError::Unusable)?, deadline)
-                .await?;
+        let (Input { mut events, .. }, said) = taken.unwrap_or(Err(ExposureError::NoMajority))?;
+        events.retain(|(period, _)| period.is_some());
+        if events.is_empty() {
+            return Ok(said);
         }
+        let cluster = self.raft.cluster();
+        let (path, call) = match store.is_isolated() {
+            true => (
+                "events-hold",
+                encoded(self.blocking, (cluster, events)).await,
+            ),
+            false => {
+                let dated = events.into_iter().filter_map(|(period, event)| {
+                    Some(Dated {
+                        period: period?,
+                        event: event.to_exposure()?,
+                    })
+                });
+                (
+                    "exposures-hold",
+                    encoded(
+                        self.blocking,
+                        HoldCall {
+                            cluster,
+                            events: dated.collect(),
+                        },
+                    )
+                    .await,
+                )
+            }
+        };
+        self.share(path, call.map_err(ExposureError::Unusable)?, deadline)
+            .await?;
         Ok(said)
     }
 
     /// Has the other voters hold events, and waits until a majority does. (I10)
-    async fn share(&self, call: Bytes, deadline: Instant) -> Result<(), ExposureError> {
+    async fn share(
+        &self,
+        path: &'static str,
+        call: Bytes,
+        deadline: Instant,
+    ) -> Result<(), ExposureError> {
         let mut holders = BTreeSet::from([self.node]);
         let mut asked = FuturesUnordered::new();
         for voter in self.raft.status().members {
@@ -108,7 +174,7 @@ impl Sharing {
                 // Goes on when enough others have answered: what it stores need not be copied later.
                 let answer = tokio::spawn(async move {
                     let to = &voter.member;
-                    let answer = peers.about_exposures(to, "exposures-hold", call, deadline);
+                    let answer = peers.about_exposures(to, path, call, deadline);
                     codec::decode::<Held>(FORMAT, &answer.await.ok()?).ok()
                 });
                 asked.push(async move { (voter.id, answer.await.ok().flatten()) });
@@ -125,9 +191,22 @@ impl Sharing {
     }
 
     /// Holds events that another node took.
-    pub(crate) async fn hold_exposures(&self, events: Vec<Dated>) -> Held {
-        match self.exposures.submit(Batch::Held(events)).await {
-            Ok(said) if said.iter().all(|said| said.period().is_some()) => Held::All,
+    pub(crate) async fn hold_events(&self, events: Vec<(Option<u64>, Event)>) -> Held {
+        let Ok(store) = self.exposures.store() else {
+            return Held::Not;
+        };
+        // The sender may have applied the new feature level before this node.
+        store.isolate();
+        self.hold(Input {
+            events,
+            ..Input::default()
+        })
+        .await
+    }
+
+    pub(crate) async fn hold(&self, batch: Input) -> Held {
+        match self.exposures.submit(batch).await {
+            Ok((_, said)) if said.iter().all(|said| said.period().is_some()) => Held::All,
             Err(ExposureError::Busy(_)) => Held::Busy,
             Ok(_) | Err(_) => Held::Not,
         }
@@ -139,7 +218,8 @@ impl Sharing {
         let read = self.blocking.run(move || {
             let page = store.page(from, None, PAGE_LEN).ok()?;
             let events = page.events.into_iter().map(|(_, dated)| dated);
-            Some(Missed {
+            // This message cannot carry outcomes. The caller is about to reach the new feature level too.
+            (!store.is_isolated()).then(|| Missed {
                 newest: store.newest(),
                 has_forgotten: page.has_forgotten,
                 events: events.collect(),
@@ -152,8 +232,8 @@ impl Sharing {
 
     /// The counts of what this node does not hold any more; none while it cannot tell.
     pub(crate) async fn old_exposures(&self) -> Option<OldCounts> {
-        let store = self.exposures.store().ok()?;
-        self.blocking.run(move || store.old_counts()).await.ok()
+        self.with_store(|store| Some(store.old_counts()).filter(|_| !store.is_isolated()))
+            .await
     }
 
     /// Asks a member about exposures; `None` without an answer, and when it cannot tell.
@@ -170,7 +250,74 @@ impl Sharing {
             .ok()?
     }
 
-    /// Copies from a member what it took since this was done last; `None` when it did not answer or nothing can be
+    /// Copies from a member, up to `end` in its store, which the first response sets. Returns whether that was
+    /// reached; `None` if the member or this store failed.
+    async fn sync_with(&self, member: &MemberStatus, end: &mut Option<u64>) -> Option<bool> {
+        let (store, to, cluster) = (self.store().ok()?, &member.member, self.raft.cluster());
+        if !store.is_isolated() {
+            return self.copy_from(&store, member).await.map(|()| true);
+        }
+        for page in 0..PAGES_MAX {
+            let from = store.reader(member.id);
+            let offer: Offer = self
+                .ask_exposures(to, "events-offer", (cluster, from, page > 0))
+                .await?;
+            let mut evicted = Vec::new();
+            for environment in store.lacks_counts(&offer) {
+                evicted.push(
+                    self.ask_exposures(to, "events-evicted", (cluster, environment))
+                        .await?,
+                );
+            }
+            let (end, now) = (*end.get_or_insert(offer.end), self.clock.monotonic());
+            let (next, events) = self
+                .with_store(move |store| {
+                    Some((store.accept(&offer, evicted, now).ok()?, offer.events))
+                })
+                .await?;
+            if next != from {
+                self.exposures
+                    .submit_in_turn(Input {
+                        events,
+                        tried: None,
+                        copied: Some((member.id, next)),
+                    })
+                    .await
+                    .ok()?;
+            }
+            if next.at >= end {
+                return Some(true);
+            }
+        }
+        Some(false)
+    }
+
+    /// Copies from a majority of the voters, so that this node has every event accepted before the call. Returns
+    /// whether that succeeded in time.
+    pub(crate) async fn catch_up(&self, within: Duration) -> bool {
+        let (members, deadline) = (self.raft.status().members, Instant::now() + within);
+        let others = members
+            .iter()
+            .filter(|member| member.id != self.node && member.vote.counts());
+        let mut copying = FuturesUnordered::new();
+        for member in others {
+            copying.push(async move {
+                let mut end = None;
+                while !self.sync_with(member, &mut end).await? {}
+                Some(member.id)
+            });
+        }
+        let mut heard = BTreeSet::from([self.node]);
+        while !is_majority(&members, &heard) {
+            match timeout_at(deadline, copying.next()).await {
+                Ok(Some(member)) => heard.extend(member),
+                _ => return false,
+            }
+        }
+        true
+    }
+
+    /// Below feature level 4: copies from a member what it took since this was done last; `None` when it did not answer or nothing can be
     /// stored here.
     async fn copy_from(&self, store: &Arc<Exposures>, member: &MemberStatus) -> Option<()> {
         let (to, cluster) = (&member.member, self.raft.cluster());
@@ -192,7 +339,7 @@ impl Sharing {
             if missed.next != from {
                 let (node, next, events) = (member.id, missed.next, missed.events);
                 let batch = Batch::Copied { node, next, events };
-                self.exposures.submit_in_turn(batch).await.ok()?;
+                self.exposures.submit_in_turn(batch.into()).await.ok()?;
             }
             if !missed.more {
                 break;
@@ -206,12 +353,13 @@ impl Sharing {
 /// voters.
 pub(crate) async fn copy(sharing: Weak<Sharing>) {
     let (mut heard, mut pause) = (BTreeSet::new(), PAUSE_FIRST);
+    let mut retention = Retention::default();
     loop {
         let Some(here) = sharing.upgrade() else {
             return;
         };
         let members = here.raft.status().members;
-        if let Ok(store) = here.exposures.store() {
+        if here.store().is_ok() {
             let votes = |id| {
                 let mut members = members.iter();
                 members.any(|member| member.id == id && member.vote.counts())
@@ -219,11 +367,24 @@ pub(crate) async fn copy(sharing: Weak<Sharing>) {
             let others = members.iter().filter(|member| {
                 member.id != here.node && (votes(here.node) || member.vote.counts())
             });
-            let copied = others
-                .map(|member| async { here.copy_from(&store, member).await.map(|()| member.id) });
-            heard.extend(join_all(copied).await.into_iter().flatten());
+            let copied = others.map(|member| async {
+                Some((member.id, here.sync_with(member, &mut None).await?))
+            });
+            for (member, is_complete) in join_all(copied).await.into_iter().flatten() {
+                heard.insert(member);
+                if !is_complete {
+                    pause = PAUSE_FIRST;
+                }
+            }
             heard.insert(here.node);
-            if is_majority(&members, &heard) {
+            // Before the first ReadIndex, the replicated budgets may be missing, and the default could evict too much.
+            let knows_budgets = here.confirm.fresh_at().is_some();
+            if knows_budgets {
+                retention.apply(&here).await;
+            } else {
+                pause = PAUSE_FIRST;
+            }
+            if knows_budgets && is_majority(&members, &heard) {
                 here.exposures.set_ready();
             }
         }

@@ -9,17 +9,6 @@ use crate::auth::AdminTokens;
 use crate::core::Core;
 use crate::metrics::Metrics;
 
-/// A struct expression for a `#[non_exhaustive]` API type. Omitted fields have their defaults.
-macro_rules! build {
-    ($($path:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
-        let mut built = $($path)::+::default();
-        $(built.$field = build!(@value $field $($value)?);)*
-        built
-    }};
-    (@value $field:ident) => { $field };
-    (@value $field:ident $value:expr) => { $value };
-}
-
 mod framework;
 mod handlers;
 mod openapi;

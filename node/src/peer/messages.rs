@@ -11,7 +11,7 @@ use bytes::Bytes;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{ClusterId, Outcome};
-use pennon_raft_store::exposures::{Counted, Dated, Place};
+use pennon_raft_store::exposures::{Counted, Dated, Event, Place};
 use pennon_raft_store::plan::ChangeRequest;
 use pennon_raft_store::raft::{Blocking, Member, MemberChange};
 use serde::de::DeserializeOwned;
@@ -319,6 +319,12 @@ pub(crate) struct Missed {
 
 /// The newest period and the counts of those that are not held any more.
 pub(crate) type OldCounts = (u64, Vec<(Counted, u64)>);
+
+/// From feature level 4, in place of [`HoldCall`]: events with their periods.
+pub(crate) type HoldEventsCall = (ClusterId, Vec<(Option<u64>, Event)>);
+
+/// From feature level 4, in place of [`MissedCall`]: the place, and whether to include events.
+pub(crate) type OfferCall = (ClusterId, Place, bool);
 
 /// Encodes a large message off the async threads, so that it does not delay other requests.
 pub(crate) async fn encoded<T: Serialize + Send + 'static>(

@@ -28,10 +28,13 @@ use crate::cluster::membership::{self, Membership};
 use crate::cluster::upgrade;
 use crate::core::Core;
 use crate::exposures::Collector;
+use crate::exposures::recorder::Recorder;
+use crate::exposures::retention::{DAY, DAYS_DEFAULT};
 use crate::exposures::sharing::{self, Sharing};
 use crate::http::{AllowedHosts, App};
 use crate::net::Connect;
 use crate::peer::{Greeter, PeerClient};
+use crate::sinks::{Sink, Sinks};
 use crate::store::read_index::Confirm;
 use crate::store::replica::Replica;
 use crate::store::space::SpaceWatch;
@@ -104,6 +107,15 @@ impl Node {
         surroundings: Surroundings,
         allowed_hosts: Vec<String>,
     ) -> Result<Self, NodeError> {
+        Self::start_with_sinks(options, surroundings, allowed_hosts, Vec::new()).await
+    }
+
+    pub(crate) async fn start_with_sinks(
+        options: NodeOptions,
+        surroundings: Surroundings,
+        allowed_hosts: Vec<String>,
+        sinks: Vec<Sink>,
+    ) -> Result<Self, NodeError> {
         let Surroundings {
             storage,
             clock,
@@ -138,6 +150,7 @@ impl Node {
             starting: Arc::default(),
             core_ready: watch::channel(false).0,
             drain: options.drain,
+            sinks: sinks.into(),
             options,
             member,
             store,
@@ -219,6 +232,15 @@ impl Node {
         if tokio::time::timeout(shared.drain, all).await.is_err() {
             tracing::warn!("aborted requests that did not finish within the shutdown grace period");
         }
+        if let Some(core) = shared.app.core()
+            && tokio::time::timeout(HAND_OVER_MAX, core.recorder.flush())
+                .await
+                .is_err()
+        {
+            tracing::warn!(
+                "some exposures of evaluations on this node could not be replicated before it stopped"
+            );
+        }
         shared.stop.cancel();
         if let Err(why) = forming.await
             && why.is_panic()
@@ -239,6 +261,7 @@ struct Shared {
     store: Store,
     identity: Mutex<Identity>,
     greeter: Greeter,
+    sinks: Arc<[Sink]>,
     raft: OnceLock<Raft>,
     /// Held while Raft is being started, which an invitation and the node itself may both want.
     starting: Arc<tokio::sync::Mutex<()>>,
@@ -403,6 +426,16 @@ impl Shared {
                 () = stop.cancelled() => {}
             }
         });
+        tokio::spawn(
+            self.stop
+                .clone()
+                .run_until_cancelled_owned(core.recorder.clone().run()),
+        );
+        tokio::spawn(
+            self.stop
+                .clone()
+                .run_until_cancelled_owned(core.sinks.clone().run()),
+        );
         self.app.set_core(Arc::new(core));
         self.core_ready.send_replace(true);
         Ok(())
@@ -426,6 +459,15 @@ impl Shared {
             confirm: confirm.clone(),
             clock: clock(),
         };
+        let sharing = Arc::new(Sharing {
+            node,
+            raft: raft.clone(),
+            peers: peers.clone(),
+            confirm: confirm.clone(),
+            clock: clock(),
+            blocking,
+            exposures,
+        });
         Core {
             name: self.options.name.clone(),
             tracker: Arc::new(Tracker {
@@ -441,14 +483,10 @@ impl Shared {
                 confirm,
                 clock: clock(),
             }),
-            sharing: Arc::new(Sharing {
-                node,
-                raft: raft.clone(),
-                peers: peers.clone(),
-                clock: clock(),
-                blocking,
-                exposures,
-            }),
+            recorder: Arc::new(Recorder::new(sharing.clone(), self.seed)),
+            sinks: Arc::new(Sinks::new(sharing.clone(), self.sinks.clone())),
+            summing: Arc::default(),
+            sharing,
             failover: Arc::new(failover),
             raft: raft.clone(),
             replica,
@@ -469,7 +507,7 @@ impl Shared {
             events_max: self.options.exposures_held,
             space: Space::new(self.store.disk.clone(), self.options.min_free),
             run: self.seed,
-            ..ExposureOptions::default()
+            held_min: DAY * DAYS_DEFAULT,
         };
         let disk = self.store.disk.clone();
         let now = self.clock.monotonic();

@@ -16,6 +16,13 @@ impl Source for Arc<App> {
                 replica: core.replica.clone(),
                 space: core.space.report(),
                 streams: core.hub().streams(),
+                events: core.exposures().store().map_or(Vec::new(), |store| {
+                    core.view()
+                        .environments()
+                        .map(|key| (key.to_string(), core.event_status(&store, key.as_str())))
+                        .collect()
+                }),
+                dropped_exposures: core.recorder.dropped(),
                 has_health_error: core.complaint().is_some(),
             }),
         }

@@ -306,7 +306,7 @@ impl Task {
 
     async fn batch(&mut self, view: View) {
         let shortage = self.space.shortage();
-        let mut draft = Draft::on(&view);
+        let mut draft = Draft::on(&view).at(self.clock.unix_ms());
         let mut items: Vec<Item> = Vec::new();
         let mut decided: Vec<(Waiting, Outcome)> = Vec::new();
         let mut bytes = 0;

@@ -313,7 +313,7 @@ async fn a_browser_sees_values_and_nobody_learns_of_flags_elsewhere() {
         );
         assert!(values.contains("\"value\":"), "{values}");
     }
-    for path in ["explain/a", "receipts", "exposures"] {
+    for path in ["explain/a", "receipts"] {
         let refused = browser
             .post(&format!("/v1/environments/prod/{path}"), user.clone())
             .await;

@@ -11,18 +11,24 @@
 //! older period, and who hears of that puts it there ([`Book::split`]): otherwise one node would have folded it
 //! while another one still holds it, and who takes over from both would count it twice.
 //!
+//! Each environment has a partition. In an *isolated* store each partition has its own periods, so one environment
+//! cannot evict another's events. Until then all partitions advance together, as nodes below feature level 4 expect.
+//!
 //! What must hold: an id is in one period at most; a count is what was folded plus what is held; an event of
 //! a period below the floor is never taken, because it may have been counted.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound::{Included, Unbounded};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::Place;
+use super::event::{Event, IdHash, Stamp};
+use super::partition::{Extent, Head, Partition, counted, tally_key};
 use super::records::Chunk;
-use super::{Exposure, Place};
 
 /// Periods held. One is under way, so that events are held for seven at least.
 pub const PERIODS: u64 = 8;
@@ -52,15 +58,6 @@ pub struct Counted {
 }
 
 impl Counted {
-    fn of(event: &Exposure) -> Self {
-        Self {
-            environment: event.environment.clone(),
-            flag: event.flag.clone(),
-            variant: event.variant.clone(),
-            experiment: event.experiment.clone(),
-        }
-    }
-
     /// A number that no other one has.
     pub(super) fn hash(&self) -> u128 {
         let experiment = self.experiment.as_deref();
@@ -97,69 +94,60 @@ impl Stored {
     }
 }
 
-#[derive(Debug, Default)]
-struct Period {
-    /// Hashes of ids; looked up, never gone through.
-    ids: HashSet<u128>,
-    /// The first numbers of its chunks.
-    chunks: Vec<u64>,
-    /// The number after its last event.
-    end: u64,
-    /// When its first event came, in the time that the store was open.
-    since_ms: u64,
+/// How many events of an environment are retained, and for how long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Budget {
+    /// The maximum number of events.
+    pub events: u64,
+    /// The age, in uptime, from which events are evicted.
+    pub age: Duration,
 }
 
-#[derive(Debug, Default)]
-struct Tally {
-    /// Of periods below the floor.
-    old: u64,
-    /// By period.
-    held: BTreeMap<u64, u64>,
+impl Budget {
+    fn period_ms(self) -> u64 {
+        u64::try_from(self.age.as_millis() / u128::from(PERIODS - 1)).unwrap_or(u64::MAX)
+    }
 }
+
+/// Events by environment and id, with the period that each belongs to.
+type Redated = HashMap<(SmolStr, IdHash), u64>;
 
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Book {
-    period_len_max: usize,
-    period_ms: u64,
+    default_budget: Budget,
+    pub(super) budgets: BTreeMap<SmolStr, Budget>,
+    pub(super) is_isolated: bool,
+    /// The newest period that all partitions share.
     newest: u64,
     /// The number of the next event.
     next: u64,
-    periods: BTreeMap<u64, Period>,
-    tallies: BTreeMap<Counted, Tally>,
-    /// How many of them each environment has.
-    counted_in: HashMap<Box<str>, usize>,
+    pub(super) partitions: BTreeMap<SmolStr, Partition>,
     /// Events below this number may be forgotten; none from it on is.
     kept_from: u64,
     /// How far the stores of others were read.
-    readers: BTreeMap<u64, Place>,
+    pub(super) readers: BTreeMap<u64, Place>,
     /// Events that are to be written.
-    entered: BTreeMap<u64, Vec<Exposure>>,
+    entered: BTreeMap<u64, Vec<Event>>,
     /// Events that were written in another period than the one they belong to: in which, and to which.
-    redated: HashMap<u128, (u64, u64)>,
-    /// Tallies whose old part is to be written.
-    folded: BTreeSet<Counted>,
+    redated: HashMap<(SmolStr, IdHash), (u64, u64)>,
     /// Chunks that are to be removed.
     forgotten: Vec<u64>,
 }
 
 impl Book {
-    pub(super) fn new(events_max: u64, held_min: Duration) -> Self {
-        let part = usize::try_from(events_max / PERIODS).unwrap_or(usize::MAX);
-        let period_ms = held_min.as_millis() / u128::from(PERIODS - 1);
+    pub(super) fn new(events: u64, age: Duration) -> Self {
         Self {
-            period_len_max: part.max(1),
-            period_ms: u64::try_from(period_ms).unwrap_or(u64::MAX),
+            default_budget: Budget { events, age },
+            budgets: BTreeMap::new(),
+            is_isolated: false,
             newest: 0,
             next: 0,
-            periods: BTreeMap::new(),
-            tallies: BTreeMap::new(),
-            counted_in: HashMap::new(),
+            partitions: BTreeMap::new(),
             kept_from: 0,
             readers: BTreeMap::new(),
             entered: BTreeMap::new(),
             redated: HashMap::new(),
-            folded: BTreeSet::new(),
             forgotten: Vec::new(),
         }
     }
@@ -168,18 +156,55 @@ impl Book {
         self.next
     }
 
-    /// The oldest period that is held.
-    pub(super) fn floor(&self) -> u64 {
-        floor(self.newest)
+    /// The oldest period that is held of an environment.
+    pub(super) fn floor(&self, environment: &str) -> u64 {
+        self.partitions
+            .get(environment)
+            .map_or(floor(self.newest), Partition::floor)
+    }
+
+    pub(super) fn budget(&self, environment: &str) -> Budget {
+        *self
+            .budgets
+            .get(environment)
+            .unwrap_or(&self.default_budget)
+    }
+
+    pub(super) fn partition(&mut self, environment: &str) -> &mut Partition {
+        self.partitions
+            .entry(environment.into())
+            .or_insert_with(|| Partition {
+                head: Head {
+                    newest: self.newest,
+                    kept_from: self.kept_from,
+                    ..Head::default()
+                },
+                ..Partition::default()
+            })
+    }
+
+    /// The partitions that share their periods with an environment; all, if none is named.
+    fn sharing<'a>(
+        &'a self,
+        environment: Option<&str>,
+    ) -> impl Iterator<Item = &'a Partition> + use<'a> {
+        let bound = environment
+            .filter(|_| self.is_isolated)
+            .map_or(Unbounded, Included);
+        self.partitions
+            .range::<str, _>((bound, bound))
+            .map(|(_, partition)| partition)
     }
 
     /// Whether what others have forgotten, whose newest period this is, was never here: the store is new, or was closed
     /// while it came and went. (I10)
-    pub(super) fn has_missed(&self, newest: u64) -> bool {
+    pub(super) fn has_missed(&self, environment: Option<&str>, newest: u64) -> bool {
         let theirs = floor(newest);
-        let was_held = || self.periods.range(..theirs).next().is_some();
-        let was_counted = || self.tallies.values().any(|tally| tally.old > 0);
-        theirs > self.newest || theirs > 0 && !was_held() && !was_counted()
+        let ours = self.sharing(environment).map(|one| one.head.newest).max();
+        let was_here =
+            |one: &Partition| one.evicted > 0 || one.periods.range(..theirs).next().is_some();
+        theirs > ours.unwrap_or(self.newest)
+            || theirs > 0 && !self.sharing(environment).any(was_here)
     }
 
     pub(super) fn newest(&self) -> u64 {
@@ -191,168 +216,250 @@ impl Book {
         self.kept_from
     }
 
+    /// The time with which an event is held.
+    pub(super) fn time_of(&self, event: &Event) -> Option<u64> {
+        let (_, stamp) = self
+            .partitions
+            .get(&event.environment)?
+            .find(&event.id_hash())?;
+        Some(stamp.time_ms())
+    }
+
     /// Takes an event, unless its id is held. Without a period it is a client's and gets one. (I10)
-    pub(super) fn enter(&mut self, event: Exposure, period: Option<u64>, ran_ms: u64) -> Stored {
-        let id = id_of(&event);
-        let mut periods = self.periods.iter().rev();
-        if let Some((&held, _)) = periods.find(|(_, period)| period.ids.contains(&id)) {
-            let older = period.filter(|period| (self.floor()..held).contains(period));
-            if let Some(older) = older {
-                self.redate(id, Counted::of(&event), [held, older], ran_ms);
+    pub(super) fn enter(&mut self, event: &Event, period: Option<u64>, ran_ms: u64) -> Stored {
+        let (id, environment) = (event.id_hash(), &event.environment);
+        let partition = self.partition(environment);
+        let period = match (partition.find(&id), period) {
+            (Some((held, _)), None) => return Stored::Held(held),
+            (Some(held), Some(period)) => {
+                return Stored::Held(self.reconcile(event, held, period, ran_ms));
             }
-            return Stored::Held(older.unwrap_or(held));
-        }
-        let counted = Counted::of(&event);
-        let period = match period {
-            Some(period) if period < self.floor() => return Stored::Late,
-            Some(period) => period,
-            None if !self.has_room_for(&counted) => return Stored::Uncounted,
-            None => self.period_now(ran_ms),
+            // A correction follows its original, so that was evicted.
+            (None, Some(period)) if period < partition.floor() || event.corrects.is_some() => {
+                return Stored::Late;
+            }
+            (None, Some(period)) => period,
+            (None, None) => match self.has_room_for(event) {
+                true => self.period_now(environment, ran_ms),
+                false => return Stored::Uncounted,
+            },
         };
-        self.rise(period);
-        self.hold(period, id, ran_ms);
-        self.count(counted, period);
-        self.entered.entry(period).or_default().push(event);
+        match self.is_isolated {
+            true => self.rise_one(environment, period, ran_ms),
+            false => self.rise(period),
+        }
+        let partition = self.partition(environment);
+        partition.hold(period, id, event.stamp(), ran_ms);
+        partition.count(tally_key(event), period);
+        self.entered.entry(period).or_default().push(event.clone());
         Stored::New(period)
+    }
+
+    /// Gives a held event the older period and the earlier time of another node's copy. Returns its period.
+    fn reconcile(
+        &mut self,
+        copy: &Event,
+        (mut held, stamp): (u64, Stamp),
+        period: u64,
+        ran_ms: u64,
+    ) -> u64 {
+        if (self.floor(&copy.environment)..held).contains(&period) {
+            self.redate(copy, stamp, [held, period], ran_ms);
+            held = period;
+        }
+        if self.is_isolated && copy.stamp().is_earlier_copy_of(stamp) {
+            self.partition(&copy.environment)
+                .hold(held, copy.id_hash(), copy.stamp(), ran_ms);
+            let corrects = Some(stamp.time_ms());
+            self.entered.entry(held).or_default().push(Event {
+                corrects,
+                ..copy.clone()
+            });
+        }
+        held
     }
 
     /// Takes an event of a client that may have sent it before, first when the store had been open for `first_ms`: it
     /// may have been counted and forgotten since, here or elsewhere. (I10)
-    pub(super) fn enter_again(&mut self, event: Exposure, first_ms: u64, ran_ms: u64) -> Stored {
-        let floor = self.floor();
+    pub(super) fn enter_again(&mut self, event: &Event, first_ms: u64, ran_ms: u64) -> Stored {
+        let floor = self.floor(&event.environment);
+        let sharing = || self.sharing(Some(&event.environment));
+        let is_complete = floor == 0 || self.is_isolated && sharing().all(|one| one.evicted == 0);
         // Events got the period that was the newest on their node, and that may have been behind by one.
         let is_held = || {
-            let mut held = self.periods.range(floor + 1..);
-            held.next()
-                .is_some_and(|(_, then)| then.since_ms <= first_ms)
+            let starts = sharing().filter_map(|one| one.head.starts.range(floor + 1..).next());
+            starts
+                .min()
+                .is_some_and(|(_, since_ms)| *since_ms <= first_ms)
         };
-        let id = id_of(&event);
-        let is_known = || self.periods.values().any(|held| held.ids.contains(&id));
-        match floor == 0 || is_held() || is_known() {
+        match is_complete || is_held() || self.time_of(event).is_some() {
             true => self.enter(event, None, ran_ms),
             false => Stored::Late,
         }
     }
 
-    fn has_room_for(&self, counted: &Counted) -> bool {
-        let here = self.counted_in.get(&counted.environment);
-        let is_full =
-            self.tallies.len() >= COUNTED_MAX || here.is_some_and(|n| *n >= COUNTED_HERE_MAX);
-        !is_full || self.tallies.contains_key(counted)
-    }
-
-    fn tally(&mut self, counted: Counted) -> &mut Tally {
-        match self.tallies.entry(counted) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                let environment = new.key().environment.clone();
-                *self.counted_in.entry(environment).or_default() += 1;
-                new.insert(Tally::default())
-            }
-        }
+    fn has_room_for(&self, event: &Event) -> bool {
+        let all = || {
+            self.partitions
+                .values()
+                .map(|one| one.tallies.len())
+                .sum::<usize>()
+        };
+        self.partitions.get(&event.environment).is_none_or(|here| {
+            here.tallies.contains_key(&tally_key(event))
+                || here.tallies.len() < COUNTED_HERE_MAX && all() < COUNTED_MAX
+        })
     }
 
     /// Puts an event into the older period in which another node took it. (I10)
-    fn redate(&mut self, id: u128, counted: Counted, [from, to]: [u64; 2], ran_ms: u64) {
-        if let Some(held) = self.periods.get_mut(&from) {
+    fn redate(&mut self, event: &Event, stamp: Stamp, [from, to]: [u64; 2], ran_ms: u64) {
+        let (id, key) = (event.id_hash(), tally_key(event));
+        let partition = self.partition(&event.environment);
+        if let Some(held) = partition.periods.get_mut(&from) {
             held.ids.remove(&id);
         }
-        let tally = self.tallies.get_mut(&counted);
+        let tally = partition.tallies.get_mut(&key);
         let count = tally.and_then(|tally| tally.held.get_mut(&from));
         // A client may have used one id twice, and the other one, of another variant, is what is counted.
         if let Some(count) = count.filter(|count| **count > 0) {
             *count -= 1;
-            self.count(counted, to);
+            partition.count(key, to);
         }
-        self.hold(to, id, ran_ms);
+        partition.hold(to, id, stamp, ran_ms);
+        let key = (event.environment.clone(), id);
         let mut entered = self.entered.get_mut(&from).into_iter().flatten();
-        match entered.position(|event| id_of(event) == id) {
+        match entered.position(|other| original(other).as_ref() == Some(&key)) {
             Some(at) => {
                 let event = self.entered.entry(from).or_default().remove(at);
                 self.entered.entry(to).or_default().push(event);
             }
-            None => self.redated.entry(id).or_insert((from, to)).1 = to,
+            None => self.redated.entry(key).or_insert((from, to)).1 = to,
         }
-    }
-
-    fn hold(&mut self, period: u64, id: u128, ran_ms: u64) {
-        let held = self.periods.entry(period).or_insert_with(|| Period {
-            since_ms: ran_ms,
-            ..Period::default()
-        });
-        held.ids.insert(id);
-    }
-
-    fn count(&mut self, counted: Counted, period: u64) {
-        *self.tally(counted).held.entry(period).or_default() += 1;
     }
 
     /// The period of an event that comes now: the newest one, unless that is full or has lasted long enough.
-    fn period_now(&self, ran_ms: u64) -> u64 {
-        let over = self.periods.get(&self.newest).is_some_and(|newest| {
-            newest.ids.len() >= self.period_len_max
-                || ran_ms.saturating_sub(newest.since_ms) >= self.period_ms
-        });
-        self.newest + u64::from(over)
+    fn period_now(&self, environment: &str, ran_ms: u64) -> u64 {
+        let (mut newest, mut len, mut lasted_ms) = (self.newest, 0, None);
+        for one in self.sharing(Some(environment)) {
+            newest = one.head.newest;
+            len += one
+                .periods
+                .get(&newest)
+                .map_or(0, |period| period.ids.len() as u64);
+            lasted_ms = lasted_ms.max(
+                one.head
+                    .starts
+                    .get(&newest)
+                    .map(|since| ran_ms.saturating_sub(*since)),
+            );
+        }
+        let budget = self.budget(environment);
+        newest
+            + u64::from(
+                len >= (budget.events / PERIODS).max(1) || lasted_ms >= Some(budget.period_ms()),
+            )
     }
 
-    /// Hears of a period. What falls below the floor is folded into one number.
-    fn rise(&mut self, newest: u64) {
-        if newest <= self.newest {
-            return;
-        }
-        self.newest = newest;
-        let floor = self.floor();
-        let held = self.periods.split_off(&floor);
-        for old in std::mem::replace(&mut self.periods, held).into_values() {
-            self.kept_from = self.kept_from.max(old.end);
-            self.forgotten.extend(old.chunks);
-        }
-        self.entered = self.entered.split_off(&floor);
-        for (counted, tally) in &mut self.tallies {
-            let held = tally.held.split_off(&floor);
-            let old = std::mem::replace(&mut tally.held, held);
-            if !old.is_empty() {
-                tally.old += old.into_values().sum::<u64>();
-                self.folded.insert(counted.clone());
+    /// Ends the periods that have lasted long enough, so that an idle environment's events expire too.
+    pub(super) fn expire(&mut self, ran_ms: u64) {
+        let used = self
+            .partitions
+            .iter()
+            .filter(|(_, one)| !one.periods.is_empty());
+        for environment in used.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            let period_ms = self.budget(&environment).period_ms();
+            let head = &mut self.partition(&environment).head;
+            let (newest, since) = (
+                head.newest,
+                *head.starts.entry(head.newest).or_insert(ran_ms),
+            );
+            if ran_ms.saturating_sub(since) >= period_ms {
+                self.rise_one(&environment, newest + 1, ran_ms);
             }
         }
     }
 
+    /// Hears of a period of all environments. What falls below the floor is folded into one number.
+    pub(super) fn rise(&mut self, newest: u64) {
+        if newest > self.newest {
+            self.newest = newest;
+            let evicted = self
+                .partitions
+                .values_mut()
+                .flat_map(|one| one.rise(newest))
+                .collect();
+            self.forget(evicted);
+        }
+    }
+
+    /// The same for one environment.
+    pub(super) fn rise_one(&mut self, environment: &str, newest: u64, ran_ms: u64) {
+        let partition = self.partition(environment);
+        if newest > partition.head.newest {
+            partition.head.starts.insert(newest, ran_ms);
+            let evicted = partition.rise(newest);
+            self.forget(evicted);
+        }
+    }
+
+    /// Removes the evicted chunks that no other partition needs, and evicted events that were not written yet.
+    fn forget(&mut self, mut evicted: Vec<u64>) {
+        for (environment, partition) in &mut self.partitions {
+            evicted.retain(|first| !partition.chunks.contains_key(first));
+            self.kept_from = self.kept_from.max(partition.head.kept_from);
+            for (_, events) in self.entered.range_mut(..partition.floor()) {
+                if events
+                    .extract_if(.., |event| event.environment == *environment)
+                    .count()
+                    > 0
+                {
+                    partition.head.missed_before = self.next + 1;
+                }
+            }
+        }
+        self.forgotten.extend(evicted);
+    }
+
     /// Takes over what another node counted in periods that it does not hold any more. Both knew of all events
     /// of a period before they forgot them, or were away; so the greater number is right.
-    pub(super) fn merge(&mut self, newest: u64, counts: Vec<(Counted, u64)>) {
-        self.rise(newest);
+    pub(super) fn merge(&mut self, counts: Vec<(Counted, u64)>) {
+        let next = self.next;
         for (counted, count) in counts {
-            let tally = self.tally(counted.clone());
-            if count > tally.old {
-                tally.old = count;
-                self.folded.insert(counted);
+            let partition = self.partition(&counted.environment);
+            if let Some(key) = partition.raise_old(counted, count) {
+                partition.folded.insert(key);
+                partition.head.missed_before = next + 1;
             }
         }
     }
 
     pub(super) fn counts(&self, environment: &str, flag: Option<&str>) -> Vec<(Counted, u64)> {
-        let from = Counted {
-            environment: environment.into(),
-            flag: flag.unwrap_or_default().into(),
-            variant: "".into(),
-            experiment: None,
-        };
-        let all = self.tallies.range(from..).take_while(|(counted, _)| {
-            *counted.environment == *environment && flag.is_none_or(|flag| *counted.flag == *flag)
-        });
-        all.map(|(counted, tally)| {
-            let held: u64 = tally.held.values().sum();
-            (counted.clone(), tally.old + held)
-        })
-        .collect()
+        let tallies = self
+            .partitions
+            .get(environment)
+            .into_iter()
+            .flat_map(|one| &one.tallies);
+        tallies
+            .filter(|((of, ..), _)| !of.is_empty() && flag.is_none_or(|flag| of == flag))
+            .map(|(key, tally)| {
+                (
+                    counted(environment, key),
+                    tally.old + tally.held.values().sum::<u64>(),
+                )
+            })
+            .collect()
     }
 
-    pub(super) fn old_counts(&self) -> (u64, Vec<(Counted, u64)>) {
-        let old = self.tallies.iter().filter(|(_, tally)| tally.old > 0);
-        let old = old.map(|(counted, tally)| (counted.clone(), tally.old));
-        (self.newest, old.collect())
+    pub(super) fn old_counts(&self, environment: &str) -> Vec<(Counted, u64)> {
+        let tallies = self
+            .partitions
+            .get(environment)
+            .into_iter()
+            .flat_map(|one| &one.tallies);
+        tallies
+            .filter(|(_, tally)| tally.old > 0)
+            .map(|(key, tally)| (counted(environment, key), tally.old))
+            .collect()
     }
 
     pub(super) fn reader(&self, node: u64) -> Place {
@@ -370,52 +477,85 @@ impl Book {
         for (period, events) in std::mem::take(&mut self.entered) {
             let mut events = events.into_iter().peekable();
             while let Some(first) = events.next() {
-                let mut bytes = event_bytes(&first);
+                let mut bytes = first.bytes();
                 let mut some = vec![first];
                 while let Some(event) = events.next_if(|event| {
-                    bytes += event_bytes(event);
-                    bytes <= CHUNK_BYTES_MAX && some.len() < CHUNK_LEN_MAX
+                    bytes += event.bytes();
+                    let may_share = !self.is_isolated || event.environment == some[0].environment;
+                    bytes <= CHUNK_BYTES_MAX && some.len() < CHUNK_LEN_MAX && may_share
                 }) {
                     some.push(event);
                 }
-                let first = self.next;
-                self.next += some.len() as u64;
-                let held = self.periods.entry(period).or_default();
-                held.chunks.push(first);
-                held.end = self.next;
-                chunks.push(Chunk {
-                    first,
+                let chunk = Chunk {
+                    first: self.next,
                     period,
                     ran_ms,
                     events: some,
-                });
+                };
+                self.next = chunk.end();
+                self.index(&chunk);
+                chunks.push(chunk);
             }
         }
         chunks
     }
 
+    /// Adds a chunk to the partitions that retain its events, or removes it if none does.
+    fn index(&mut self, chunk: &Chunk) {
+        let (end, period, mut is_needed) = (chunk.end(), chunk.period, false);
+        for events in chunk.events.chunk_by(|a, b| a.environment == b.environment) {
+            let partition = self.partition(&events[0].environment);
+            if period < partition.floor() {
+                partition.head.kept_from = partition.head.kept_from.max(end);
+                self.kept_from = self.kept_from.max(end);
+                continue;
+            }
+            let extent = partition.chunks.entry(chunk.first).or_insert(Extent {
+                end,
+                period,
+                exposures: 0,
+                outcomes: 0,
+            });
+            let outcomes = events.iter().filter(|event| event.is_outcome()).count();
+            extent.outcomes += outcomes as u32;
+            extent.exposures += (events.len() - outcomes) as u32;
+            is_needed = true;
+        }
+        if !is_needed {
+            self.forgotten.push(chunk.first);
+        }
+    }
+
     /// Events that were written in other periods than those they belong to, by the former.
-    pub(super) fn take_redated(&mut self) -> BTreeMap<u64, HashMap<u128, u64>> {
-        let mut written = BTreeMap::<u64, HashMap<u128, u64>>::new();
-        for (id, (from, to)) in std::mem::take(&mut self.redated) {
-            written.entry(from).or_default().insert(id, to);
+    pub(super) fn take_redated(&mut self) -> BTreeMap<(SmolStr, u64), Redated> {
+        let mut written = BTreeMap::<_, Redated>::new();
+        for (key, (from, to)) in std::mem::take(&mut self.redated) {
+            written
+                .entry((key.0.clone(), from))
+                .or_default()
+                .insert(key, to);
         }
         written
     }
 
     /// The chunks of a period, newest first.
-    pub(super) fn chunks_of(&self, period: u64) -> Vec<u64> {
-        let held = self.periods.get(&period);
-        held.map_or_else(Vec::new, |held| held.chunks.iter().rev().copied().collect())
+    pub(super) fn chunks_of(&mut self, environment: &str, period: u64) -> Vec<u64> {
+        let chunks = self.partition(environment).chunks.iter().rev();
+        chunks
+            .filter(|(_, chunk)| chunk.period == period)
+            .map(|(first, _)| *first)
+            .collect()
     }
 
     /// What a chunk becomes when some of its events belong to other periods; nothing when none does. Events keep their
     /// numbers, so whoever reads on gets each once.
-    pub(super) fn split(&mut self, chunk: Chunk, redated: &mut HashMap<u128, u64>) -> Vec<Chunk> {
+    pub(super) fn split(&mut self, chunk: Chunk, redated: &mut Redated) -> Vec<Chunk> {
         let (first, written_in) = (chunk.first, chunk.period);
         let mut pieces: Vec<Chunk> = Vec::new();
         for (number, event) in (first..).zip(chunk.events) {
-            let period = redated.remove(&id_of(&event)).unwrap_or(written_in);
+            let period = original(&event)
+                .and_then(|key| redated.remove(&key))
+                .unwrap_or(written_in);
             match pieces.last_mut().filter(|piece| piece.period == period) {
                 Some(piece) => piece.events.push(event),
                 None => pieces.push(Chunk {
@@ -429,26 +569,23 @@ impl Book {
         if pieces.iter().all(|piece| piece.period == written_in) {
             return Vec::new();
         }
-        if let Some(held) = self.periods.get_mut(&written_in) {
-            held.chunks.retain(|chunk| *chunk != first);
+        for partition in self.partitions.values_mut() {
+            partition.chunks.remove(&first);
         }
-        for piece in &pieces {
-            let held = self.periods.entry(piece.period).or_default();
-            held.chunks.push(piece.first);
-            held.end = held.end.max(piece.end());
-        }
+        pieces.iter().for_each(|piece| self.index(piece));
         pieces
     }
 
     /// The tallies whose old part changed, with that.
     pub(super) fn take_folded(&mut self) -> Vec<(Counted, u64)> {
-        let folded = std::mem::take(&mut self.folded).into_iter();
+        let mut folded = Vec::new();
+        for (environment, partition) in &mut self.partitions {
+            for key in std::mem::take(&mut partition.folded) {
+                let old = partition.tallies.get(&key).map_or(0, |tally| tally.old);
+                folded.push((counted(environment, &key), old));
+            }
+        }
         folded
-            .map(|counted| {
-                let old = self.tallies.get(&counted).map_or(0, |tally| tally.old);
-                (counted, old)
-            })
-            .collect()
     }
 
     /// The chunks that nobody needs any more.
@@ -458,53 +595,49 @@ impl Book {
 }
 
 /// The oldest period that is held by who knows of this newest one.
-fn floor(newest: u64) -> u64 {
+pub(super) fn floor(newest: u64) -> u64 {
     (newest + 1).saturating_sub(PERIODS)
 }
 
-/// From what was written, in the order: where it was, old counts and readers, chunks.
+/// The environment and id of an event, unless it is a correction.
+fn original(event: &Event) -> Option<(SmolStr, IdHash)> {
+    event
+        .corrects
+        .is_none()
+        .then(|| (event.environment.clone(), event.id_hash()))
+}
+
+/// From what was written, in the order: where it was, heads, old counts and readers, chunks.
 impl Book {
     pub(super) fn begin_at(&mut self, newest: u64, next: u64, kept_from: u64) {
         (self.newest, self.next, self.kept_from) = (newest, next, kept_from);
     }
 
+    pub(super) fn put_head(&mut self, environment: &str, head: Head) {
+        self.is_isolated = true;
+        let partition = self.partition(environment);
+        (partition.head, partition.saved) = (head.clone(), Some(head));
+    }
+
     pub(super) fn put_old(&mut self, counted: Counted, count: u64) {
-        self.tally(counted).old = count;
+        self.partition(&counted.environment)
+            .raise_old(counted, count);
     }
 
     pub(super) fn put_chunk(&mut self, chunk: &Chunk) {
-        if chunk.period < self.floor() {
-            self.kept_from = self.kept_from.max(chunk.end());
-            self.forgotten.push(chunk.first);
-            return;
-        }
+        self.index(chunk);
         for event in &chunk.events {
-            self.hold(chunk.period, id_of(event), chunk.ran_ms);
-            self.count(Counted::of(event), chunk.period);
+            let (id, partition) = (event.id_hash(), self.partition(&event.environment));
+            if event.corrects.is_some() {
+                if let Some((period, _)) = partition.find(&id) {
+                    partition.hold(period, id, event.stamp(), chunk.ran_ms);
+                }
+            } else if chunk.period >= partition.floor() {
+                partition.hold(chunk.period, id, event.stamp(), chunk.ran_ms);
+                partition.count(tally_key(event), chunk.period);
+            }
         }
-        let period = self.periods.entry(chunk.period).or_default();
-        period.chunks.push(chunk.first);
-        period.end = chunk.end();
     }
-}
-
-/// What an event takes when it is written, about.
-fn event_bytes(event: &Exposure) -> usize {
-    const NUMBERS: usize = 58;
-    let texts = [
-        &event.id,
-        &event.environment,
-        &event.flag,
-        &event.variant,
-        &event.subject_key,
-    ];
-    let more = [&event.experiment, &event.at].into_iter().flatten();
-    let texts = texts.into_iter().chain(more);
-    NUMBERS + texts.map(|text| text.len()).sum::<usize>()
-}
-
-fn id_of(event: &Exposure) -> u128 {
-    hash(&[&event.environment, &event.id])
 }
 
 /// 128 bits over parts of which none can pass for the end of the one before.
@@ -521,8 +654,8 @@ fn hash(parts: &[&str]) -> u128 {
 mod tests {
     use super::*;
 
-    fn event(n: usize, variant: &str) -> Exposure {
-        Exposure {
+    fn event(n: usize, variant: &str) -> Event {
+        crate::exposures::Exposure {
             id: n.to_string().into(),
             environment: "e".into(),
             flag: "f".into(),
@@ -532,36 +665,37 @@ mod tests {
             experiment: None,
             at: None,
         }
+        .into()
     }
 
     #[test]
     fn what_clients_name_is_not_counted_without_bound() {
         let mut book = Book::new(1 << 30, Duration::MAX);
-        let elsewhere = |environment: usize, event: Exposure| Exposure {
+        let elsewhere = |environment: usize, event: Event| Event {
             environment: environment.to_string().into(),
             ..event
         };
         for n in 0..COUNTED_HERE_MAX {
             let event = event(n, &n.to_string());
-            assert_eq!(book.enter(event, None, 0), Stored::New(0));
+            assert_eq!(book.enter(&event, None, 0), Stored::New(0));
         }
         let more = event(COUNTED_HERE_MAX, "one more");
-        assert_eq!(book.enter(more.clone(), None, 0), Stored::Uncounted);
+        assert_eq!(book.enter(&more, None, 0), Stored::Uncounted);
         let known = event(COUNTED_HERE_MAX, "7");
-        assert_eq!(book.enter(known, None, 0), Stored::New(0));
+        assert_eq!(book.enter(&known, None, 0), Stored::New(0));
         // Others go on, up to what all may have together.
         for n in COUNTED_HERE_MAX..COUNTED_MAX {
             let event = elsewhere(n % 20, event(n, &n.to_string()));
-            assert_eq!(book.enter(event, None, 0), Stored::New(0));
+            assert_eq!(book.enter(&event, None, 0), Stored::New(0));
         }
         let other = elsewhere(20, more.clone());
-        assert_eq!(book.enter(other, None, 0), Stored::Uncounted);
+        assert_eq!(book.enter(&other, None, 0), Stored::Uncounted);
         // What another node took is counted here as well, or the two would differ.
-        let other = Exposure {
+        let other = Event {
             id: "x".into(),
             ..more
         };
-        assert_eq!(book.enter(other, Some(0), 0), Stored::New(0));
+        assert_eq!(book.enter(&other, Some(0), 0), Stored::New(0));
     }
 
     // I10
@@ -574,12 +708,12 @@ mod tests {
         // Of the other variant nothing is held in that period, or another event, or one that was and went.
         for (others, expected) in [(&[][..], 1), (&[2], 2), (&[2, 1], 2)] {
             let mut book = Book::new(1 << 30, Duration::MAX);
-            assert_eq!(book.enter(event(0, "off"), Some(2), 0), Stored::New(2));
+            assert_eq!(book.enter(&event(0, "off"), Some(2), 0), Stored::New(2));
             for period in others {
-                book.enter(event(1, "on"), Some(*period), 0);
+                book.enter(&event(1, "on"), Some(*period), 0);
             }
             assert_eq!(total(&book), expected);
-            assert_eq!(book.enter(event(0, "on"), Some(1), 0), Stored::Held(1));
+            assert_eq!(book.enter(&event(0, "on"), Some(1), 0), Stored::Held(1));
             assert_eq!(total(&book), expected, "{others:?}");
         }
     }
@@ -591,11 +725,11 @@ mod tests {
         let mut book = Book::new(10 * PERIODS, Duration::MAX);
         for n in 0..200 {
             assert!(matches!(
-                book.enter(event(n, "v"), None, n as u64),
+                book.enter(&event(n, "v"), None, n as u64),
                 Stored::New(_)
             ));
         }
-        let held = 10 * book.floor() as usize;
+        let held = 10 * book.floor("e") as usize;
         assert_eq!(held, 120);
         for (n, first_ms, expected) in [
             (7, 7, Stored::Late),
@@ -605,13 +739,13 @@ mod tests {
             (300, held + 9, Stored::Late),
             (301, held + 10, Stored::New(20)),
         ] {
-            let again = book.enter_again(event(n, "v"), first_ms as u64, 200);
+            let again = book.enter_again(&event(n, "v"), first_ms as u64, 200);
             assert_eq!(again, expected, "{n}");
         }
         assert_eq!(book.counts("e", None)[0].1, 201);
         // Who has forgotten nothing yet knows them all.
         let mut young = Book::new(1 << 30, Duration::MAX);
-        assert_eq!(young.enter_again(event(1, "v"), 0, 200), Stored::New(0));
+        assert_eq!(young.enter_again(&event(1, "v"), 0, 200), Stored::New(0));
     }
 
     #[test]
@@ -620,11 +754,11 @@ mod tests {
         for n in 0..40 {
             let subject_key = "s".repeat(if n % 10 == 9 { CHUNK_BYTES_MAX } else { 900 });
             let subject_key = subject_key.into();
-            let event = Exposure {
+            let event = Event {
                 subject_key,
                 ..event(n, "v")
             };
-            book.enter(event, None, 0);
+            book.enter(&event, None, 0);
         }
         let chunks = book.take_chunks(0);
         let lens: Vec<usize> = chunks.iter().map(|chunk| chunk.events.len()).collect();

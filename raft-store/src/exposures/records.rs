@@ -1,12 +1,16 @@
 //! How exposures are written. Every value is `format u8, length u32, crc32 u32, bincode body` (`storage/codec.rs`).
 //! ```text
 //! "b" hash u128 BE        what is counted, and its count in periods that are not held any more
+//! "c" name                a consumer's checkpoint
 //! "e" first u64 BE        a chunk: events in the order in which they came, all of one period
 //! "m"                     what goes with every batch: newest period, next number, time open, starts
+//! "p" environment         the head of a partition; only in an isolated store
 //! "r" node u64 BE         how far the store of that node was read
 //! ```
+//! Chunks have format 2 (`Event`) in an isolated store, and format 1 (`Exposure`) before.
 //! A body repeats its key where that says something, so that a value in another's place is found.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use serde::{Deserialize, Serialize};
@@ -14,10 +18,14 @@ use serde::{Deserialize, Serialize};
 use crate::storage::codec;
 
 use super::book::{Book, CHUNK_LEN_MAX, Counted};
+use super::partition::Head;
 use super::shelf::{Change, Shelf, Visit};
-use super::{Exposure, Place};
+use super::{Checkpoint, Event, Exposure, Place};
 
 const FORMAT: u8 = 1;
+const EVENT_FORMAT: u8 = 2;
+const CHECKPOINT: u8 = b'c';
+const HEAD: u8 = b'p';
 const OLD: u8 = b'b';
 const CHUNK: u8 = b'e';
 const META: u8 = b'm';
@@ -25,13 +33,13 @@ const READER: u8 = b'r';
 
 /// Events that came together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Chunk {
+pub(super) struct Chunk<E = Event> {
     /// The number of the first; the others follow.
     pub(super) first: u64,
     pub(super) period: u64,
     /// How long the store had been open in its life.
     pub(super) ran_ms: u64,
-    pub(super) events: Vec<Exposure>,
+    pub(super) events: Vec<E>,
 }
 
 /// What goes with every batch.
@@ -46,14 +54,41 @@ pub(super) struct Meta {
     pub(super) runs: Vec<(u64, u64)>,
 }
 
+impl<E> Chunk<E> {
+    fn filter_map<T>(self, convert: impl FnMut(E) -> Option<T>) -> Chunk<T> {
+        Chunk {
+            first: self.first,
+            period: self.period,
+            ran_ms: self.ran_ms,
+            events: self.events.into_iter().filter_map(convert).collect(),
+        }
+    }
+}
+
 impl Chunk {
     /// The number after the last.
     pub(super) fn end(&self) -> u64 {
         self.first + self.events.len() as u64
     }
 
-    pub(super) fn record(&self) -> io::Result<Change> {
-        Ok((key(CHUNK, self.first), Some(encode(self)?)))
+    pub(super) fn record(self, is_isolated: bool) -> io::Result<Change> {
+        let key = key(CHUNK, self.first);
+        let value = match is_isolated {
+            true => codec::encode(EVENT_FORMAT, &self)
+                .map_err(io::Error::other)?
+                .into(),
+            false => encode(&self.filter_map(|event| event.to_exposure()))?,
+        };
+        Ok((key, Some(value)))
+    }
+
+    fn decode(value: &[u8]) -> io::Result<Self> {
+        match value.first() {
+            Some(&FORMAT) => {
+                Ok(decode::<Chunk<Exposure>>(value)?.filter_map(|old| Some(old.into())))
+            }
+            _ => codec::decode(EVENT_FORMAT, value).map_err(|why| damaged(&why.to_string())),
+        }
     }
 
     pub(super) fn removal(first: u64) -> Change {
@@ -77,6 +112,61 @@ pub(super) fn reader(node: u64, next: Place) -> io::Result<Change> {
     Ok((key(READER, node), Some(encode(&(node, next))?)))
 }
 
+pub(super) fn head(environment: &str, head: &Head) -> io::Result<Change> {
+    Ok((
+        [&[HEAD], environment.as_bytes()].concat(),
+        Some(encode(&(environment, head))?),
+    ))
+}
+
+pub(super) fn checkpoint(name: &str, checkpoint: &Checkpoint) -> io::Result<Change> {
+    Ok((
+        [&[CHECKPOINT], name.as_bytes()].concat(),
+        Some(encode(&(name, checkpoint))?),
+    ))
+}
+
+pub(super) fn checkpoints(shelf: &Shelf) -> io::Result<BTreeMap<String, Checkpoint>> {
+    let mut all = BTreeMap::new();
+    each(shelf, CHECKPOINT, 0, &mut |_, value| {
+        let (name, checkpoint) = decode(value)?;
+        all.insert(name, checkpoint);
+        Ok(true)
+    })?;
+    Ok(all)
+}
+
+/// Reads a chunk, or the pieces that it was split into meanwhile.
+pub(super) fn pieces(shelf: &Shelf, first: u64, end: u64) -> io::Result<Vec<Chunk>> {
+    let mut found = Vec::new();
+    shelf.scan(key(CHUNK, first), key(CHUNK, end), &mut |_, value| {
+        found.push(Chunk::decode(value)?);
+        Ok(true)
+    })?;
+    Ok(found)
+}
+
+/// Visits the events of [`pieces`] without copying their strings.
+pub(super) fn visit(
+    shelf: &Shelf,
+    first: u64,
+    end: u64,
+    f: &mut dyn FnMut(&[Event<&str>]),
+) -> io::Result<()> {
+    shelf.scan(key(CHUNK, first), key(CHUNK, end), &mut |_, value| {
+        let converted = match value.first() {
+            Some(&FORMAT) => Chunk::decode(value)?.record(true)?.1,
+            _ => None,
+        };
+        let chunk = codec::decode_borrowed::<Chunk<Event<&str>>>(
+            EVENT_FORMAT,
+            converted.as_deref().unwrap_or(value),
+        );
+        f(&chunk.map_err(|why| damaged(&why.to_string()))?.events);
+        Ok(true)
+    })
+}
+
 /// Fills a book from everything that was written; none in a new store.
 pub(super) fn read(shelf: &Shelf, book: &mut Book) -> io::Result<Option<Meta>> {
     let mut meta: Option<Meta> = None;
@@ -88,6 +178,12 @@ pub(super) fn read(shelf: &Shelf, book: &mut Book) -> io::Result<Option<Meta>> {
         book.begin_at(meta.newest, meta.next, meta.kept_from);
     }
     let mut records = 0_u64;
+    each(shelf, HEAD, 0, &mut |_, value| {
+        let (environment, head): (String, Head) = decode(value)?;
+        records += 1;
+        book.put_head(&environment, head);
+        Ok(true)
+    })?;
     each(shelf, OLD, 0, &mut |key, value| {
         let (counted, count): (Counted, u64) = decode(value)?;
         if key[1..] != counted.hash().to_be_bytes() {
@@ -128,7 +224,7 @@ pub(super) fn chunks(
 ) -> io::Result<()> {
     let first = (from + 1).saturating_sub(CHUNK_LEN_MAX as u64);
     each(shelf, CHUNK, first, &mut |at, value| {
-        let chunk: Chunk = decode(value)?;
+        let chunk = Chunk::decode(value)?;
         if at != key(CHUNK, chunk.first) {
             return Err(damaged("a chunk is stored under the wrong key"));
         }
@@ -143,7 +239,7 @@ pub(super) fn chunks(
 pub(super) fn chunk(shelf: &Shelf, first: u64) -> io::Result<Option<Chunk>> {
     let mut found = None;
     shelf.scan(key(CHUNK, first), key(CHUNK, first + 1), &mut |_, value| {
-        found = Some(decode(value)?);
+        found = Some(Chunk::decode(value)?);
         Ok(false)
     })?;
     Ok(found)
@@ -199,12 +295,12 @@ mod tests {
             first: 258,
             period: 3,
             ran_ms: 4,
-            events: vec![event],
+            events: vec![Event::from(event)],
         };
-        let (key, value) = chunk.record().unwrap();
+        let (key, value) = chunk.clone().record(false).unwrap();
         let value = value.unwrap();
         assert_eq!(key, b"e\0\0\0\0\0\0\x01\x02");
-        assert_eq!(decode::<Chunk>(&value).unwrap(), chunk);
+        assert_eq!(Chunk::decode(&value).unwrap(), chunk);
         assert_eq!((value[0], value.len()), (1, 9 + 32 + 5 * 9 + 8 + 10 + 1));
         let chunk_crc = crc32fast::hash(&value);
         let counted = Counted {
@@ -224,6 +320,60 @@ mod tests {
         };
         let meta = meta.record().unwrap();
         assert_eq!([chunk_crc, crc(count), crc(meta)], CRCS);
+    }
+
+    #[test]
+    fn the_bytes_of_format_2_are_frozen() {
+        use crate::exposures::{Body, Cursor};
+        let bodies = [
+            Body::Outcome {
+                metric: "m".into(),
+                value: 1.5,
+            },
+            Body::Exposure {
+                flag: "f".into(),
+                variant: "v".into(),
+                version: 2,
+                experiment: Some("x".into()),
+                at: None,
+            },
+        ];
+        let events = bodies.map(|body| Event {
+            id: "i".into(),
+            environment: "e".into(),
+            subject_key: "s".into(),
+            time_ms: 5,
+            corrects: Some(6),
+            body,
+        });
+        let chunk = Chunk {
+            first: 258,
+            period: 3,
+            ran_ms: 4,
+            events: events.into(),
+        };
+        let partition = Head {
+            newest: 1,
+            starts: [(2, 3)].into(),
+            kept_from: 4,
+            missed_before: 5,
+            evicted_until_ms: 6,
+        };
+        let saved = Checkpoint {
+            sequence: 1,
+            cursor: Cursor::parse("2.3-4").unwrap(),
+            lost_until_ms: Some(5),
+        };
+        let crc = |(key, value): Change| crc32fast::hash(&[key, value.unwrap()].concat());
+        let records = [
+            chunk.record(true),
+            head("e", &partition),
+            checkpoint("n", &saved),
+        ];
+        assert_eq!(
+            records.map(|record| crc(record.unwrap())),
+            [1_836_014_643, 3_148_267_147, 3_661_944_341]
+        );
     }
 
     const CRCS: [u32; 3] = [2_244_957_183, 898_526_584, 1_043_025_923];

@@ -142,6 +142,16 @@ impl ObjectId {
         Self::unchecked(ObjectKind::Application, None, key)
     }
 
+    /// Names a metric.
+    pub fn metric(key: impl Into<Arc<str>>) -> Self {
+        Self::unchecked(ObjectKind::Metric, None, key)
+    }
+
+    /// Names an experiment in an environment.
+    pub fn experiment(environment: EnvironmentKey, key: impl Into<Arc<str>>) -> Self {
+        Self::unchecked(ObjectKind::Experiment, Some(environment), key)
+    }
+
     /// Names a token by its id.
     pub fn token(id: impl Into<Arc<str>>) -> Self {
         Self::unchecked(ObjectKind::Token, None, id)

@@ -7,10 +7,13 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use pennon_evaluator::{
-    Application, ApplicationKey, Environment, EnvironmentKey, Fault, FlagConfig, FlagKey,
-    SegmentKey, SegmentPolicy, Setting, TargetingPolicy, Token, TokenId,
+    Application, ApplicationKey, Environment, EnvironmentKey, ExperimentKey, Fault, FlagConfig,
+    FlagKey, SegmentKey, SegmentPolicy, Setting, TargetingPolicy, Token, TokenId,
 };
 use serde::{Deserialize, Serialize};
+
+use super::level::EXPERIMENTS;
+use super::values::{EventRetention, ExperimentConfig, Metric, StoredValue};
 
 /// One row of the table.
 pub(crate) struct KindSpec {
@@ -101,6 +104,30 @@ object_kinds! {
         level: 2,
         check_key: check_key::<TokenId>,
         check_value: |key, json| Token::parse(&parse_key(key)?, json).map(drop),
+    },
+    /// What experiments measure.
+    Metric => KindSpec {
+        name: "metric",
+        scoped: false,
+        level: EXPERIMENTS,
+        check_key: check_key::<ExperimentKey>,
+        check_value: |_, json| Metric::parse(json).map(drop),
+    },
+    /// The analysis of an experiment in one environment.
+    Experiment => KindSpec {
+        name: "experiment",
+        scoped: true,
+        level: EXPERIMENTS,
+        check_key: check_key::<ExperimentKey>,
+        check_value: |_, json| ExperimentConfig::parse(json).map(drop),
+    },
+    /// The event retention of the environment with the same key.
+    Retention => KindSpec {
+        name: "retention",
+        scoped: false,
+        level: EXPERIMENTS,
+        check_key: check_key::<EnvironmentKey>,
+        check_value: |_, json| EventRetention::parse(json).map(drop),
     },
 }
 

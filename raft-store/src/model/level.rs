@@ -18,6 +18,7 @@
 //! | 1 | all that the first release has: every kind of object, layers and experiments, states of format 1 |
 //! | 2 | tokens, and change sets that depend on one |
 //! | 3 | compiled rollouts end with their fallback variant, which the self-check of an older node would reject |
+//! | 4 | metrics, experiment analysis, and an event store with outcomes and retention per environment |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -44,6 +45,9 @@ pub const FEATURE_LEVEL: u32 = {
 
 /// The level from which the leader writes explicit fallbacks into rollouts.
 pub(crate) const EXPLICIT_FALLBACKS: u32 = 3;
+
+/// The level from which nodes store outcomes and keep each environment's events apart.
+pub const EXPERIMENTS: u32 = 4;
 
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{

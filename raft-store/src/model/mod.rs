@@ -4,4 +4,5 @@ pub mod command;
 pub(crate) mod kind;
 pub mod level;
 pub(crate) mod request;
+pub mod values;
 pub mod window;

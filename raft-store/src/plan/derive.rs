@@ -154,13 +154,11 @@ pub(super) fn users_left(before: &Machine, next: &Machine, write: &Write) -> Vec
             let Ok(environment) = EnvironmentKey::try_from(object.key()) else {
                 return Vec::new();
             };
-            let policies = next.objects(ObjectKind::Policy, Some(&environment), None);
-            let segments = next.objects(ObjectKind::Segment, Some(&environment), None);
-            policies
-                .chain(segments)
-                .map(|(id, _)| id.to_string())
-                .collect()
+            let kinds = ObjectKind::ALL.into_iter().rev();
+            let inside = kinds.flat_map(|kind| next.objects(kind, Some(&environment), None));
+            inside.map(|(id, _)| id.to_string()).collect()
         }
+        (ObjectKind::Metric, _) if deleted => super::phases::users_of_metric(next, object.key()),
         // Its users name its variants and nothing else of it. It may be large, and most have no users.
         (ObjectKind::Flag, _)
             if !deleted && (!is_used(next, object) || keeps_variants(before, next, object)) =>

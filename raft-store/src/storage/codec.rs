@@ -75,6 +75,13 @@ pub fn encode<T: Serialize>(format: u8, value: &T) -> Result<Bytes, Unreadable> 
 /// # Errors
 /// Says what is wrong; never panics and never allocates beyond what the bytes can hold.
 pub fn decode<T: DeserializeOwned>(format: u8, bytes: &[u8]) -> Result<T, Unreadable> {
+    decode_borrowed(format, bytes)
+}
+
+pub(crate) fn decode_borrowed<'a, T: Deserialize<'a>>(
+    format: u8,
+    bytes: &'a [u8],
+) -> Result<T, Unreadable> {
     let Some((header, body)) = bytes.split_at_checked(HEADER_LEN) else {
         return Err(Unreadable::CutOff {
             found: bytes.len(),

@@ -27,6 +27,8 @@ pub fn definitions() -> Map<String, Value> {
         super::cluster::register,
         super::delivery::register,
         super::evaluation::register,
+        super::events::register,
+        super::experiments::register,
         super::exposures::register,
         super::history::register,
         super::objects::register,

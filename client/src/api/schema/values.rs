@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde_json::{Map, Value, json};
 
 use super::Key;
+use crate::api::Weight;
 
 schema_types! {
     /// A flag definition, shared by all environments.
@@ -142,12 +143,6 @@ schema_types! {
         #[serde(flatten)]
         rollout: Rollout,
         experiment?: Experiment,
-    }
-
-    /// The relative weight of a variant.
-    struct Weight {
-        variant: String,
-        weight: u32 [range(max = evaluator::WEIGHT_SUM_MAX)],
     }
 
     /// An experiment. Subjects outside it continue with the next rule.

@@ -9,6 +9,7 @@
 //! Left out: what is printed (`screen.rs`).
 
 mod screen;
+mod simulated;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -186,7 +187,7 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
         .iter()
         .map(|(api, _)| format!("http://{}", serve::address(api)))
         .collect();
-    let nodes = start(&command.data, listeners, &hosts).await?;
+    let nodes = start(&command, listeners, &hosts).await?;
     terminal.note(format!("starting {} …", counted(nodes.len(), "node")));
     let life = async {
         tokio::select! {
@@ -230,7 +231,7 @@ async fn listen(made: Made) -> Result<Vec<(TcpListener, TcpListener)>, Failure> 
 }
 
 async fn start(
-    data: &Path,
+    command: &DevCommand,
     listeners: Vec<(TcpListener, TcpListener)>,
     hosts: &[String],
 ) -> Result<Vec<Node>, Failure> {
@@ -253,7 +254,16 @@ async fn start(
             peer: Box::new(peer),
             identities: Vec::new(),
         };
-        match serve::start(options, data.join(&name), wires, hosts.to_vec()).await {
+        let sinks = serve::read_sinks(command.additional.sinks_file.as_ref())?;
+        match serve::start(
+            options,
+            command.data.join(&name),
+            wires,
+            hosts.to_vec(),
+            sinks,
+        )
+        .await
+        {
             Ok(node) => nodes.push(node),
             Err(failure) => {
                 join_all(nodes.into_iter().map(Node::shutdown)).await;
@@ -336,6 +346,9 @@ async fn show(
         let sample: Value = serde_json::from_str(SAMPLE)
             .map_err(|why| Failure::new(Exit::Failure, format!("the sample is not JSON: {why}")))?;
         change_set(&asking, &sample, "sample of pennon dev").await?;
+        if let Some(node) = nodes.first() {
+            simulated::load(&*node.core().await).await?;
+        }
     }
     let screen = screen::screen(&asking, &command.data, sampled).await?;
     terminal.line(screen)

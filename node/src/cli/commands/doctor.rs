@@ -7,6 +7,7 @@
 //! Left out: mending anything.
 
 mod environments;
+mod events;
 mod finding;
 mod judge;
 mod look;
@@ -36,14 +37,16 @@ pub(crate) struct DoctorCommand {
 /// `pennon doctor`.
 pub(crate) async fn run(command: DoctorCommand, asking: Asking) -> Result<(), Failure> {
     let environment = command.env.as_deref();
-    let (seen, policies) = tokio::join!(
+    let (seen, policies, events) = tokio::join!(
         look::look(&asking, environment),
-        policies::check(&asking, environment)
+        policies::check(&asking, environment),
+        events::check(&asking, environment)
     );
     let seen = seen?;
     let mut found = judge::judge(&seen);
     if seen.base.is_some() {
         found.extend(policies);
+        found.extend(events);
     }
     let overall = found.iter().map(|one| one.state).max();
     let overall = overall.unwrap_or(State::Unknown);

@@ -8,6 +8,7 @@ pub(crate) mod delivery;
 pub(crate) mod dev;
 pub(crate) mod doctor;
 pub(crate) mod evaluate;
+pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod objects;
 pub(crate) mod repository;

@@ -3,8 +3,10 @@
 //! `-o json` prints the node's response, so scripts see the documented shapes. Tables may change.
 
 pub(crate) mod args;
+mod experiment;
 mod flag;
 pub(crate) mod lists;
+mod metric;
 mod past;
 mod setting;
 
@@ -25,6 +27,8 @@ pub(crate) async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Fa
         ObjectCommand::Generic { kind, env, verb } => {
             generic(&asking, kind, env.as_deref(), verb).await
         }
+        ObjectCommand::Experiment(verb) => verb.run(&asking).await,
+        ObjectCommand::Metric(verb) => verb.run(&asking).await,
         ObjectCommand::Flag(verb) => verb.run(&asking).await,
         ObjectCommand::Environment(EnvironmentVerb::Create { key, why }) => {
             let place = Place::new(ObjectKind::Environment, None, &key);

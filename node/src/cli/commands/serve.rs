@@ -29,6 +29,7 @@ use crate::net::tls::{self, Identity, TlsConnect, TlsListener};
 use crate::net::{self, Connect, Listen, TcpConnect};
 use crate::server::{Node, NodeOptions, Storage, Surroundings};
 use crate::settings::{self, Additional, Given, Settings, SettingsError};
+use crate::sinks::{self, Sink};
 
 /// Between two lines about what is still waited for.
 const STILL_WAITING: Duration = Duration::from_secs(5);
@@ -65,6 +66,13 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
         .map(settings::read_file)
         .transpose()?;
     let (given, additional) = file.unwrap_or_default();
+    let sinks = read_sinks(
+        command
+            .additional
+            .sinks_file
+            .as_ref()
+            .or(additional.sinks_file.as_ref()),
+    )?;
     let hosts = command.additional.allowed_hosts(additional)?;
     let settings = command.given.or(given).resolve()?;
     let broken = broken()?;
@@ -105,7 +113,7 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
         ..NodeOptions::single(&settings.name)
     };
     let wires = wires(&settings, api, peer)?;
-    let node = start(options, settings.data.clone(), wires, hosts).await?;
+    let node = start(options, settings.data.clone(), wires, hosts, sinks).await?;
     tracing::info!(
         "{} is listening: {urls}; data in {}",
         settings.name,
@@ -148,6 +156,14 @@ fn read_tokens(file: &Path) -> Result<AdminTokens, Failure> {
     };
     let text = pennon_client::read_text(file).map_err(|why| wrong(why.to_string()))?;
     AdminTokens::parse(&text).map_err(wrong)
+}
+
+pub(crate) fn read_sinks(file: Option<&PathBuf>) -> Result<Vec<Sink>, Failure> {
+    let Some(file) = file else {
+        return Ok(Vec::new());
+    };
+    sinks::config::read(file)
+        .map_err(|why| Failure::usage(format!("--sinks-file {}: {why}", file.display())))
 }
 
 /// What the environment asks to be broken; a release build refuses (I1, I9).
@@ -251,6 +267,7 @@ pub(crate) async fn start(
     data: PathBuf,
     wires: Wires,
     allowed_hosts: Vec<String>,
+    sinks: Vec<Sink>,
 ) -> Result<Node, Failure> {
     let mut random: StdRng = rand::make_rng();
     let surroundings = Surroundings {
@@ -262,7 +279,7 @@ pub(crate) async fn start(
         peer: wires.peer,
     };
     let name = options.name.clone();
-    let started = Node::start_with_hosts(options, surroundings, allowed_hosts).await;
+    let started = Node::start_with_sinks(options, surroundings, allowed_hosts, sinks).await;
     let node = started.map_err(|why| {
         Failure::new(Exit::Failure, format!("node {name} failed to start: {why}"))
     })?;

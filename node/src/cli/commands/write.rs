@@ -341,7 +341,7 @@ pub(crate) async fn post(
 }
 
 /// Prints the outcome of a write to one object.
-fn report(
+pub(crate) fn report(
     asking: &Asking,
     key: &str,
     answer: &Answer,

@@ -1,6 +1,7 @@
 //! Formats and prints results.
 
 pub(crate) mod differ;
+pub(crate) mod results;
 pub(crate) mod terminal;
 pub(crate) mod trace;
 pub(crate) mod warnings;

@@ -129,9 +129,10 @@ impl Asking {
     /// Every answer of 400 and above, and no answer at all; never an unknown outcome.
     pub(crate) async fn question(&self, path: &str, body: &Value) -> Result<Answer, Failure> {
         let began = Instant::now();
-        let sent = self
-            .admin
-            .request(Method::POST, path, HeaderMap::new(), Some(body));
+        // Trying out a flag is not an exposure.
+        let mut headers = HeaderMap::new();
+        headers.insert("pennon-record", http::HeaderValue::from_static("false"));
+        let sent = self.admin.request(Method::POST, path, headers, Some(body));
         sent.await
             .map_err(|error| Failure::of_question(error, began.elapsed() >= self.timeout))
     }

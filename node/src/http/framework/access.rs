@@ -128,7 +128,7 @@ fn allows(caller: &Caller, permission: Permission, environment: Option<&str>) ->
         // Its handler looks at each write.
         (TokenKind::Writer, Permission::WriteEach) => true,
         (TokenKind::Writer, Permission::Write { scoped: false }) => token.covers_all(),
-        (TokenKind::Writer, _) => within(),
+        (TokenKind::Writer, _) | (_, Permission::Report) => within(),
         (TokenKind::Server, Permission::Stream | Permission::Evaluate) => within(),
         (TokenKind::Browser, Permission::Evaluate) => within(),
         (TokenKind::Server | TokenKind::Browser, _) => false,
@@ -153,8 +153,10 @@ fn refused(call: &Call, caller: &Caller) -> Problem {
                 environment.unwrap_or_default()
             )
         }
-        (Permission::Evaluate, Some(environment)) => format!("a token for {environment:?}"),
-        (Permission::Evaluate, None) => {
+        (Permission::Evaluate | Permission::Report, Some(environment)) => {
+            format!("a token for {environment:?}")
+        }
+        (Permission::Evaluate | Permission::Report, None) => {
             format!("an admin token, or an environment in the {ENVIRONMENT} header")
         }
     };

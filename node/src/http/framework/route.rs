@@ -38,6 +38,8 @@ pub(crate) enum Permission {
     },
     /// Change ground state; the handler holds each write in the body to what it is about.
     WriteEach,
+    /// Report events: any token of the environment.
+    Report,
     /// Everything.
     Admin,
 }
@@ -50,6 +52,7 @@ impl Permission {
             Self::Read => "read",
             Self::Evaluate => "evaluate",
             Self::Stream => "stream",
+            Self::Report => "report",
             Self::Write { scoped: true } => "write-environment",
             Self::Write { scoped: false } => "write",
             Self::WriteEach => "write-each",
@@ -184,7 +187,10 @@ impl Route {
     /// Whether the request changes anything: ground state, the membership, what is known of an
     /// evaluator, exposures.
     pub(crate) fn is_change(&self) -> bool {
-        let tells = matches!(self.permission, Permission::Admin | Permission::Stream);
+        let tells = matches!(
+            self.permission,
+            Permission::Admin | Permission::Stream | Permission::Report
+        );
         self.conditions.is_write() || (tells && self.method != Verb::Get)
     }
 

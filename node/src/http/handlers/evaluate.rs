@@ -21,17 +21,22 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::auth::Caller;
+use crate::exposures::recorder::Recorder;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 
+/// Set to `false`, it suppresses the exposure of an evaluation.
+pub(crate) const RECORD: &str = "Pennon-Record";
+
 /// Evaluates one flag.
 pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
     let (flag, caller) = (call.flag()?, call.caller.clone());
     answer(call, move |asked| {
         let evaluation = asked.snapshot.evaluate(flag.as_str(), asked.subject);
+        asked.record(&caller, &flag, &evaluation);
         single(&caller, &asked, &flag, &evaluation)
     })
     .await
@@ -103,6 +108,22 @@ pub(super) struct Asked<'a> {
     view: &'a View,
     pub(super) subject: &'a Subject,
     pub(super) freshness: Freshness,
+    recorder: Option<&'a Recorder>,
+}
+
+impl Asked<'_> {
+    /// Records the exposure of a served evaluation, if one is due.
+    pub(super) fn record(&self, caller: &Caller, flag: &FlagKey, served: &Evaluation<'_>) {
+        if let Some(recorder) = self.recorder.filter(|_| served.exposure_due) {
+            let decision = self.snapshot.decide(flag.as_str(), self.subject);
+            recorder.record(
+                self.snapshot,
+                decision,
+                self.subject,
+                !caller.may_see_rules(),
+            );
+        }
+    }
 }
 
 /// Reads whom the request is about and decides for them.
@@ -130,6 +151,10 @@ pub(super) async fn decided<T: Send + 'static>(
     let read = read::environment(call, consistency, None).await?;
     let (decided, freshness) = (read.decided, freshness(call, &read)?);
     let core = call.core()?.clone();
+    let records = call
+        .header(RECORD)?
+        .map_or(Ok(true), str::parse)
+        .map_err(|_| Problem::in_header(RECORD, "must be true or false"))?;
     let work = move || {
         let snapshot = core
             .snapshot(&read.view, &read.key)
@@ -138,6 +163,7 @@ pub(super) async fn decided<T: Send + 'static>(
             snapshot: &snapshot,
             view: &read.view,
             subject: &subject,
+            recorder: records.then_some(&core.recorder),
             freshness,
         });
         Ok::<_, String>((told, snapshot.version()))

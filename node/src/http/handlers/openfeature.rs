@@ -42,6 +42,9 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
     let caller = call.caller.clone();
     let decide = move |asked: Asked<'_>| {
         let evaluation = asked.snapshot.evaluate(flag.as_str(), asked.subject);
+        if asked.freshness == Freshness::Fresh || evaluation.on_stale == OnStale::Serve {
+            asked.record(&caller, &flag, &evaluation);
+        }
         match (evaluation.reason, evaluation.detail) {
             (Reason::FlagNotFound, Some(Detail::Archived)) => {
                 Err(format!("the flag {flag} is archived"))

@@ -20,7 +20,9 @@ use crate::http::framework::read;
 use crate::http::framework::route::{
     Conditions, Gives, Param, ParamKind, Permission, Route, Verb, template_names,
 };
-use crate::http::handlers::exposures::{MEDIA_TYPE_LINES, TRIED_FOR};
+use crate::http::handlers::evaluate::RECORD;
+use crate::http::handlers::exposures::MEDIA_TYPE_LINES;
+use crate::http::handlers::ingest::TRIED_FOR;
 use crate::http::handlers::write;
 use crate::http::routes::ROUTES;
 use pennon_evaluator::Setting;
@@ -178,7 +180,10 @@ fn parameters(route: &Route) -> Vec<Value> {
         let about = "The client's timeout, such as 5s. The node responds within it, with an error if necessary.";
         header(call::TIMEOUT, false, about.into());
     }
-    if route.body.is_some_and(|body| body.schema == "Exposures") {
+    if route.permission == Permission::Evaluate && route.path.ends_with("flag}") {
+        header(RECORD, false, "Set to false to record no exposure.".into());
+    }
+    if route.permission == Permission::Report {
         let about = "The time since the first attempt that may have arrived. Events older than the deduplication window \
          are rejected.";
         header(TRIED_FOR, false, about.into());

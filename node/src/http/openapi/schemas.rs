@@ -18,6 +18,13 @@ pub(super) fn reference(name: &str) -> Value {
 /// Every schema, by name.
 pub(super) fn all() -> Value {
     let mut definitions = api::schema::definitions();
+    let mut settings = schemars::generate::SchemaSettings::draft2020_12();
+    settings.definitions_path = "/components/schemas".into();
+    let mut generator = settings.into_generator();
+    for generate in KINDS.iter().filter_map(|spec| spec.generate) {
+        generate(&mut generator);
+    }
+    definitions.extend(generator.take_definitions(true));
     for schema in definitions.values_mut() {
         visit(schema, &mut simplify);
     }

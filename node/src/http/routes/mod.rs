@@ -4,6 +4,7 @@
 //! path that is not here does not exist. Keys in paths may hold `/` (as `%2F`) and `:`; an action
 //! is what follows the last colon. What rows have in common is in `routes/`.
 
+mod experiments;
 mod kinds;
 mod params;
 mod rows;
@@ -17,8 +18,8 @@ use crate::http::framework::dispatch;
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Body, Conditions, Gives, Permission, Route, Verb};
 use crate::http::handlers::{
-    audit, backup, changes, cluster, console, evaluate, exposures, health, objects, openfeature,
-    receipts, settings, snapshots, states, stream,
+    audit, backup, changes, cluster, console, evaluate, health, objects, openfeature, receipts,
+    settings, snapshots, states, stream,
 };
 use crate::http::openapi;
 use crate::kinds::KINDS;
@@ -27,7 +28,9 @@ use crate::metrics;
 /// Every path and method.
 pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let of_kinds = KINDS.iter().flat_map(kinds::routes);
-    of_kinds.chain(OTHER_ROUTES.iter().copied()).collect()
+    of_kinds
+        .chain(OTHER_ROUTES.iter().chain(experiments::ROUTES).copied())
+        .collect()
 });
 
 /// The routes that do not follow from the table of object kinds.
@@ -203,56 +206,6 @@ static OTHER_ROUTES: &[Route] = &[
             "getFlagStatus",
             "Get the last change and delivery status of a flag.",
             |call| Box::pin(receipts::flag_status(call)),
-        )
-    },
-    Route {
-        method: Verb::Post,
-        permission: Permission::Stream,
-        tag: "exposures",
-        body: Some(Body {
-            schema: "Exposures",
-            max: exposures::BODY_LEN_MAX,
-        }),
-        query: &[],
-        min_version: false,
-        conditions: Conditions::Nothing,
-        gives: json("ExposuresTaken"),
-        errors: EXPOSURE_ERRORS,
-        ..derived(
-            "/v1/environments/{environment}/exposures",
-            "postExposures",
-            "Record exposures, deduplicated by id. Retry until every event has an outcome.",
-            |call| Box::pin(exposures::post(call)),
-        )
-    },
-    Route {
-        tag: "exposures",
-        query: &[EXPOSURES],
-        min_version: false,
-        conditions: Conditions::Nothing,
-        gives: Gives::Lines {
-            schema: "ExposureList",
-        },
-        errors: &[Slug::NotFound, Slug::NotReady],
-        ..derived(
-            "/v1/environments/{environment}/exposures",
-            "listExposures",
-            "List this node's exposures in the order received.",
-            |call| Box::pin(exposures::list(call)),
-        )
-    },
-    Route {
-        tag: "exposures",
-        query: &[EXPOSURE_COUNTS],
-        min_version: false,
-        conditions: Conditions::Nothing,
-        gives: json("ExposureCounts"),
-        errors: &[Slug::NotFound, Slug::NotReady],
-        ..derived(
-            "/v1/environments/{environment}/exposures/counts",
-            "countExposures",
-            "Get total exposures per variant.",
-            |call| Box::pin(exposures::counts(call)),
         )
     },
     evaluation(

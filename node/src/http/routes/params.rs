@@ -219,9 +219,8 @@ pub(super) const RECEIPTS: &[Param] = &[
 pub(super) const EXPOSURES: &[Param] = &[
     param(
         "after",
-        ParamKind::Text { max: 64 },
-        "Start after an item's `cursor` or a page's `next`. A cursor is valid only on the node that issued \
-         it.",
+        ParamKind::Text { max: 512 },
+        "Start after a cursor, such as a page's `next`. On another node, some events repeat.",
     ),
     param(
         "limit",

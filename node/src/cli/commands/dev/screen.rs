@@ -174,6 +174,7 @@ fn to_try(asking: &Asking) -> Vec<String> {
         format!("pennon flag disable {FLAG} --env {ENVIRONMENT}"),
         format!("pennon eval --all --env {ENVIRONMENT} --subject user-42 --attr country=DE"),
         format!("pennon explain {EXPERIMENT} --env {ENVIRONMENT} --subject user-42"),
+        format!("pennon experiment results similar-items --env {ENVIRONMENT}    # simulated data"),
         "pennon cluster status".to_owned(),
         format!("curl -N '{url}/v1/environments/{ENVIRONMENT}/stream'"),
     ];

@@ -7,7 +7,9 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, Subcommand};
 use pennon_raft_store::command::ObjectKind;
 
+use super::experiment::ExperimentVerb;
 use super::flag::FlagVerb;
+use super::metric::MetricVerb;
 use super::past::{DiffCommand, RevertCommand};
 use crate::cli::commands::token::TokenCommand;
 use crate::cli::commands::write::{DeleteCommand, PutCommand, ReasonArgs};
@@ -36,6 +38,11 @@ const APPLICATION_HELP: &str = r#"Example:
 
 An application receives the flags with any of its tags, plus their segments and prerequisites."#;
 
+const RETENTION_HELP: &str = r#"Example:
+  pennon retention put production --value '{"days": 120, "events": 50000000}'
+
+The defaults are 90 days and the node's --exposures-held. To see the usage: pennon events status"#;
+
 const SETTING_HELP: &str = r#"Examples:
   pennon setting get limits       effective values, defaults and maximums
   pennon setting put limits --value '{"flags": 200000, "rules": 2000}'
@@ -51,6 +58,8 @@ pub(crate) enum ObjectCommand {
         verb: Verb,
     },
     Flag(FlagVerb),
+    Experiment(ExperimentVerb),
+    Metric(MetricVerb),
     Environment(EnvironmentVerb),
     Token(TokenCommand),
 }
@@ -101,6 +110,9 @@ fn kind_command(spec: &KindSpec) -> Command {
         ObjectKind::Environment => EnvironmentVerb::augment_subcommands(generic),
         ObjectKind::Policy => generic.mut_subcommand("put", |put| put.after_help(POLICY_HELP)),
         ObjectKind::Application => generic.after_help(APPLICATION_HELP),
+        ObjectKind::Experiment => ExperimentVerb::augment_subcommands(generic),
+        ObjectKind::Metric => MetricVerb::augment_subcommands(generic),
+        ObjectKind::Retention => generic.after_help(RETENTION_HELP),
         ObjectKind::Setting => generic.after_help(SETTING_HELP),
         ObjectKind::Token => TokenCommand::augment_subcommands(empty()),
         _ => generic,
@@ -177,6 +189,12 @@ impl FromArgMatches for ObjectCommand {
             }
             ObjectKind::Environment if EnvironmentVerb::has_subcommand(verb) => {
                 Self::Environment(EnvironmentVerb::from_arg_matches(matches)?)
+            }
+            ObjectKind::Experiment if ExperimentVerb::has_subcommand(verb) => {
+                Self::Experiment(ExperimentVerb::from_arg_matches(matches)?)
+            }
+            ObjectKind::Metric if MetricVerb::has_subcommand(verb) => {
+                Self::Metric(MetricVerb::from_arg_matches(matches)?)
             }
             kind => Self::Generic {
                 kind,

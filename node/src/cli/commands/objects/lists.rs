@@ -30,6 +30,27 @@ pub(crate) async fn run(
         ObjectKind::Environment => list_environments(asking, path).await,
         ObjectKind::Application => list_applications(asking, path).await,
         ObjectKind::Token => list_tokens(asking, path).await,
+        ObjectKind::Experiment => {
+            list(
+                asking,
+                path,
+                &[
+                    "EXPERIMENT",
+                    "STATE",
+                    "PHASE",
+                    "FLAG",
+                    "METRICS",
+                    "DESCRIPTION",
+                ],
+                |item, key| {
+                    [super::experiment::row(key, item), vec![description(item)]]
+                        .into_iter()
+                        .flatten()
+                        .collect()
+                },
+            )
+            .await
+        }
         _ => list_values(asking, path, kind).await,
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use pennon_client::api::Object;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::level::{EXPERIMENTS, Features};
 use serde_json::{Map, Value};
 
 use super::files::{exported_kinds, object_of};
@@ -87,12 +88,18 @@ impl Cluster {
         environment: Option<&EnvironmentKey>,
     ) -> Result<(), Failure> {
         let path = collection(kind, environment.map(EnvironmentKey::as_str));
+        let is_recent = Features::THIS.of_kind(kind) >= EXPERIMENTS;
+        let items = match read_list(asking, &path).await {
+            // A node that does not know the kind has no such objects.
+            Err(failure) if is_recent && failure.exit() == Exit::NotFound => Vec::new(),
+            list => list?.items,
+        };
         for Object {
             key,
             version,
             value,
             ..
-        } in read_list(asking, &path).await?.items
+        } in items
         {
             if let Some(object) = object_of(kind, environment, &key) {
                 let version = version.get();

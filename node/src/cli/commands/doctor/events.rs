@@ -1,0 +1,53 @@
+//! Reports evicted events and stalled sinks.
+
+use pennon_client::api::EventStatus;
+
+use super::finding::{Finding, State};
+use crate::cli::commands::events::path;
+use crate::cli::failure::{Exit, Failure};
+use crate::cli::remote::connection::Asking;
+use crate::cli::remote::pages::read_list;
+
+const CHECK: &str = "events";
+
+pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Finding> {
+    match tokio::time::timeout(asking.timeout, findings(asking, environment)).await {
+        Ok(Ok(found)) => found,
+        _ => vec![Finding::new(
+            State::Unknown,
+            CHECK,
+            "event storage was not checked: it needs a quorum and a writer or admin token",
+        )],
+    }
+}
+
+async fn findings(asking: &Asking, environment: Option<&str>) -> Result<Vec<Finding>, Failure> {
+    let (mut found, mut retained, mut evicted) = (Vec::new(), 0, 0);
+    let all = read_list(asking, "/v1/environments").await?.items;
+    for key in all
+        .iter()
+        .map(|one| one.key.as_str())
+        .filter(|key| environment.is_none_or(|wanted| wanted == *key))
+    {
+        let status: EventStatus = match asking.get(&format!("{}/status", path(key))).await {
+            // An older node has no such route.
+            Err(failure) if failure.exit() == Exit::NotFound => return Ok(found),
+            status => status?,
+        };
+        (retained, evicted) = (retained + status.retained, evicted + status.evicted);
+        found.extend(
+            status
+                .warnings
+                .iter()
+                .map(|text| Finding::new(State::Warning, CHECK, format!("{key}: {text}"))),
+        );
+    }
+    if found.is_empty() {
+        found.push(Finding::new(
+            State::Good,
+            CHECK,
+            format!("events: {retained} stored, {evicted} expired"),
+        ));
+    }
+    Ok(found)
+}

@@ -1,0 +1,286 @@
+//! `pennon experiment start`, `stop`, `ship` and `results`.
+
+use clap::{Args, Subcommand};
+use http::Method;
+use pennon_client::api::{ExperimentStart, Object, Weight};
+use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::values::ExperimentConfig;
+use serde_json::{Value, json};
+
+use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::failure::Failure;
+use crate::cli::input::values::EnvArgs;
+use crate::cli::output::results;
+use crate::cli::output::terminal::{Cell, or_dash, shown};
+use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::hints;
+use crate::cli::remote::place::Place;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ExperimentVerb {
+    /// Start an experiment, or give metrics to one that a policy already has
+    Start(Box<Start>),
+    /// Remove an experiment from its policy and store its final results
+    Stop {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        backend: Backend,
+        #[command(flatten)]
+        why: ReasonArgs,
+    },
+    /// Stop an experiment and serve one variant to its whole audience
+    Ship {
+        #[command(flatten)]
+        target: Target,
+        /// The variant to serve
+        variant: String,
+        #[command(flatten)]
+        backend: Backend,
+        #[command(flatten)]
+        why: ReasonArgs,
+    },
+    /// Show the verdict, lift and intervals of an experiment
+    Results {
+        #[command(flatten)]
+        target: Target,
+        /// The phase, from 1 [default: the latest]
+        #[arg(long, value_name = "N")]
+        phase: Option<u32>,
+        #[command(flatten)]
+        backend: Backend,
+    },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Target {
+    /// Key of the experiment
+    key: String,
+    #[command(flatten)]
+    env: EnvArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Backend {
+    /// Where to sum the events [default: local]
+    #[arg(long, value_parser = ["local", "clickhouse"])]
+    backend: Option<String>,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "Example:
+  pennon experiment start one-page --flag checkout.new-ui --env production --control off \\
+      --metric purchase --metric revenue --traffic 20
+
+The experiment becomes a rule of the flag's policy, after the rules that target particular subjects.")]
+pub(crate) struct Start {
+    #[command(flatten)]
+    target: Target,
+    /// The flag whose variants are compared
+    #[arg(long)]
+    flag: String,
+    /// The variant that the others are compared with
+    #[arg(long, value_name = "VARIANT")]
+    control: String,
+    /// The metrics; the first one decides the verdict
+    #[arg(long, required = true, num_args = 1.., value_delimiter = ',')]
+    metric: Vec<String>,
+    /// Relative weights, such as off=80,on=20 [default: an even split of all variants]
+    #[arg(long, value_name = "VARIANT=N", num_args = 1.., value_delimiter = ',', value_parser = weight)]
+    weights: Option<Vec<Weight>>,
+    /// Percentage of subjects that take part [default: 100]
+    #[arg(long, value_name = "PERCENT", value_parser = percentage)]
+    traffic: Option<f64>,
+    /// Share no subject with the other experiments of this layer
+    #[arg(long)]
+    layer: Option<String>,
+    /// Keep this segment out
+    #[arg(long, value_name = "SEGMENT")]
+    holdout: Option<String>,
+    /// Bucketing salt [default: derived from the key]
+    #[arg(long)]
+    salt: Option<String>,
+    /// Subjects that each variant needs for a verdict [default: 150]
+    #[arg(long, value_name = "N")]
+    min_subjects: Option<u64>,
+    /// The hypothesis
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    #[command(flatten)]
+    why: ReasonArgs,
+}
+
+fn weight(text: &str) -> Result<Weight, &'static str> {
+    let parsed = text.rsplit_once('=').and_then(|(variant, weight)| {
+        Some(build!(Weight {
+            variant: variant.trim().into(),
+            weight: weight.trim().trim_end_matches('%').parse().ok()?
+        }))
+    });
+    parsed.ok_or("expected a variant and a whole number, such as on=20")
+}
+
+fn percentage(text: &str) -> Result<f64, &'static str> {
+    text.trim_end_matches('%')
+        .parse()
+        .ok()
+        .filter(|share| (0.01..=100.0).contains(share))
+        .ok_or("expected a percentage from 0.01 to 100")
+}
+
+impl Backend {
+    fn query(&self) -> String {
+        self.backend
+            .as_ref()
+            .map_or(String::new(), |name| format!("?backend={name}"))
+    }
+}
+
+impl Target {
+    fn place(&self) -> Place {
+        Place::new(ObjectKind::Experiment, Some(&self.env.env), &self.key)
+    }
+
+    async fn act(
+        &self,
+        asking: &Asking,
+        action: &str,
+        body: Option<Value>,
+        why: &ReasonArgs,
+        done: &str,
+    ) -> Result<(), Failure> {
+        let place = self.place();
+        let answer = write::send(
+            asking,
+            Method::POST,
+            why.onto(asking, format!("{}:{action}", place.path)),
+            None,
+            body.as_ref(),
+        )
+        .await;
+        let option = |pointer: &str| match pointer.strip_prefix('/')? {
+            "metrics" => Some("--metric".into()),
+            "variant" => Some("VARIANT".into()),
+            name => (!name.contains('/')).then(|| format!("--{}", name.replace('_', "-"))),
+        };
+        write::report(
+            asking,
+            &self.key,
+            &answer.map_err(|failure| failure.with_places(option))?,
+            |(_, version)| format!("{} at version {version}", shown(done)),
+        )?;
+        if asking.terminal.is_table() {
+            asking.terminal.note(format!(
+                "To see the results:  {}",
+                shown(&place.command("results"))
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl ExperimentVerb {
+    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        match self {
+            Self::Start(start) => {
+                let Start {
+                    target,
+                    flag,
+                    control,
+                    metric: metrics,
+                    weights,
+                    traffic,
+                    layer,
+                    holdout,
+                    salt,
+                    min_subjects,
+                    description,
+                    why,
+                } = *start;
+                let body = build!(ExperimentStart {
+                    flag,
+                    control,
+                    metrics,
+                    weights,
+                    traffic,
+                    layer,
+                    holdout,
+                    salt,
+                    min_subjects,
+                    description
+                });
+                target
+                    .act(asking, "start", Some(json!(body)), &why, "started")
+                    .await
+            }
+            Self::Stop {
+                target,
+                backend,
+                why,
+            } => {
+                target
+                    .act(
+                        asking,
+                        &format!("stop{}", backend.query()),
+                        None,
+                        &why,
+                        "stopped",
+                    )
+                    .await
+            }
+            Self::Ship {
+                target,
+                variant,
+                backend,
+                why,
+            } => {
+                target
+                    .act(
+                        asking,
+                        &format!("ship{}", backend.query()),
+                        Some(json!({"variant": variant})),
+                        &why,
+                        &format!("shipped {variant}"),
+                    )
+                    .await
+            }
+            Self::Results {
+                target,
+                phase,
+                backend,
+            } => {
+                let (place, mut query) = (target.place(), backend.query());
+                if let Some(phase) = phase {
+                    query += &format!("{}phase={phase}", if query.is_empty() { '?' } else { '&' });
+                }
+                match asking.read(&format!("{}/results{query}", place.path)).await {
+                    Ok(body) if asking.terminal.is_table() => asking
+                        .terminal
+                        .line(results::render(&asking.terminal, &decode(&body)?)),
+                    Ok(body) => asking.terminal.value(&body),
+                    Err(failure) => Err(hints::with_place(asking, &place, failure).await),
+                }
+            }
+        }
+    }
+}
+
+/// The key, state, phase, flag and metrics of an experiment.
+pub(super) fn row(key: &str, item: &Object) -> Vec<Cell> {
+    let config: ExperimentConfig = decode(&item.value).unwrap_or_default();
+    let state = config
+        .shipped
+        .as_ref()
+        .map_or(config.state().into(), |variant| {
+            format!("shipped {variant}")
+        });
+    [
+        key.into(),
+        state,
+        or_dash(config.phases.last().map(|phase| phase.number)),
+        config.flag,
+        config.metrics.join(", "),
+    ]
+    .map(Cell::from)
+    .into()
+}

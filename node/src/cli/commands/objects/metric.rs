@@ -1,0 +1,78 @@
+//! `pennon metric create`.
+
+use clap::Subcommand;
+use jiff::{Span, SpanRelativeTo};
+use pennon_raft_store::command::ObjectKind;
+use serde_json::{Value, json};
+
+use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::failure::Failure;
+use crate::cli::remote::connection::Asking;
+use crate::cli::remote::place::Place;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MetricVerb {
+    /// Create a metric
+    #[command(after_help = "Examples:
+  pennon metric create purchase --kind conversion --window 7d
+  pennon metric create revenue --kind sum --cap 500
+  pennon metric create errors --kind count --direction decrease")]
+    Create {
+        /// Key of the metric
+        key: String,
+        /// A subject's value: whether it has any event, the number of its events, or the sum of their values
+        #[arg(long, value_parser = ["conversion", "count", "sum"])]
+        kind: String,
+        /// Which change is an improvement
+        #[arg(long, value_parser = ["increase", "decrease"], default_value = "increase")]
+        direction: String,
+        /// Count only events within this time after the first exposure, such as 72h or 7d [default: no limit]
+        #[arg(long, value_name = "TIME", value_parser = seconds)]
+        window: Option<u32>,
+        /// Maximum count or sum per subject
+        #[arg(long, value_name = "NUMBER")]
+        cap: Option<serde_json::Number>,
+        /// What the metric means
+        #[arg(long, value_name = "TEXT")]
+        description: Option<String>,
+        #[command(flatten)]
+        why: ReasonArgs,
+    },
+}
+
+impl MetricVerb {
+    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        let Self::Create {
+            key,
+            kind,
+            direction,
+            window,
+            cap,
+            description,
+            why,
+        } = self;
+        let mut value = json!({"kind": kind, "direction": direction, "window_seconds": window, "cap": cap, "description": description});
+        if let Value::Object(fields) = &mut value {
+            fields.retain(|_, field| !field.is_null());
+        }
+        write::create(
+            asking,
+            &Place::new(ObjectKind::Metric, None, &key),
+            &value,
+            &why,
+        )
+        .await
+    }
+}
+
+fn seconds(text: &str) -> Result<u32, &'static str> {
+    let duration = text
+        .parse::<Span>()
+        .and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    let seconds = duration
+        .ok()
+        .and_then(|duration| u32::try_from(duration.as_secs()).ok());
+    seconds
+        .filter(|seconds| *seconds > 0)
+        .ok_or("expected a duration such as 30m, 72h or 7d")
+}

@@ -1,0 +1,367 @@
+//! The statistics of an experiment. Pure.
+//!
+//! Fixed intervals use Welch's t-test. Sequential ones are the asymptotic confidence sequences of Waudby-Smith et al.,
+//! "Time-uniform central limit theory and asymptotic confidence sequences". Relative lift uses the delta method.
+//!
+//! ```
+//! use pennon_node::experiments::statistics::{Difference, Sample};
+//! let lift = Difference::relative(Sample::proportion(1_000, 100), Sample::proportion(1_000, 120)).unwrap();
+//! assert!((lift.summary().estimate - 0.2).abs() < 1e-12);
+//! assert!(Difference::absolute(Sample::proportion(0, 0), Sample::proportion(10, 5)).is_none());
+//! ```
+
+use std::cmp::Ordering;
+
+use pennon_client::api::Estimate;
+use statrs::distribution::{ChiSquared, ContinuousCDF, StudentsT};
+
+/// The false positive rate.
+pub const ALPHA: f64 = 0.05;
+/// The p-value below which the sample ratio is a mismatch.
+pub const MISMATCH_P: f64 = 0.001;
+/// The default number of subjects that each variant needs for a verdict.
+pub const SUBJECTS_MIN: u64 = 150;
+/// The normal approximation needs this many expected conversions, and non-conversions, in each variant.
+const CONVERSIONS_MIN: f64 = 10.0;
+/// The total sample size at which sequential intervals are tightest.
+const TUNING: f64 = 5_000.0;
+
+/// The values of one metric in one variant.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Sample {
+    /// The number of subjects.
+    pub subjects: u64,
+    /// The sum of their values.
+    pub sum: f64,
+    /// The sum of the squares.
+    pub sum_squares: f64,
+    /// Whether the metric is a conversion, whose variance is p(1 - p).
+    pub is_proportion: bool,
+}
+
+impl Sample {
+    /// A sample of a conversion metric.
+    pub fn proportion(subjects: u64, conversions: u64) -> Self {
+        Self {
+            subjects,
+            sum: conversions as f64,
+            sum_squares: conversions as f64,
+            is_proportion: true,
+        }
+    }
+
+    fn n(self) -> f64 {
+        self.subjects as f64
+    }
+
+    /// The mean, unless there are no subjects.
+    pub fn mean(self) -> Option<f64> {
+        (self.subjects > 0).then(|| self.sum / self.n())
+    }
+
+    /// The variance of the mean.
+    fn uncertainty(self) -> f64 {
+        let deviations = self.sum_squares - self.sum * self.sum / self.n();
+        // Equal values leave a rounding error instead of 0.
+        if deviations <= 1e-11 * self.sum_squares {
+            return 0.0;
+        }
+        deviations / (self.n() - f64::from(!self.is_proportion)) / self.n()
+    }
+}
+
+/// An estimated difference between a variant and the control.
+#[derive(Clone, Copy, Debug)]
+pub struct Difference {
+    estimate: f64,
+    error: f64,
+    distribution: StudentsT,
+    subjects: f64,
+}
+
+impl Difference {
+    /// The difference of the means. `None` if a side has fewer than two subjects, or neither varies.
+    pub fn absolute(control: Sample, variant: Sample) -> Option<Self> {
+        let (a, b) = (control.uncertainty(), variant.uncertainty());
+        let freedom = (a + b).powi(2) / (a * a / (control.n() - 1.0) + b * b / (variant.n() - 1.0));
+        Self {
+            estimate: variant.mean()? - control.mean()?,
+            error: (a + b).sqrt(),
+            distribution: StudentsT::new(0.0, 1.0, freedom).ok()?,
+            subjects: control.n() + variant.n(),
+        }
+        .if_defined()
+    }
+
+    /// The difference as a fraction of the control's mean. Also `None` if that mean is 0.
+    pub fn relative(control: Sample, variant: Sample) -> Option<Self> {
+        let (absolute, a, b) = (
+            Self::absolute(control, variant)?,
+            control.mean()?,
+            variant.mean()?,
+        );
+        let variance =
+            variant.uncertainty() / a.powi(2) + control.uncertainty() * b.powi(2) / a.powi(4);
+        Self {
+            estimate: absolute.estimate / a.abs(),
+            error: variance.sqrt(),
+            ..absolute
+        }
+        .if_defined()
+    }
+
+    fn if_defined(self) -> Option<Self> {
+        (self.estimate.is_finite() && self.error.is_normal()).then_some(self)
+    }
+
+    /// The sample size times the variance of the mixing distribution.
+    fn mixture(self) -> f64 {
+        let log = -2.0 * ALPHA.ln();
+        self.subjects * (log + log.ln_1p()) / TUNING
+    }
+
+    fn sequential_p(self) -> f64 {
+        let (k, z) = (self.mixture(), self.estimate / self.error);
+        ((k + 1.0).sqrt() * (-z * z * k / (2.0 * (k + 1.0))).exp()).min(1.0)
+    }
+
+    /// The two-sided critical value. Bisection is precise and bounded at any number of degrees of freedom.
+    fn critical_t(self) -> f64 {
+        let (mut low, mut high) = (1.9, 13.0);
+        for _ in 0..50 {
+            let middle = f64::midpoint(low, high);
+            if self.distribution.sf(middle) > ALPHA / 2.0 {
+                low = middle;
+            } else {
+                high = middle;
+            }
+        }
+        low
+    }
+
+    /// The intervals and p-values, without a correction for multiple comparisons.
+    pub fn summary(self) -> Estimate {
+        let k = self.mixture();
+        let around = |errors: f64| {
+            [
+                self.estimate - errors * self.error,
+                self.estimate + errors * self.error,
+            ]
+        };
+        build!(Estimate {
+            estimate: self.estimate,
+            ci: around(self.critical_t()),
+            p: 2.0 * self.distribution.sf((self.estimate / self.error).abs()),
+            sequential_ci: around((2.0 * (k + 1.0) / k * ((k + 1.0).sqrt() / ALPHA).ln()).sqrt()),
+            sequential_p: self.sequential_p()
+        })
+    }
+}
+
+/// Decides whether a variant's mean is above or below the control's; `Equal` means that the data does not tell.
+/// It uses the sequential absolute difference, with a Bonferroni correction for `comparisons`.
+///
+/// # Errors
+/// What is lacking for a decision.
+pub fn decide(
+    control: Sample,
+    variant: Sample,
+    comparisons: usize,
+    subjects_min: u64,
+) -> Result<Ordering, String> {
+    let fewest = control.subjects.min(variant.subjects);
+    if fewest < subjects_min {
+        return Err(format!(
+            "each variant needs {subjects_min} subjects, and one has {fewest}"
+        ));
+    }
+    let difference = Difference::absolute(control, variant).ok_or("the values do not vary")?;
+    let (n, sum) = (control.n() + variant.n(), control.sum + variant.sum);
+    if control.is_proportion && sum.min(n - sum) / n * (fewest as f64) < CONVERSIONS_MIN {
+        return Err(format!(
+            "each variant needs about {CONVERSIONS_MIN} subjects that convert and {CONVERSIONS_MIN} that do not"
+        ));
+    }
+    // With rare events, a variant that has had few of them underestimates its variance and would look certain.
+    // So the difference must also hold with the pooled variance.
+    let pooled = Sample {
+        subjects: control.subjects + variant.subjects,
+        sum,
+        sum_squares: control.sum_squares + variant.sum_squares,
+        ..control
+    };
+    let pooled_error = (pooled.uncertainty() * n * (1.0 / control.n() + 1.0 / variant.n())).sqrt();
+    let difference = Difference {
+        error: difference.error.max(pooled_error),
+        ..difference
+    };
+    Ok(
+        match difference.sequential_p() * (comparisons as f64) < ALPHA {
+            true => difference.estimate.total_cmp(&0.0),
+            false => Ordering::Equal,
+        },
+    )
+}
+
+/// The p-value of a chi-square test of each variant's subjects against its expected share. `None` without subjects.
+pub fn sample_ratio_p(variants: &[(u64, f64)]) -> Option<f64> {
+    let total: f64 = variants.iter().map(|(subjects, _)| *subjects as f64).sum();
+    let terms = variants
+        .iter()
+        .map(|(subjects, share)| (*subjects as f64 - total * share).powi(2) / (total * share));
+    let statistic = Some(terms.sum::<f64>()).filter(|sum| sum.is_finite())?;
+    Some(
+        ChiSquared::new(variants.len() as f64 - 1.0)
+            .ok()?
+            .sf(statistic),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+    use statrs::distribution::{Binomial, DiscreteCDF};
+
+    use super::*;
+
+    fn assert_close(difference: Option<Difference>, expected: [f64; 5]) {
+        let found = difference.unwrap().summary();
+        for (found, expected) in [
+            found.estimate,
+            found.ci[0],
+            found.p,
+            found.sequential_ci[1],
+            found.sequential_p,
+        ]
+        .into_iter()
+        .zip(expected)
+        {
+            assert!((found - expected).abs() < 1e-9, "{found} {expected}");
+        }
+    }
+
+    /// Cookie Cats (Tactile Entertainment) and the NSW study (LaLonde 1986), as gbstats 0.8.0 computes them.
+    #[test]
+    fn published_experiments_match_gbstats() {
+        let (a, b) = (
+            Sample::proportion(44_700, 8_502),
+            Sample::proportion(45_489, 8_279),
+        );
+        assert_close(
+            Difference::relative(a, b),
+            [
+                -0.043119034896460164,
+                -0.06924492805215379,
+                0.0012175794283324493,
+                0.0011683648335990143,
+                0.06651383650585464,
+            ],
+        );
+        assert_eq!(decide(a, b, 1, SUBJECTS_MIN), Ok(Ordering::Equal));
+        assert!(
+            (sample_ratio_p(&[(44_700, 0.5), (45_489, 0.5)]).unwrap() - 0.008607987810836262).abs()
+                < 1e-9
+        );
+        let (a, b) = (
+            sample(260, 1184248.29276, 13182781867.016876),
+            sample(185, 1174591.5531000001, 18846517608.708443),
+        );
+        assert_close(
+            Difference::absolute(a, b),
+            [
+                1794.342404270271,
+                474.0104698178568,
+                0.007892977714517357,
+                4458.544291033196,
+                0.2973354078460868,
+            ],
+        );
+    }
+
+    fn sample(subjects: u64, sum: f64, sum_squares: f64) -> Sample {
+        Sample {
+            subjects,
+            sum,
+            sum_squares,
+            is_proportion: false,
+        }
+    }
+
+    #[test]
+    fn degenerate_samples_give_no_estimate() {
+        for (a, b) in [
+            (sample(0, 0.0, 0.0), sample(500, 90.0, 400.0)),
+            (sample(1, 3.0, 9.0), sample(500, 90.0, 400.0)),
+            (Sample::proportion(1, 1), Sample::proportion(500, 90)),
+            (Sample::proportion(500, 0), Sample::proportion(500, 0)),
+            (
+                sample(300, 300.0 * 0.1, 300.0 * (0.1 * 0.1)),
+                sample(700, 700.0 * 0.1, 700.0 * (0.1 * 0.1)),
+            ),
+        ] {
+            assert!(
+                Difference::absolute(a, b).is_none() && decide(a, b, 1, SUBJECTS_MIN).is_err(),
+                "{a:?}"
+            );
+        }
+        assert!(
+            Difference::relative(Sample::proportion(500, 0), Sample::proportion(500, 90)).is_none()
+        );
+        assert_eq!(sample_ratio_p(&[(0, 0.5), (0, 0.5)]), None);
+    }
+
+    /// How many of 2,000 experiments declare a difference at any of 100 looks. An arm is its subjects per look and its rate.
+    fn decided(arms: &[(u64, f64)], is_proportion: bool) -> usize {
+        let mut random = StdRng::seed_from_u64(32);
+        let cumulative: Vec<Vec<f64>> = arms
+            .iter()
+            .map(|&(n, rate)| {
+                (0..n)
+                    .map(|k| Binomial::new(rate, n).unwrap().cdf(k))
+                    .collect()
+            })
+            .collect();
+        (0..2_000)
+            .filter(|_| {
+                let mut samples = vec![
+                    Sample {
+                        is_proportion,
+                        ..Sample::default()
+                    };
+                    arms.len()
+                ];
+                (0..100).any(|_| {
+                    for (sample, cumulative) in samples.iter_mut().zip(&cumulative) {
+                        let draw: f64 = random.random();
+                        sample.subjects += cumulative.len() as u64;
+                        sample.sum += cumulative.partition_point(|p| *p < draw) as f64;
+                        sample.sum_squares = sample.sum;
+                    }
+                    samples[1..].iter().any(|arm| {
+                        decide(samples[0], *arm, arms.len() - 1, SUBJECTS_MIN)
+                            .is_ok_and(Ordering::is_ne)
+                    })
+                })
+            })
+            .count()
+    }
+
+    #[test]
+    fn repeated_looks_find_real_effects_and_at_most_five_percent_false_ones() {
+        let designs: [&[_]; 4] = [
+            &[(450, 0.19); 2],
+            &[(100, 0.01); 2],
+            &[(100, 0.01); 5],
+            &[(190, 0.01), (10, 0.01)],
+        ];
+        for is_proportion in [true, false] {
+            let found = designs.map(|arms| decided(arms, is_proportion));
+            assert!(
+                found.iter().all(|winners| *winners <= 100),
+                "{is_proportion}: {found:?}"
+            );
+        }
+        assert!(decided(&[(450, 0.19), (450, 0.21)], true) > 1_900);
+    }
+}

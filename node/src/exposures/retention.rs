@@ -1,0 +1,90 @@
+//! Applies the replicated retention settings to this node's event store, and reports evictions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::exposures::{Budget, Usage};
+use pennon_raft_store::values::{EventRetention, StoredValue};
+
+use super::sharing::Sharing;
+
+pub(crate) const DAY: Duration = Duration::from_secs(86_400);
+/// Covers a 60-day experiment and its analysis.
+pub(crate) const DAYS_DEFAULT: u32 = 90;
+
+/// Remembers how many evictions were logged per environment.
+#[derive(Default)]
+pub(super) struct Retention(Option<BTreeMap<String, u64>>);
+
+impl Retention {
+    pub(super) async fn apply(&mut self, sharing: &Sharing) {
+        let (view, now) = (sharing.raft.view(), sharing.clock.monotonic());
+        let evicted = sharing.with_store(move |store| {
+            let default = store.default_budget();
+            let budgets =
+                view.objects(ObjectKind::Retention, None, None)
+                    .filter_map(|(id, object)| {
+                        let given = EventRetention::parse(&object.value).ok()?;
+                        Some((
+                            id.key().to_owned(),
+                            Budget {
+                                events: given.events.unwrap_or(default.events),
+                                age: given.days.map_or(default.age, |days| DAY * days),
+                            },
+                        ))
+                    });
+            // The node's health reports a full or failed disk.
+            if store.is_isolated() {
+                store.maintain(budgets.collect(), now).ok()?;
+            }
+            let environments = store.environments().into_iter();
+            Some(
+                environments
+                    .map(|name| (name.clone(), store.usage(&name).evicted))
+                    .collect::<BTreeMap<_, _>>(),
+            )
+        });
+        let Some(evicted) = evicted.await else { return };
+        for (environment, total) in &evicted {
+            let events = total.saturating_sub(
+                *self
+                    .0
+                    .as_ref()
+                    .unwrap_or(&evicted)
+                    .get(environment)
+                    .unwrap_or(&0),
+            );
+            if events > 0 {
+                tracing::warn!(
+                    environment,
+                    events,
+                    "evicted the oldest events; see pennon events status"
+                );
+            }
+        }
+        self.0 = Some(evicted);
+    }
+}
+
+/// Warns if the size limit evicts events before their age does, or soon will.
+pub(crate) fn warning(environment: &str, usage: Usage, now_ms: u64) -> Option<String> {
+    let Usage {
+        retained,
+        evicted,
+        budget,
+        ..
+    } = usage;
+    let is_full = retained >= budget.events / 4 * 3;
+    let is_early =
+        Duration::from_millis(now_ms.saturating_sub(usage.evicted_until_ms)) + DAY < budget.age;
+    let problem = match evicted {
+        1.. if is_full || is_early => format!("{evicted} events were evicted"),
+        0 if is_full => format!("{retained} events are stored"),
+        _ => return None,
+    };
+    Some(format!(
+        "{problem}, with a limit of {}; raise it with: pennon retention put {environment} --value '{{\"events\": N}}'",
+        budget.events
+    ))
+}

@@ -1,0 +1,176 @@
+//! The stored event: an exposure or an outcome, with its time.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
+
+use super::Exposure;
+
+/// An exposure or an outcome. The layout is frozen as record format 2. Scans borrow the strings.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Event<S = SmolStr> {
+    /// Unique among the exposures, or the outcomes, of the environment.
+    pub id: S,
+    /// The environment.
+    pub environment: S,
+    /// The subject.
+    pub subject_key: S,
+    /// Unix milliseconds. 0 for a format 1 exposure without a valid `at`.
+    pub time_ms: u64,
+    /// Two nodes can give one event different times, and the earlier one holds. A node that learns of an earlier
+    /// time appends the event again, with the superseded time here.
+    pub corrects: Option<u64>,
+    /// What happened.
+    pub body: Body<S>,
+}
+
+/// What an [`Event`] records.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Body<S = SmolStr> {
+    /// The subject saw a variant.
+    Exposure {
+        /// The flag.
+        flag: S,
+        /// The variant.
+        variant: S,
+        /// The version of the evaluated snapshot.
+        version: u64,
+        /// The experiment that assigned the variant.
+        experiment: Option<S>,
+        /// The client's timestamp as sent, valid or not.
+        at: Option<S>,
+    },
+    /// The subject did something that a metric measures.
+    Outcome {
+        /// The metric.
+        metric: S,
+        /// A finite number.
+        value: f64,
+    },
+}
+
+/// 96 bits of an id's hash. The chance of any collision among a billion events is below 1e-11.
+pub(super) type IdHash = [u8; 12];
+
+/// An event's time, and 16 bits of its content's hash that tell a copy from a reused id.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stamp([u8; 8]);
+
+impl Stamp {
+    pub(super) fn time_ms(self) -> u64 {
+        u64::from_le_bytes(self.0) >> 16
+    }
+
+    pub(super) fn is_earlier_copy_of(self, other: Self) -> bool {
+        self.0[..2] == other.0[..2] && (1..other.time_ms()).contains(&self.time_ms())
+    }
+}
+
+impl<S> Event<S> {
+    /// Whether this is an outcome rather than an exposure.
+    pub fn is_outcome(&self) -> bool {
+        matches!(self.body, Body::Outcome { .. })
+    }
+}
+
+impl Event {
+    pub(super) fn id_hash(&self) -> IdHash {
+        let hash = xxh3_128_with_seed(self.id.as_bytes(), self.is_outcome().into()).to_le_bytes();
+        std::array::from_fn(|at| hash[at])
+    }
+
+    pub(super) fn stamp(&self) -> Stamp {
+        let (name, number) = match &self.body {
+            Body::Exposure {
+                variant, version, ..
+            } => (variant, *version),
+            Body::Outcome { metric, value } => (metric, value.to_bits()),
+        };
+        let content = xxh3_64_with_seed(
+            self.subject_key.as_bytes(),
+            xxh3_64_with_seed(name.as_bytes(), number),
+        );
+        Stamp((self.time_ms << 16 | content & 0xffff).to_le_bytes())
+    }
+
+    /// The approximate encoded size.
+    pub(super) fn bytes(&self) -> usize {
+        const FIXED: usize = 58;
+        let body = match &self.body {
+            Body::Exposure {
+                flag,
+                variant,
+                experiment,
+                at,
+                ..
+            } => {
+                let texts = [flag, variant].into_iter().chain(experiment).chain(at);
+                texts.map(SmolStr::len).sum()
+            }
+            Body::Outcome { metric, .. } => metric.len(),
+        };
+        FIXED + self.id.len() + self.environment.len() + self.subject_key.len() + body
+    }
+
+    /// The time in RFC 3339, if it is known.
+    pub fn time(&self) -> Option<String> {
+        let time = Timestamp::from_millisecond(self.time_ms.try_into().ok()?).ok()?;
+        (self.time_ms > 0).then(|| format!("{time:.3}"))
+    }
+
+    /// The event in format 1, with the time in `at` if the client sent none. `None` for outcomes and corrections.
+    pub fn to_exposure(&self) -> Option<Exposure> {
+        let (
+            Body::Exposure {
+                flag,
+                variant,
+                version,
+                experiment,
+                at,
+            },
+            None,
+        ) = (&self.body, self.corrects)
+        else {
+            return None;
+        };
+        Some(Exposure {
+            id: self.id.as_str().into(),
+            environment: self.environment.as_str().into(),
+            flag: flag.as_str().into(),
+            variant: variant.as_str().into(),
+            subject_key: self.subject_key.as_str().into(),
+            version: *version,
+            experiment: experiment.as_deref().map(Into::into),
+            at: at
+                .as_deref()
+                .map(Into::into)
+                .or_else(|| self.time().map(Into::into)),
+        })
+    }
+}
+
+impl From<Exposure> for Event {
+    fn from(old: Exposure) -> Self {
+        Self {
+            id: old.id.into(),
+            environment: old.environment.into(),
+            subject_key: old.subject_key.into(),
+            time_ms: old.at.as_deref().and_then(parse_time).unwrap_or(0),
+            corrects: None,
+            body: Body::Exposure {
+                flag: old.flag.into(),
+                variant: old.variant.into(),
+                version: old.version,
+                experiment: old.experiment.map(Into::into),
+                at: old.at.map(Into::into),
+            },
+        }
+    }
+}
+
+/// Parses an RFC 3339 time after 1970 into Unix milliseconds.
+pub fn parse_time(text: &str) -> Option<u64> {
+    let ms = text.parse::<Timestamp>().ok()?.as_millisecond();
+    u64::try_from(ms).ok().filter(|ms| *ms > 0)
+}

@@ -1,0 +1,52 @@
+//! Stored values that only nodes read. One serde type gives each its parser and its JSON Schema.
+
+mod experiment;
+mod metric;
+mod retention;
+
+use pennon_evaluator::Fault;
+use serde::de::DeserializeOwned;
+use serde_path_to_error::Segment;
+
+pub use self::{experiment::*, metric::*, retention::*};
+
+/// The value of an object kind.
+pub trait StoredValue: DeserializeOwned {
+    /// Checks what the type alone does not.
+    ///
+    /// # Errors
+    /// The first invalid field.
+    fn check(&self) -> Result<(), Fault>;
+
+    /// Parses and checks a value.
+    ///
+    /// # Errors
+    /// The first invalid field, with its JSON pointer.
+    fn parse(json: &str) -> Result<Self, Vec<Fault>> {
+        let document = pennon_evaluator::parse_json(json)?;
+        require(document.is_object(), "", "must be an object").map_err(|fault| vec![fault])?;
+        let parsed = serde_path_to_error::deserialize(document).map_err(|why| {
+            let pointer = why.path().iter().map(|segment| match segment {
+                Segment::Seq { index } => format!("/{index}"),
+                other => format!(
+                    "/{}",
+                    other.to_string().replace('~', "~0").replace('/', "~1")
+                ),
+            });
+            Fault::new(pointer.collect::<String>(), why.inner().to_string())
+        });
+        parsed
+            .and_then(|value: Self| value.check().map(|()| value))
+            .map_err(|fault| vec![fault])
+    }
+}
+
+/// Fails with `message` at `pointer` unless a condition holds.
+///
+/// # Errors
+/// The condition does not hold.
+pub fn require(holds: bool, pointer: &str, message: impl Into<String>) -> Result<(), Fault> {
+    holds
+        .then_some(())
+        .ok_or_else(|| Fault::new(pointer, message.into()))
+}

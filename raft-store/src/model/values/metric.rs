@@ -1,0 +1,86 @@
+//! What an experiment measures.
+
+use pennon_evaluator::Fault;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{StoredValue, require};
+
+/// Turns the outcome events of a subject into one number.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Metric {
+    /// conversion: 1 if there is any event. count: the number of events. sum: the sum of their values.
+    pub kind: MetricKind,
+    /// Which change is an improvement. Default: increase.
+    #[serde(default)]
+    pub direction: MetricDirection,
+    /// Count only events within this time after the first exposure. Default: no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub window_seconds: Option<u32>,
+    /// The maximum count or sum per subject, which limits the effect of outliers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cap: Option<f64>,
+    /// What the metric means.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
+}
+
+/// How a metric combines the events of a subject.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[expect(
+    missing_docs,
+    reason = "documented on the field, so that the schema is a plain enum"
+)]
+pub enum MetricKind {
+    #[default]
+    Conversion,
+    Count,
+    Sum,
+}
+
+/// The desirable direction of a metric.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[expect(
+    missing_docs,
+    reason = "documented on the field, so that the schema is a plain enum"
+)]
+pub enum MetricDirection {
+    #[default]
+    Increase,
+    Decrease,
+}
+
+impl Metric {
+    /// The maximum value per subject. A conversion is a count capped at 1.
+    pub fn limit(&self) -> Option<f64> {
+        if self.kind == MetricKind::Conversion {
+            Some(1.0)
+        } else {
+            self.cap
+        }
+    }
+}
+
+impl StoredValue for Metric {
+    fn check(&self) -> Result<(), Fault> {
+        require(
+            self.window_seconds != Some(0),
+            "/window_seconds",
+            "must be at least one second",
+        )?;
+        require(
+            self.cap.is_none_or(|cap| cap > 0.0),
+            "/cap",
+            "must be greater than 0",
+        )?;
+        require(
+            self.cap.is_none() || self.kind != MetricKind::Conversion,
+            "/cap",
+            "applies only to count and sum metrics",
+        )
+    }
+}
