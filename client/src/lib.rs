@@ -79,8 +79,8 @@ pub use eval::status::{Status, StatusWatch};
 pub use exposures::{EXPOSURE_WINDOW, ExposureCounters, ExposureEvent, Exposures, OutcomeEvent};
 pub use net::endpoint::{Connecting, Connector, ENDPOINTS_MAX, Endpoint, Io, TcpConnector};
 pub use pennon_evaluator::{
-    Attribute, Detail, FlagKey, Freshness, Reason as DecidedReason, Scalar, Subject, TokenKind,
-    ValueRef, ValueType, Version,
+    Attribute, AttributeValue, Detail, FlagKey, Freshness, Reason as DecidedReason, Scalar,
+    Subject, TokenKind, ValueRef, ValueType, Version,
 };
 pub use platform::clock::{BootClock, CLOCK_ERROR_MAX, Clock};
 pub use platform::text_file::read_text;

@@ -263,6 +263,11 @@ fn why_default(flag: &str, evaluation: &Evaluation<'_>) -> EvaluationError {
             EvaluationErrorCode::FlagNotFound,
             format!("the flag {flag} is archived"),
         ),
+        // The Rust SDK can return the caller's default only by way of an error.
+        (Reason::Decided(_), _) if evaluation.variant().is_some() => refusal(
+            EvaluationErrorCode::General("DEFAULT".to_owned()),
+            format!("flag {flag} serves the caller's default"),
+        ),
         (Reason::Decided(_), _) => refusal(
             EvaluationErrorCode::FlagNotFound,
             format!("flag {flag} was not found"),

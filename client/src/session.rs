@@ -630,6 +630,17 @@ impl Session {
         let held = self.held.as_ref();
         let since = held.map(|held| held.snapshot.version());
         let since = since.filter(|_| !self.full_wanted && self.is_known()); // I6
+        // An older client's cache can hold substitutes for flags that this one reads.
+        let is_partial = |held: &Arc<Held>| {
+            held.snapshot
+                .to_config_snapshot()
+                .states()
+                .iter()
+                .any(|state| state.is_substitute())
+        };
+        let since = since.filter(|_| {
+            self.counters.snapshots + self.counters.deltas > 0 || !held.is_some_and(is_partial)
+        });
         let since = since.filter(|_| !Broken::NewerOnly.is(self.settings.broken));
         let cluster_id = held.and_then(|held| held.cluster_id.clone());
         let (poll, endpoint) = (self.polls.is_next(now), self.endpoint());

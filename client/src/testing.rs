@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use pennon_evaluator::{
-    AgeBound, ConfigSnapshot, EncodedState, EnvironmentKey, FlagConfig, FlagKey, Limits,
-    NoReferences, Snapshot, TargetingPolicy, Version, compile_flag,
+    AgeBound, ConfigSnapshot, EncodedState, EnvironmentKey, Extended, FlagConfig, FlagKey, Limits,
+    NoReferences, Snapshot, TargetingPolicy, Version,
 };
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
@@ -305,6 +305,7 @@ impl Flag {
             Some(Value::Number(_)) => ("number", json!(0)),
             Some(Value::String(_)) => ("string", json!("")),
             Some(Value::Object(_)) => ("object", json!({})),
+            Some(Value::Array(_)) => ("json", json!([])),
             other => return Err(format!("{key}: unsupported flag value {other:?}")),
         };
         let mut variants = Map::new();
@@ -324,15 +325,15 @@ impl Flag {
             let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
             format!("{key}: {}", faults.join("; "))
         };
-        let config = FlagConfig::parse(key, &config.to_string()).map_err(faults)?;
-        let policy = TargetingPolicy::parse(&policy.to_string()).map_err(faults)?;
+        let config = Extended::<FlagConfig>::parse(key, &config.to_string()).map_err(faults)?;
+        let policy = Extended::<TargetingPolicy>::parse(&policy.to_string()).map_err(faults)?;
         let at = Version::new(self.changed_at).unwrap_or(Version::MAX);
         let limits = Limits {
             variants_max: usize::MAX,
             ..Limits::default()
         };
-        let state = compile_flag(&config, at, &policy, at, at, &NoReferences, &limits);
-        Ok(EncodedState::new(environment, &state.map_err(faults)?))
+        let state = policy.compile(&config, [at; 3], &NoReferences, &limits);
+        Ok(state.map_err(faults)?.encoded(environment))
     }
 }
 

@@ -32,7 +32,8 @@ use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
 use pennon_evaluator::Version;
 use pennon_evaluator::wire::{
-    FrameDecoder, HEADER_CLIENT_INSTANCE, HEADER_NODE, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
+    FrameDecoder, HEADER_CLIENT_INSTANCE, HEADER_NODE, HEADER_STATE_FORMAT, MEDIA_TYPE_FRAMES,
+    PROTOCOL_FRAMES,
 };
 use tokio::sync::oneshot;
 
@@ -306,6 +307,10 @@ impl Driver {
     fn headers(&self) -> HeaderMap {
         let mut headers = http1::headers(self.token.as_ref());
         headers.insert(HEADER_CLIENT_INSTANCE, self.instance.header());
+        headers.insert(
+            HEADER_STATE_FORMAT,
+            u16::from(pennon_evaluator::STATE_FORMAT_MAX).into(),
+        );
         headers
     }
 

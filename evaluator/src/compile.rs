@@ -17,6 +17,7 @@ use bincode::Options;
 use smol_str::SmolStr;
 
 use crate::model::config::{FlagConfig, check_name};
+use crate::model::extended::{self, Extended, rollout_pointer};
 use crate::model::fault::{self, At, Fault, Faults, check_count};
 use crate::model::ids::{FlagKey, SegmentKey, Version};
 use crate::model::limits::{CLOSURE_MAX, Limits};
@@ -82,8 +83,96 @@ pub fn compile_flag(
     refs: &dyn References,
     limits: &Limits,
 ) -> Result<EvaluationState, Vec<Fault>> {
+    flag_state(
+        config,
+        policy,
+        None,
+        [config_at, policy_at, changed_at],
+        refs,
+        limits,
+    )
+}
+
+impl Extended<TargetingPolicy> {
+    /// As [`compile_flag`], with the versions of the definition, the policy and the change.
+    ///
+    /// # Errors
+    /// Every fault of the policy.
+    pub fn compile(
+        &self,
+        config: &Extended<FlagConfig>,
+        versions: [Version; 3],
+        refs: &dyn References,
+        limits: &Limits,
+    ) -> Result<Extended<EvaluationState>, Vec<Fault>> {
+        let options = extended::Options {
+            is_json: config.options.is_json,
+            ..self.options.clone()
+        };
+        let base = flag_state(
+            &config.base,
+            &self.base,
+            Some(&options),
+            versions,
+            refs,
+            limits,
+        )?;
+        finish_extended(Extended { base, options })
+    }
+}
+
+impl Extended<SegmentPolicy> {
+    /// As [`compile_segment`], with the versions of the segment and the change.
+    ///
+    /// # Errors
+    /// Every fault of the segment.
+    pub fn compile(
+        &self,
+        key: &SegmentKey,
+        versions: [Version; 2],
+        refs: &dyn References,
+        limits: &Limits,
+    ) -> Result<Extended<EvaluationState>, Vec<Fault>> {
+        let base = segment_state(key, &self.base, true, versions, refs, limits)?;
+        finish_extended(Extended {
+            base,
+            options: self.options.clone(),
+        })
+    }
+}
+
+fn finish_extended(
+    state: Extended<EvaluationState>,
+) -> Result<Extended<EvaluationState>, Vec<Fault>> {
+    if state.is_format_1() {
+        Ok(state)
+    } else {
+        finish(state, Faults::default())
+    }
+}
+
+fn flag_state(
+    config: &FlagConfig,
+    policy: &TargetingPolicy,
+    options: Option<&extended::Options>,
+    [config_at, policy_at, changed_at]: [Version; 3],
+    refs: &dyn References,
+    limits: &Limits,
+) -> Result<EvaluationState, Vec<Fault>> {
     let mut faults = Faults::default();
-    config.check(&mut faults);
+    config.check(options, &mut faults);
+    for (rule, rollout) in options.iter().flat_map(|options| &options.rollouts) {
+        if let Some(name) = rollout
+            .missing_variant
+            .as_ref()
+            .filter(|name| !config.variants.contains_key(*name))
+        {
+            faults.add(Fault::new(
+                rollout_pointer(*rule, false) + "/if_missing",
+                config.no_variant(name),
+            ));
+        }
+    }
     let clauses = policy.rules.iter().flat_map(|rule| &rule.when);
     let segments = segment_table(clauses, policy.rules.iter().filter_map(holdout_of));
     let variants = compile_variants(config, limits, &mut faults);
@@ -95,7 +184,7 @@ pub fn compile_flag(
             .map(String::as_str)
             .zip(0..)
             .collect(),
-        shared: Compiler::new(faults, &segments, refs, limits),
+        shared: Compiler::new(faults, &segments, refs, limits, options.is_some()),
     };
     let root = At::ROOT;
     let state = FlagState {
@@ -152,9 +241,20 @@ pub fn compile_segment(
     refs: &dyn References,
     limits: &Limits,
 ) -> Result<EvaluationState, Vec<Fault>> {
+    segment_state(key, policy, false, [policy_at, changed_at], refs, limits)
+}
+
+fn segment_state(
+    key: &SegmentKey,
+    policy: &SegmentPolicy,
+    allows_empty: bool,
+    [policy_at, changed_at]: [Version; 2],
+    refs: &dyn References,
+    limits: &Limits,
+) -> Result<EvaluationState, Vec<Fault>> {
     let clauses = policy.rules.iter().flat_map(|rule| &rule.when);
     let segments = segment_table(clauses, std::iter::empty());
-    let mut shared = Compiler::new(Faults::default(), &segments, refs, limits);
+    let mut shared = Compiler::new(Faults::default(), &segments, refs, limits, allows_empty);
     let root = At::ROOT;
     let state = SegmentState {
         key: key.clone(),
@@ -168,7 +268,7 @@ pub fn compile_segment(
     finish(EvaluationState::Segment(state), shared.faults)
 }
 
-fn finish(state: EvaluationState, mut faults: Faults) -> Result<EvaluationState, Vec<Fault>> {
+fn finish<T: serde::Serialize>(state: T, mut faults: Faults) -> Result<T, Vec<Fault>> {
     // Without the format byte.
     let len = positional(u64::MAX)
         .serialized_size(&state)

@@ -107,10 +107,11 @@ pub use eval::explain::{
     STEPS_MAX, SegmentBy, SegmentStep, ShareStep, Step, VALUES_SHOWN_MAX,
 };
 pub use eval::loaded::{LoadError, Snapshot};
-pub use eval::subject::{Attribute, Scalar, Subject};
+pub use eval::subject::{Attribute, AttributeValue, Scalar, Subject};
 pub use model::config::{
     Application, Environment, FlagConfig, OnStale, Setting, UnknownSetting, ValueType,
 };
+pub use model::extended::{Extended, NOW};
 pub use model::fault::{FAULTS_MAX, Fault, compact as compact_json, parse as parse_json};
 pub use model::ids::{
     ApplicationKey, EnvironmentKey, ExperimentKey, FlagKey, KEY_LEN_MAX, KeyError, LayerKey,
@@ -127,9 +128,12 @@ pub use model::retention::Retention;
 pub use model::text::{EncodingError, decode_text};
 pub use model::token::{SecretHash, Token, TokenId, TokenIdError, TokenKind};
 pub use operators::bucket::bucket;
+pub use operators::scheme::Scheme;
 pub use protocol::freshness::{AgeBound, Freshness, age_max, judge};
 pub use protocol::wire;
-pub use snapshot::encoding::{DecodeError, EncodedState, STATE_FORMAT, STATE_LEN_MAX};
+pub use snapshot::encoding::{
+    DecodeError, EncodedState, STATE_FORMAT, STATE_FORMAT_MAX, STATE_LEN_MAX,
+};
 pub use snapshot::state;
 pub use snapshot::state::EvaluationState;
 pub use snapshot::value::ValueRef;

@@ -23,6 +23,17 @@ pub struct Warning {
     pub message: String,
 }
 
+impl Warning {
+    /// A warning about a write as a whole.
+    pub fn new(code: &str, message: String) -> Warning {
+        Warning {
+            code: code.to_owned(),
+            pointer: String::new(),
+            message,
+        }
+    }
+}
+
 /// The other objects of the environment, as they are after the write.
 pub trait Lookup {
     /// Returns a segment.

@@ -11,6 +11,7 @@
 pub(crate) mod encoding;
 pub(crate) mod readable;
 pub mod state;
+mod substitute;
 pub(crate) mod value;
 
 use std::fmt;

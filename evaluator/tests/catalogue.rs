@@ -14,9 +14,13 @@ use std::fs;
 use std::path::Path;
 
 use common::World;
-use pennon_evaluator::{DEPTH_MAX, EvaluationState, Subject, check_graph, experiment_clashes};
+use pennon_evaluator::{
+    DEPTH_MAX, EvaluationState, Extended, Subject, check_graph, experiment_clashes,
+};
 use serde_json::{Map, Value};
 use slow::{Seen, Slow};
+
+const FORMAT_2: &str = "format-2";
 
 /// A file of the catalogue.
 struct Theme {
@@ -89,7 +93,7 @@ fn compiled_evaluation_gives_every_answer() {
             count += 1;
         }
     }
-    assert_eq!(count, 1_175, "a theme or a decision is gone");
+    assert_eq!(count, 1_341, "a theme or a decision is gone");
 }
 
 fn fields(answer: &Value) -> impl Iterator<Item = &String> {
@@ -98,7 +102,8 @@ fn fields(answer: &Value) -> impl Iterator<Item = &String> {
 
 #[test]
 fn the_slow_evaluator_gives_every_answer() {
-    for theme in themes() {
+    // It implements format 1 only.
+    for theme in themes().iter().filter(|theme| theme.name != FORMAT_2) {
         let seen = Seen::default();
         let slow = Slow::new(&theme.world, &seen);
         for decision in &theme.decisions {
@@ -118,7 +123,13 @@ fn the_slow_evaluator_gives_every_answer() {
 #[test]
 fn every_theme_could_be_written() {
     for theme in themes() {
-        let states = theme.world.states();
+        let states: Vec<_> = theme
+            .world
+            .extended()
+            .unwrap()
+            .into_iter()
+            .map(|state| state.base)
+            .collect();
         let flags = states.iter().filter_map(|state| match state {
             EvaluationState::Flag(flag) => Some(flag),
             EvaluationState::Segment(_) => None,
@@ -137,5 +148,52 @@ fn every_theme_could_be_written() {
             };
             check_graph(&state.state_key(), &uses, DEPTH_MAX).unwrap();
         }
+    }
+}
+
+#[test]
+fn states_have_the_lowest_format_and_frozen_bytes() {
+    for theme in themes() {
+        let states = theme.world.extended().unwrap();
+        let bytes: Vec<_> = states.iter().map(|state| state.encode()).collect();
+        if theme.name != FORMAT_2 {
+            assert!(
+                theme
+                    .world
+                    .states()
+                    .iter()
+                    .map(EvaluationState::encode)
+                    .eq(bytes),
+                "{}",
+                theme.name
+            );
+            continue;
+        }
+        assert_eq!(crc32fast::hash(&bytes.concat()), 1_073_954_848);
+        for (state, bytes) in states.iter().zip(bytes) {
+            assert_eq!(&Extended::decode(&bytes).unwrap(), state);
+            assert!((0..bytes.len()).all(|len| Extended::decode(&bytes[..len]).is_err()));
+        }
+    }
+}
+
+#[test]
+fn explanations_agree_and_options_do_not_allocate() {
+    let theme = themes()
+        .into_iter()
+        .find(|theme| theme.name == FORMAT_2)
+        .unwrap();
+    let snapshot = theme.world.load();
+    for decision in &theme.decisions {
+        let (flag, key, attributes, answer, _) = parts(decision);
+        let subject = Subject::from_json(key, attributes).unwrap();
+        let counted = allocation_counter::measure(|| {
+            std::hint::black_box(snapshot.decide(flag, &subject));
+        });
+        assert_eq!(counted.count_total, 0, "{decision}");
+        assert_eq!(
+            &snapshot.explain(flag, &subject).evaluation.to_json(flag),
+            answer
+        );
     }
 }

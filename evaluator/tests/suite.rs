@@ -15,6 +15,7 @@ mod worlds;
 mod catalogue;
 mod clauses;
 mod events;
+mod extended;
 mod fuzz_targets;
 mod hostile;
 mod kubernetes;

@@ -65,7 +65,8 @@ const OWNED: [(&str, &[&str]); 3] = [
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
 /// rest on it; above all not how old a state is (I5).
-const TIME_OF_DAY: [(&str, &str); 11] = [
+const TIME_OF_DAY: [(&str, &str); 12] = [
+    ("client/src/eval/evaluation.rs", "supplies $now"),
     (
         "client/src/platform/clock.rs",
         "supplies the times of events",

@@ -9,9 +9,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use pennon_evaluator::{
-    ConfigSnapshot, EncodedState, EnvironmentKey, EvaluationState, FlagConfig, FlagKey, Limits, Op,
+    ConfigSnapshot, EnvironmentKey, EvaluationState, Extended, FlagConfig, FlagKey, Limits, Op,
     References, SegmentKey, SegmentPolicy, Snapshot, Subject, TargetingPolicy, Version,
-    compile_flag, compile_segment,
 };
 use serde_json::{Value, json};
 
@@ -26,9 +25,9 @@ fn parse(text: &str) -> Value {
 /// The objects that the page has written so far.
 #[derive(Default)]
 struct Examples {
-    flags: BTreeMap<String, FlagConfig>,
-    segments: BTreeMap<String, EvaluationState>,
-    policies: BTreeMap<String, EvaluationState>,
+    flags: BTreeMap<String, Extended<FlagConfig>>,
+    segments: BTreeMap<String, Extended<EvaluationState>>,
+    policies: BTreeMap<String, Extended<EvaluationState>>,
     operators: BTreeSet<Op>,
 }
 
@@ -39,7 +38,7 @@ impl References for Examples {
 
     fn flag_variants(&self, flag: &FlagKey) -> Option<Vec<String>> {
         let config = self.flags.get(flag.as_str())?;
-        Some(config.variants.keys().cloned().collect())
+        Some(config.base.variants.keys().cloned().collect())
     }
 }
 
@@ -48,19 +47,20 @@ impl Examples {
         let (at, limits) = (Version::new(1).unwrap(), Limits::default());
         match kind {
             "flag" => {
-                let config = FlagConfig::parse(&key.parse().unwrap(), text).expect(text);
+                let config =
+                    Extended::<FlagConfig>::parse(&key.parse().unwrap(), text).expect(text);
                 self.flags.insert(key.to_owned(), config);
             }
             "segment" => {
-                let segment = SegmentPolicy::parse(text).expect(text);
-                let state = compile_segment(&key.parse().unwrap(), &segment, at, at, self, &limits);
+                let segment = Extended::<SegmentPolicy>::parse(text).expect(text);
+                let state = segment.compile(&key.parse().unwrap(), [at; 2], self, &limits);
                 self.segments.insert(key.to_owned(), state.expect(text));
             }
             "policy" => {
-                let policy = TargetingPolicy::parse(text).expect(text);
-                let state = compile_flag(&self.flags[key], at, &policy, at, at, self, &limits);
+                let policy = Extended::<TargetingPolicy>::parse(text).expect(text);
+                let state = policy.compile(&self.flags[key], [at; 3], self, &limits);
                 self.policies.insert(key.to_owned(), state.expect(text));
-                let clauses = policy.rules.iter().flat_map(|rule| &rule.when);
+                let clauses = policy.base.rules.iter().flat_map(|rule| &rule.when);
                 self.operators.extend(clauses.map(|clause| clause.op));
             }
             _ => panic!("unknown example kind {kind:?}"),
@@ -70,9 +70,7 @@ impl Examples {
     fn evaluate(&self, flag: &str, subject: &str, attributes: &Value) -> Value {
         let environment: EnvironmentKey = "production".parse().unwrap();
         let states = self.policies.values().chain(self.segments.values());
-        let states = states
-            .map(|state| EncodedState::new(&environment, state))
-            .collect();
+        let states = states.map(|state| state.encoded(&environment)).collect();
         let snapshot = ConfigSnapshot::new(environment, Version::new(1).unwrap(), states).unwrap();
         let snapshot = Snapshot::load(&snapshot).unwrap();
         let subject = Subject::from_json(subject, attributes.as_object().unwrap()).unwrap();
@@ -150,7 +148,8 @@ fn markdown_files(folder: &Path) -> Vec<PathBuf> {
     for entry in fs::read_dir(folder).unwrap() {
         let entry = entry.unwrap();
         let (name, path) = (entry.file_name(), entry.path());
-        let skipped = name == "target" || name.to_string_lossy().starts_with('.');
+        let skipped =
+            name == "target" || name == "node_modules" || name.to_string_lossy().starts_with('.');
         if entry.file_type().unwrap().is_dir() && !skipped {
             files.extend(markdown_files(&path));
         } else if path.extension().is_some_and(|extension| extension == "md") {

@@ -4,6 +4,7 @@
 //!
 //! ```text
 //!  cli                            the `pennon` command
+//!  import                         translation of other vendors' flags
 //!  server                         starts, connects and stops the services
 //!  http                           the API and the console
 //!  core                           a facade over the services
@@ -39,6 +40,7 @@ pub mod core;
 pub mod experiments;
 pub mod exposures;
 pub mod http;
+mod import;
 mod kinds;
 mod lint;
 mod metrics;

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use pennon_evaluator::lint::{self, Lookup, Warning};
 use pennon_evaluator::{
-    EnvironmentKey, FlagConfig, FlagKey, SegmentKey, SegmentPolicy, StateKey, TargetingPolicy,
+    EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, SegmentPolicy, StateKey,
+    TargetingPolicy,
 };
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
@@ -27,21 +28,30 @@ pub(crate) fn warnings(
     let key = object.key();
     let of_value = || match (object.kind(), object.environment()) {
         (ObjectKind::Flag, _) => Some(lint::config(
-            &FlagConfig::parse(&key.parse().ok()?, value).ok()?,
+            &Extended::<FlagConfig>::parse(&key.parse().ok()?, value)
+                .ok()?
+                .base,
         )),
         (ObjectKind::Policy, Some(environment)) => {
             let scope = Scope(objects, environment);
             let config = scope.config(&key.parse().ok()?)?;
-            let previous = previous.and_then(|text| TargetingPolicy::parse(text).ok());
+            let previous = previous.and_then(|text| {
+                Extended::<TargetingPolicy>::parse(text)
+                    .ok()
+                    .map(|policy| policy.lintable())
+            });
             Some(lint::policy(
                 &config,
-                &TargetingPolicy::parse(value).ok()?,
+                &Extended::<TargetingPolicy>::parse(value).ok()?.lintable(),
                 previous.as_ref(),
                 &scope,
             ))
         }
         (ObjectKind::Segment, Some(environment)) => {
-            let (key, segment) = (key.parse().ok()?, SegmentPolicy::parse(value).ok()?);
+            let (key, segment) = (
+                key.parse().ok()?,
+                Extended::<SegmentPolicy>::parse(value).ok()?.lintable(),
+            );
             let dependents = std::iter::once_with(|| objects.dependents(environment, &key));
             Some(lint::segment(
                 &key,
@@ -59,24 +69,31 @@ struct Scope<'a>(&'a dyn Objects, &'a EnvironmentKey);
 
 impl Scope<'_> {
     fn config(&self, key: &FlagKey) -> Option<FlagConfig> {
-        FlagConfig::parse(key, self.0.text(&ObjectId::flag(key.shared()))?).ok()
+        Extended::<FlagConfig>::parse(key, self.0.text(&ObjectId::flag(key.shared()))?)
+            .ok()
+            .map(|config| config.base)
     }
 }
 
 impl Lookup for Scope<'_> {
     fn segment(&self, key: &SegmentKey) -> Option<SegmentPolicy> {
-        SegmentPolicy::parse(
+        Extended::<SegmentPolicy>::parse(
             self.0
                 .text(&ObjectId::segment(self.1.clone(), key.shared()))?,
         )
         .ok()
+        .map(|segment| segment.lintable())
     }
 
     fn flag(&self, key: &FlagKey) -> Option<(FlagConfig, TargetingPolicy)> {
         let policy = self
             .0
             .text(&ObjectId::policy(self.1.clone(), key.shared()))?;
-        self.config(key).zip(TargetingPolicy::parse(policy).ok())
+        self.config(key).zip(
+            Extended::<TargetingPolicy>::parse(policy)
+                .ok()
+                .map(|policy| policy.lintable()),
+        )
     }
 }
 

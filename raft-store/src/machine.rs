@@ -15,6 +15,7 @@
 
 mod application;
 mod derived;
+mod downgrade;
 mod records;
 
 use std::collections::BTreeSet;
@@ -36,6 +37,7 @@ use crate::model::window::{Known, Window};
 use crate::storage::codec;
 use crate::storage::log::LogId;
 
+pub use self::downgrade::Downgrade;
 pub use self::records::SnapshotRecord;
 
 /// Format of an encoded [`Command`].
@@ -80,6 +82,10 @@ pub struct Compiled {
     floor: Version,
     /// The version of the last change here.
     changed_at: Version,
+    /// The states above format 1.
+    extended: OrdSet<StateKey>,
+    /// The last version at which one of those was removed or returned to format 1.
+    lowered_at: Version,
 }
 
 #[derive(Clone, Debug)]
@@ -482,7 +488,7 @@ impl Machine {
         if !change.key.kind().has_state() {
             return false; // No leader makes one (I11).
         }
-        let environment = &change.environment;
+        let (environment, version) = (&change.environment, self.version());
         let Some(here) = self.environments.get_mut(environment) else {
             return false;
         };
@@ -499,6 +505,11 @@ impl Machine {
                 _ => return false,
             },
         };
+        if new.as_ref().is_some_and(|new| new.encoded.format() > 1) {
+            here.extended.insert(change.key.clone());
+        } else if here.extended.remove(&change.key).is_some() {
+            here.lowered_at = version;
+        }
         let old = match &new {
             Some(new) => {
                 here.digest.add(new.encoded.hash());

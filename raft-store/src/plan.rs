@@ -23,8 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pennon_evaluator::{
-    DEPTH_MAX, EncodedState, EnvironmentKey, EvaluationState, Fault, Limits, Setting, StateKey,
-    Version, check_graph, compact_json,
+    DEPTH_MAX, EnvironmentKey, Extended, Fault, Limits, Setting, StateKey, Version, check_graph,
+    compact_json,
 };
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -33,15 +33,15 @@ use crate::machine::{Machine, Object};
 use crate::model::command::{
     CompiledChange, Item, ObjectId, ObjectKind, Outcome, Refusal, Verdict, Write, WriteResult,
 };
-use crate::model::kind::parse_flag;
-use crate::model::level::EXPLICIT_FALLBACKS;
+use crate::model::kind::{is_format_1, parse_flag};
+use crate::model::level::{EXPLICIT_FALLBACKS, STATE_FORMAT_2};
 use crate::model::window::Known;
 
-pub use self::derive::compile_one;
 use self::derive::{
     StateFault, affected, compile_state, depth_below, name_of, object_of, user_too_far_above,
     users_left,
 };
+pub use self::derive::{compile_extended, compile_one};
 pub use crate::model::request::{Ask, AskedWrite, ChangeRequest};
 
 /// Bytes of one batch at most: values as written and compiled states. Half of the longest entry
@@ -304,6 +304,16 @@ impl Draft {
         tokens::check(&self.machine, &next, &decided)?;
         self.check_quotas(&next, &limits)?;
         decided.compiled = self.compile(&next, &decided, &limits)?;
+        // Older nodes recompile the source, even if the state has format 1.
+        let is_newer = |write: &Write| {
+            write
+                .value
+                .as_ref()
+                .is_some_and(|json| !is_format_1(write.object.kind(), write.object.key(), json))
+        };
+        if next.level() < STATE_FORMAT_2 && decided.writes.iter().any(is_newer) {
+            self.check_level(STATE_FORMAT_2)?;
+        }
         let features = self.machine.features();
         self.check_level(features.of_writes(&decided.writes, &decided.compiled))?;
         next.put_compiled(self.version, &decided.compiled);
@@ -418,12 +428,18 @@ impl Draft {
             if state.is_none() && before.is_none() {
                 continue;
             }
+            let state = match next.level() >= STATE_FORMAT_2 {
+                true => state,
+                false => state.map(Extended::without_clock),
+            };
             let state = match next.level() >= EXPLICIT_FALLBACKS {
-                true => state.map(EvaluationState::with_explicit_fallbacks),
+                true => state.map(Extended::with_explicit_fallbacks),
                 false => state,
             };
-            let uses = state.as_ref().map_or_else(Vec::new, EvaluationState::uses);
-            let state = state.map(|state| EncodedState::new(&environment, &state).bytes().clone());
+            let uses = state
+                .as_ref()
+                .map_or_else(Vec::new, |state| state.base.uses());
+            let state = state.map(|state| state.encode());
             changes.push(CompiledChange {
                 environment,
                 key,

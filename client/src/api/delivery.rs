@@ -28,7 +28,7 @@ exhaustive_api_types! {
         #[serde(default, rename = "last_seen_ms", with = "fields::millis")]
         last_seen: Option<Duration> as "Option<u64>",
         /// Its connection state.
-        state: LaggardState as "String" [extend("enum" = ["connected", "node-unreachable", "disconnected"])],
+        state: LaggardState as "String" [extend("enum" = ["connected", "node-unreachable", "disconnected", "needs-upgrade"])],
         /// The maximum time until it reports STALE.
         #[serde(default, rename = "fresh_for_ms", with = "fields::millis")]
         fresh_for: Option<Duration> as "u64",

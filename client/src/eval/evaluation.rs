@@ -226,6 +226,18 @@ pub(crate) struct Terms<'a> {
     pub(crate) exposures: &'a Recorder,
 }
 
+impl Terms<'_> {
+    fn unix_ms(&self) -> Option<u64> {
+        Some(
+            self.clock
+                .time_of_day()?
+                .duration_since(std::time::UNIX_EPOCH)
+                .ok()?
+                .as_millis() as u64,
+        )
+    }
+}
+
 /// A look at one state: all flags at one version. See [`Client::read`](crate::Client::read).
 #[derive(Clone, Copy)]
 pub struct Page<'a> {
@@ -251,7 +263,9 @@ impl<'a> Page<'a> {
             };
         };
         let (at, freshness) = held.judge_by(self.terms.clock); // I5
-        let decision = held.snapshot.decide(flag, subject);
+        let decision = held
+            .snapshot
+            .decide_with_clock(flag, subject, &|| self.terms.unix_ms());
         let reason = match self.gives_default(held, decision, freshness) {
             true => Reason::Stale,
             false => {
@@ -317,7 +331,9 @@ impl<'a> Page<'a> {
     fn served(&self, flag: &str, subject: &Subject) -> Option<ValueRef<'a>> {
         let held = self.held?;
         let (at, freshness) = held.judge_by(self.terms.clock); // I5
-        let decision = held.snapshot.decide(flag, subject);
+        let decision = held
+            .snapshot
+            .decide_with_clock(flag, subject, &|| self.terms.unix_ms());
         if self.gives_default(held, decision, freshness) {
             return None;
         }

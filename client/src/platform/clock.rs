@@ -28,7 +28,7 @@ pub trait Clock: fmt::Debug + Send + Sync + 'static {
         self.now()
     }
 
-    /// Returns the time of day, which only timestamps exposures and outcomes. Without one, nodes use their own.
+    /// Returns the time of day, for `$now` and the times of events. Without one, `$now` is missing and nodes supply the times.
     fn time_of_day(&self) -> Option<SystemTime> {
         None
     }

@@ -137,8 +137,12 @@ fn users_of(mut keys: BTreeSet<StateKey>, states: &[EncodedState]) -> BTreeSet<S
     if keys.is_empty() {
         return keys;
     }
-    let uses =
-        |state: &EncodedState| Some((state.state_key().clone(), state.decode().ok()?.uses()));
+    let uses = |state: &EncodedState| {
+        Some((
+            state.state_key().clone(),
+            state.decode_extended().ok()?.base.uses(),
+        ))
+    };
     let uses: Vec<(StateKey, Vec<StateKey>)> = states.iter().filter_map(uses).collect();
     // A path of users is as long as a path of uses, which is bounded.
     loop {

@@ -10,9 +10,9 @@
 use std::collections::BTreeMap;
 
 use pennon_evaluator::{
-    ConfigSnapshot, Delta, Digest, EncodedState, EnvironmentKey, EvaluationState, Fault,
+    ConfigSnapshot, Delta, Digest, EncodedState, EnvironmentKey, EvaluationState, Extended, Fault,
     FlagConfig, FlagKey, Limits, References, SegmentKey, SegmentPolicy, StateKey, TargetingPolicy,
-    Version, compile_flag, compile_segment,
+    Version,
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -89,8 +89,11 @@ fn read_state(
         "segment" => read_segment(shown)?,
         other => return Err(wrong(&format!("unknown state kind {other:?}"))),
     };
-    let state = EncodedState::new(environment, &state);
     let hash: Digest = field(shown, "hash")?;
+    let state = match state.encoded(environment) {
+        encoded if Digest::new(encoded.hash()) == hash => encoded,
+        _ => state.without_clock().encoded(environment),
+    };
     if Digest::new(state.hash()) != hash {
         let why = format!(
             "{} does not match the state that the cluster compiled",
@@ -101,7 +104,7 @@ fn read_state(
     Ok(state)
 }
 
-fn read_flag(shown: &Map<String, Value>) -> Result<EvaluationState, Error> {
+fn read_flag(shown: &Map<String, Value>) -> Result<Extended<EvaluationState>, Error> {
     let key: FlagKey = field(shown, "key")?;
     let config = written(
         shown,
@@ -126,29 +129,31 @@ fn read_flag(shown: &Map<String, Value>) -> Result<EvaluationState, Error> {
             layer.remove("salt");
         }
     }
-    let config = FlagConfig::parse(&key, &config.to_string()).map_err(|f| faults(&key, &f))?;
-    let parsed = TargetingPolicy::parse(&policy.to_string()).map_err(|f| faults(&key, &f))?;
-    let compiled = compile_flag(
+    let config =
+        Extended::<FlagConfig>::parse(&key, &config.to_string()).map_err(|f| faults(&key, &f))?;
+    let parsed =
+        Extended::<TargetingPolicy>::parse(&policy.to_string()).map_err(|f| faults(&key, &f))?;
+    let compiled = parsed.compile(
         &config,
-        field(shown, "config_at")?,
-        &parsed,
-        field(shown, "policy_at")?,
-        field(shown, "changed_at")?,
+        [
+            field(shown, "config_at")?,
+            field(shown, "policy_at")?,
+            field(shown, "changed_at")?,
+        ],
         &Named::by(&policy),
         &unlimited(),
     );
     compiled.map_err(|f| faults(&key, &f))
 }
 
-fn read_segment(shown: &Map<String, Value>) -> Result<EvaluationState, Error> {
+fn read_segment(shown: &Map<String, Value>) -> Result<Extended<EvaluationState>, Error> {
     let key: SegmentKey = field(shown, "key")?;
     let policy = written(shown, &["included", "excluded", "rules"]);
-    let parsed = SegmentPolicy::parse(&policy.to_string()).map_err(|f| faults(&key, &f))?;
-    let compiled = compile_segment(
+    let parsed =
+        Extended::<SegmentPolicy>::parse(&policy.to_string()).map_err(|f| faults(&key, &f))?;
+    let compiled = parsed.compile(
         &key,
-        &parsed,
-        field(shown, "policy_at")?,
-        field(shown, "changed_at")?,
+        [field(shown, "policy_at")?, field(shown, "changed_at")?],
         &Named::by(&policy),
         &unlimited(),
     );
@@ -230,6 +235,7 @@ mod tests {
 
     use super::*;
     use crate::states::{environment, snapshot, version};
+    use pennon_evaluator::{compile_flag, compile_segment};
 
     /// Everything that a state can hold, as people write it.
     fn rich() -> ConfigSnapshot {

@@ -91,8 +91,8 @@ fn what_no_flag_can_be_is_refused_with_its_name() {
     };
     let text = refusal(|flags| drop(flags.set("two words", true)));
     assert!(text.contains("invalid flag key \"two words\""), "{text}");
-    let text = refusal(|flags| drop(flags.set("list", json!([1]))));
-    assert!(text.contains("list: unsupported flag value"), "{text}");
+    let text = refusal(|flags| drop(flags.set("null", json!(null))));
+    assert!(text.contains("null: unsupported flag value"), "{text}");
     let text = refusal(|flags| drop(flags.set("x", 1).set_for("u", "x", "text")));
     assert!(text.contains("/variants/value-0"), "{text}");
 }

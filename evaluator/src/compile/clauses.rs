@@ -34,6 +34,8 @@ pub(super) struct Compiler<'a> {
     /// How many patterns there were so far, and the steps that building them takes.
     patterns: usize,
     pattern_steps: usize,
+    /// Whether values and salts may be empty, as in format 2.
+    allows_empty: bool,
 }
 
 impl<'a> Compiler<'a> {
@@ -42,6 +44,7 @@ impl<'a> Compiler<'a> {
         segments: &'a [SegmentKey],
         refs: &'a dyn References,
         limits: &'a Limits,
+        allows_empty: bool,
     ) -> Compiler<'a> {
         Compiler {
             faults,
@@ -50,6 +53,7 @@ impl<'a> Compiler<'a> {
             limits,
             patterns: 0,
             pattern_steps: 0,
+            allows_empty,
         }
     }
 
@@ -60,7 +64,9 @@ impl<'a> Compiler<'a> {
             &at.key("bucket_by"),
             &mut self.faults,
         );
-        check_name(salt, "a salt", &at.key("salt"), &mut self.faults);
+        if !self.allows_empty || !salt.is_empty() {
+            check_name(salt, "a salt", &at.key("salt"), &mut self.faults);
+        }
     }
 
     pub(super) fn subjects(&mut self, subjects: &[String], at: &At<'_>) -> Vec<SmolStr> {
@@ -176,7 +182,7 @@ impl<'a> Compiler<'a> {
     }
 
     fn need_values(&mut self, clause: &Clause, at: &At<'_>) {
-        if clause.values.is_empty() {
+        if clause.values.is_empty() && !self.allows_empty {
             let message = format!("{:?} needs at least one value", clause.op.as_str());
             self.faults.push(at, message);
         }

@@ -1,6 +1,6 @@
 //! Deciding a flag for a subject.
 //!
-//! What must hold: it never fails, allocates nothing, takes no lock, and takes time in proportion to
+//! What must hold: it never fails, allocates nothing (but see `custom.rs`), takes no lock, and takes time in proportion to
 //! the states it uses and the subject, whatever those hold. The same snapshot and subject give the
 //! same answer everywhere (I7). The order of decision is that of the functions here, from top to
 //! bottom. There is one way of deciding: explaining (`explain.rs`) runs the same functions with a
@@ -14,6 +14,9 @@
 //! out. The leader's Writer lets no such state come about; this is for snapshots that did not come
 //! from it.
 
+mod custom;
+
+pub(crate) use self::custom::bucketing_value;
 use crate::eval::evaluate::{Decision, Detail, Evaluation, Reason, VariantRef};
 use crate::eval::loaded::Snapshot;
 use crate::eval::program::{
@@ -89,6 +92,16 @@ impl Snapshot {
 
     /// Decides a flag for a subject, by number; [`Snapshot::answer`] gives names and value.
     pub fn decide(&self, flag: &str, subject: &Subject) -> Decision {
+        self.decide_with_clock(flag, subject, &|| None)
+    }
+
+    /// As [`Snapshot::decide`]. `clock` gives Unix milliseconds; it is called at most once, and only for `$now`.
+    pub fn decide_with_clock(
+        &self,
+        flag: &str,
+        subject: &Subject,
+        clock: &dyn Fn() -> Option<u64>,
+    ) -> Decision {
         let Some((number, slot)) = self.table.flag_slot(flag) else {
             return Decision::NOT_FOUND;
         };
@@ -96,7 +109,7 @@ impl Snapshot {
             return decision;
         }
         match slot.found(number) {
-            Some(found) => decide(&self.table, &found, subject, &mut ()),
+            Some(found) => decide(&self.table, &found, subject, clock, &mut ()),
             None => Decision::NOT_FOUND,
         }
     }
@@ -107,6 +120,7 @@ pub(crate) fn decide<T: Trace>(
     table: &Table,
     found: &FoundFlag<'_>,
     subject: &Subject,
+    clock: &dyn Fn() -> Option<u64>,
     trace: &mut T,
 ) -> Decision {
     let FoundFlag { number, slot, flag } = *found;
@@ -117,11 +131,13 @@ pub(crate) fn decide<T: Trace>(
         (true, false) => Decider {
             table,
             subject,
+            clock,
+            now_ms: None,
             memo: None,
             trace,
         }
         .flag(number, slot, flag),
-        (true, true) => decide_heavy(table, found, subject, trace),
+        (true, true) => decide_heavy(table, found, subject, clock, trace),
     };
     decision.of_slot(number)
 }
@@ -132,6 +148,7 @@ fn decide_heavy<T: Trace>(
     table: &Table,
     found: &FoundFlag<'_>,
     subject: &Subject,
+    clock: &dyn Fn() -> Option<u64>,
     trace: &mut T,
 ) -> Decision {
     let FoundFlag { number, slot, flag } = *found;
@@ -139,6 +156,8 @@ fn decide_heavy<T: Trace>(
     Decider {
         table,
         subject,
+        clock,
+        now_ms: None,
         memo: Some(&mut memo),
         trace,
     }
@@ -153,6 +172,8 @@ struct Decider<'a, T> {
     subject: &'a Subject,
     memo: Option<&'a mut Memo>,
     trace: &'a mut T,
+    clock: &'a dyn Fn() -> Option<u64>,
+    now_ms: Option<u64>,
 }
 
 /// The attributes that a state names, as far as they were looked up.
@@ -268,12 +289,13 @@ impl<'a, T: Trace> Decider<'a, T> {
         let mut prerequisites = flag.prerequisites.iter().enumerate();
         prerequisites.all(|(place, wanted)| {
             let found = self.variant_at(wanted.slot);
-            let holds = found.is_some_and(|(other, variant)| {
-                let at = other.variant_name(variant.index()).unwrap_or_default();
-                let at = at.as_bytes();
-                let mut accepted = wanted.variants.iter();
-                accepted.any(|name| is_same(flag.texts.get(*name).as_bytes(), at))
-            });
+            let holds = wanted.negate
+                != found.is_some_and(|(other, variant)| {
+                    let at = other.variant_name(variant.index()).unwrap_or_default();
+                    let at = at.as_bytes();
+                    let mut accepted = wanted.variants.iter();
+                    accepted.any(|name| is_same(flag.texts.get(*name).as_bytes(), at))
+                });
             let variant = found.map(|(_, variant)| variant);
             self.trace.prerequisite(place, variant, holds);
             holds
@@ -330,7 +352,10 @@ impl<'a, T: Trace> Decider<'a, T> {
 
     #[inline(always)]
     fn split(&mut self, split: &Split, frame: &mut Frame<'a>) -> Decision {
-        let bucket = self.bucket(split.by, split.salt, split.total, frame);
+        let bucket = match &split.custom {
+            None => self.bucket(split.by, split.salt, split.total, frame),
+            Some(custom) => custom.bucket(self.subject, split.total),
+        };
         self.trace.bucket(bucket);
         let Some(bucket) = bucket else {
             return Decision::of(split.fallback, Reason::Split).with(Detail::BucketingKeyMissing);
@@ -371,7 +396,10 @@ impl<'a, T: Trace> Decider<'a, T> {
     fn all_hold(&mut self, clauses: &'a [Clause], frame: &mut Frame<'a>) -> bool {
         for (place, clause) in clauses.iter().enumerate() {
             let (outcome, negate) = self.outcome(clause, frame);
-            let holds = outcome.is_some_and(|outcome| outcome != negate);
+            let holds = match outcome {
+                Some(outcome) => outcome != negate,
+                None => matches!(clause, Clause::Custom(custom) if custom.options.if_missing),
+            };
             self.trace.clause(place, outcome, holds);
             if !holds {
                 return false;
@@ -396,6 +424,7 @@ impl<'a, T: Trace> Decider<'a, T> {
             Clause::Exists { operand, negate } => {
                 (Some(self.operand(*operand, frame).is_some()), *negate)
             }
+            Clause::Custom(custom) => (self.custom(custom, frame), custom.negate),
             Clause::Segment { slot, negate } => (self.in_segment(*slot), *negate),
             Clause::Segments { any_of, negate } => (self.in_any(any_of), *negate),
         }
@@ -475,9 +504,20 @@ impl<'a, T: Trace> Decider<'a, T> {
     }
 
     fn within(&mut self, share: &Share, frame: &mut Frame<'a>) -> bool {
-        let bucket = self.bucket(share.by, share.salt, share.of, frame);
+        let bucket = match &share.custom {
+            None => self.bucket(share.by, share.salt, share.of, frame),
+            Some(custom) => custom.bucket(self.subject, share.of),
+        };
         self.trace.bucket(bucket);
-        bucket.is_some_and(|bucket| bucket < share.share)
+        bucket.map_or_else(
+            || {
+                share
+                    .custom
+                    .as_ref()
+                    .is_some_and(|custom| custom.options.includes_missing)
+            },
+            |bucket| bucket < share.share,
+        )
     }
 
     fn recall(&self, slot: u32) -> Option<u32> {

@@ -254,7 +254,8 @@ impl Snapshot {
     pub fn explain(&self, flag: &str, subject: &Subject) -> Explanation<'_> {
         let mut recorder = Recorder::new(&self.table, subject);
         let found = self.table.find_flag(flag);
-        let decision = found.map(|found| decide(&self.table, &found, subject, &mut recorder)); // I7
+        let decision =
+            found.map(|found| decide(&self.table, &found, subject, &|| None, &mut recorder)); // I7
         let (steps, truncated) = recorder.finish();
         Explanation {
             evaluation: self.answer(decision.unwrap_or(Decision::NOT_FOUND)),

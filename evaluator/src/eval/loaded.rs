@@ -133,7 +133,9 @@ impl Snapshot {
             .flag_slot(key)
             .and_then(|(number, slot)| slot.found(number));
         found.is_some_and(|found| {
-            let values = (0..=u16::MAX).map_while(|index| found.flag.value(index));
+            let values = (0..=u16::MAX)
+                .take(found.flag.variants.len())
+                .filter_map(|index| found.flag.value(index));
             values
                 .take_while(|value| value.as_f64().is_some())
                 .any(|value| value.as_json().contains(['.', 'e']))

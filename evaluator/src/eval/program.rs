@@ -19,6 +19,7 @@ use smol_str::SmolStr;
 use crate::eval::evaluate::{Decision, Detail, Reason, VariantRef};
 use crate::model::config::OnStale;
 use crate::model::config::ValueType;
+use crate::model::extended::{ClauseOptions, DEFAULT, Options, RolloutOptions};
 use crate::model::ids::{FlagKey, SegmentKey, Version};
 use crate::model::policy::{Algorithm, SUBJECT_KEY};
 use crate::operators::bucket::Salted;
@@ -29,7 +30,7 @@ use crate::operators::pattern::Pattern;
 use crate::operators::semver::SemVer;
 use crate::snapshot::state::{
     ClauseState, Comparison, ExperimentState, FlagState, Number, RolloutState, RuleState,
-    SegmentState, ServeState, ShareState, TestState,
+    SegmentState, ServeState, ShareState, TestState, VariantState,
 };
 use crate::snapshot::value::{Parsed, Reading, ValueRef};
 
@@ -78,9 +79,19 @@ pub(crate) struct Variant {
 #[derive(Clone, Copy)]
 pub(crate) enum Value {
     Boolean(bool),
-    String { text: Span, json: Span },
-    Number { number: f64, json: Span },
-    Object { json: Span },
+    String {
+        text: Span,
+        json: Span,
+    },
+    Number {
+        number: f64,
+        json: Span,
+    },
+    Object {
+        json: Span,
+    },
+    /// Null: the caller's default applies.
+    Absent,
 }
 
 /// A flag that must be at one of these variants. They are names, because the indexes of that flag
@@ -88,6 +99,7 @@ pub(crate) enum Value {
 pub(crate) struct Prerequisite {
     pub(crate) slot: u32,
     pub(crate) variants: Box<[Span]>,
+    pub(crate) negate: bool,
 }
 
 pub(crate) struct Rule {
@@ -112,6 +124,7 @@ pub(crate) struct Split {
     pub(crate) shares: Box<[ShareEnd]>,
     /// Served when the bucketing key is missing.
     pub(crate) fallback: VariantRef,
+    pub(crate) custom: Option<Box<Bucketing>>,
 }
 
 impl Split {
@@ -178,6 +191,24 @@ pub(crate) struct Share {
     pub(crate) salt: Salted,
     pub(crate) share: u32,
     pub(crate) of: u32,
+    pub(crate) custom: Option<Box<Bucketing>>,
+}
+
+/// The bucketing of a rollout with options.
+pub(crate) struct Bucketing {
+    pub(crate) by: SmolStr,
+    pub(crate) salt: SmolStr,
+    pub(crate) options: RolloutOptions,
+}
+
+/// A test with options.
+pub(crate) struct CustomTest {
+    pub(crate) operand: Operand,
+    pub(crate) negate: bool,
+    pub(crate) test: Test,
+    /// With `whole_items`, the test for the items of a list.
+    pub(crate) items: Option<Test>,
+    pub(crate) options: ClauseOptions,
 }
 
 /// The attributes that a state names, by number.
@@ -210,6 +241,8 @@ pub(crate) enum Clause {
     Segment { slot: u32, negate: bool },
     /// On membership in any of the segments of these slots.
     Segments { any_of: Box<[u32]>, negate: bool },
+    /// A test with options.
+    Custom(Box<CustomTest>),
 }
 
 /// What an operand is compared with.
@@ -269,6 +302,10 @@ struct Compiler<'a> {
     /// The variants of a flag.
     variants: Vec<VariantRef>,
     off_variant: u32,
+    options: &'a Options,
+    /// The position of the rule being compiled.
+    place: u32,
+    names: &'a [VariantState],
 }
 
 impl Flag {
@@ -277,26 +314,38 @@ impl Flag {
     pub(crate) fn new(
         key: FlagKey,
         state: &FlagState,
+        options: &Options,
         encoded_len: usize,
         slots: &mut dyn Slots,
     ) -> Flag {
-        let mut compiler = Compiler::new(&state.segments, encoded_len, slots);
+        let mut compiler = Compiler::new(&state.segments, options, encoded_len, slots);
         let clauses = state.rules.iter().map(|rule| rule.when.len()).sum();
         compiler.clauses = Vec::with_capacity(clauses);
         compiler.variants = variant_refs(state);
         compiler.off_variant = state.off_variant;
+        compiler.names = &state.variants;
         let variants = state.variants.iter().map(|variant| Variant {
             name: compiler.texts.add(&variant.name),
             value: compiler.value(state.value_type, &variant.value),
         });
         let variants = variants.collect();
-        let prerequisites = state.prerequisites.iter().map(|one| Prerequisite {
-            slot: compiler.slots.flag(&one.flag),
-            variants: compiler.spans(&one.variants),
-        });
+        let prerequisites = state
+            .prerequisites
+            .iter()
+            .zip(0..)
+            .map(|(one, place)| Prerequisite {
+                negate: options.negated.contains(&place),
+                slot: compiler.slots.flag(&one.flag),
+                variants: compiler.spans(&one.variants),
+            });
         let prerequisites = prerequisites.collect();
-        let rules = state.rules.iter().map(|rule| compiler.rule(rule)).collect();
-        let default = compiler.serve(&state.default);
+        let rules = state
+            .rules
+            .iter()
+            .zip(0..)
+            .map(|(rule, place)| compiler.at(place).rule(rule))
+            .collect();
+        let default = compiler.at(DEFAULT).serve(&state.default);
         let targets = state.targets.iter();
         let refs = &compiler.variants;
         let targets = targets.map(|one| (one.subject.as_str(), pick(refs, one.variant).bits()));
@@ -337,6 +386,7 @@ impl Flag {
     pub(crate) fn value(&self, index: u16) -> Option<ValueRef<'_>> {
         let variant = self.variants.get(usize::from(index))?;
         let (read, json) = match variant.value {
+            Value::Absent => return None,
             Value::Boolean(value) => return Some(ValueRef::boolean(value)),
             Value::String { text, json } => {
                 (Reading::String(self.texts.get(text)), self.texts.get(json))
@@ -362,7 +412,7 @@ fn variant_ref(state: &FlagState, index: u32) -> VariantRef {
     let (Some(variant), Ok(number)) = (variant, u16::try_from(index)) else {
         return VariantRef::NONE;
     };
-    let is_boolean = state.value_type == ValueType::Boolean;
+    let is_boolean = state.value_type == ValueType::Boolean && variant.value != "null";
     VariantRef::new(number, is_boolean.then(|| variant.value == "true"))
 }
 
@@ -402,12 +452,16 @@ impl Segment {
     pub(crate) const INCLUDED: u32 = 0;
     pub(crate) const EXCLUDED: u32 = 1;
 
-    pub(crate) fn new(state: &SegmentState, slots: &mut dyn Slots) -> Segment {
-        let mut compiler = Compiler::new(&state.segments, 0, slots);
-        let rules = state.rules.iter().map(|rule| SegmentRule {
-            clauses: compiler.clauses(&rule.when),
-            share: rule.rollout.as_ref().map(|share| compiler.share(share)),
-        });
+    pub(crate) fn new(state: &SegmentState, options: &Options, slots: &mut dyn Slots) -> Segment {
+        let mut compiler = Compiler::new(&state.segments, options, 0, slots);
+        let rules = state
+            .rules
+            .iter()
+            .zip(0..)
+            .map(|(rule, place)| SegmentRule {
+                clauses: compiler.at(place).clauses(&rule.when),
+                share: rule.rollout.as_ref().map(|share| compiler.share(share)),
+            });
         let rules = rules.collect();
         Segment {
             listed: listed(state),
@@ -432,7 +486,12 @@ fn listed(state: &SegmentState) -> KeyTable {
 }
 
 impl<'a> Compiler<'a> {
-    fn new(segments: &[SegmentKey], texts_len: usize, slots: &'a mut dyn Slots) -> Compiler<'a> {
+    fn new(
+        segments: &[SegmentKey],
+        options: &'a Options,
+        texts_len: usize,
+        slots: &'a mut dyn Slots,
+    ) -> Compiler<'a> {
         Compiler {
             texts: TextsBuilder::with_capacity(texts_len),
             operands: Vec::new(),
@@ -442,12 +501,60 @@ impl<'a> Compiler<'a> {
             variants: Vec::new(),
             off_variant: 0,
             slots,
+            options,
+            place: 0,
+            names: &[],
         }
+    }
+
+    fn at(&mut self, place: u32) -> &mut Self {
+        self.place = place;
+        self
+    }
+
+    fn bucketing(&self, by: &SmolStr, salt: &SmolStr) -> Option<Box<Bucketing>> {
+        let options = self.options.rollouts.get(&self.place)?.clone();
+        Some(Box::new(Bucketing {
+            by: by.clone(),
+            salt: salt.clone(),
+            options,
+        }))
+    }
+
+    fn custom(&mut self, clause: &ClauseState, at: u32) -> Option<Clause> {
+        let (options, ClauseState::Attribute { name, test, negate }) =
+            (self.options.clauses.get(&(self.place, at))?.clone(), clause)
+        else {
+            return None;
+        };
+        let items = match test {
+            TestState::Contains(parts) if options.whole_items => {
+                Some(self.equals(parts, &[], [false; 2]))
+            }
+            _ => None,
+        };
+        let test = match self.test(test) {
+            Test::Time(Comparison::Lt, bound) if options.inclusive => {
+                Test::Time(Comparison::Lte, bound)
+            }
+            Test::Time(Comparison::Gt, bound) if options.inclusive => {
+                Test::Time(Comparison::Gte, bound)
+            }
+            test => test,
+        };
+        Some(Clause::Custom(Box::new(CustomTest {
+            operand: self.operand(name),
+            negate: *negate,
+            test,
+            items,
+            options,
+        })))
     }
 
     fn value(&mut self, value_type: ValueType, json: &str) -> Value {
         let span = |texts: &mut TextsBuilder| texts.add(json);
-        match Parsed::read(value_type, json) {
+        match Parsed::read(value_type, json).or_else(|| Parsed::any(json)) {
+            _ if json == "null" => Value::Absent,
             Some(Parsed::Boolean(value)) => Value::Boolean(value),
             Some(Parsed::String(text)) => {
                 let json = span(&mut self.texts);
@@ -521,6 +628,12 @@ impl<'a> Compiler<'a> {
 
     fn split(&mut self, rollout: &RolloutState) -> Split {
         let Algorithm::Murmur3V1 = rollout.algorithm;
+        let custom = self.bucketing(&rollout.bucket_by, &rollout.salt);
+        let named = custom
+            .as_ref()
+            .and_then(|custom| custom.options.missing_variant.as_ref());
+        let named =
+            named.and_then(|name| self.names.iter().position(|variant| variant.name == name));
         let mut end = 0_u32;
         let shares = rollout.weights.iter().map(|share| {
             // Their sum is below 2^31.
@@ -530,7 +643,9 @@ impl<'a> Compiler<'a> {
         });
         Split {
             shares: shares.collect(),
-            fallback: self.variant(rollout.fallback(self.off_variant)),
+            fallback: self
+                .variant(named.map_or_else(|| rollout.fallback(self.off_variant), |at| at as u32)),
+            custom,
             by: self.operand(&rollout.bucket_by),
             salt: Salted::new(&rollout.salt),
             total: rollout.total,
@@ -559,13 +674,16 @@ impl<'a> Compiler<'a> {
             salt: Salted::new(&share.salt),
             share: share.share,
             of: share.of,
+            custom: self.bucketing(&share.bucket_by, &share.salt),
         }
     }
 
     /// Adds the clauses of a rule and says how many there are.
     fn clauses(&mut self, clauses: &[ClauseState]) -> u32 {
-        for clause in clauses {
-            let clause = self.clause(clause);
+        for (clause, at) in clauses.iter().zip(0..) {
+            let clause = self
+                .custom(clause, at)
+                .unwrap_or_else(|| self.clause(clause));
             self.clauses.push(clause);
         }
         // An encoded state has fewer bytes.
@@ -623,6 +741,7 @@ impl<'a> Compiler<'a> {
                 let bound = decisive(*comparison, times);
                 bound.map_or(Test::Nothing, |one| Test::Time(*comparison, *one))
             }
+            TestState::Matches(sources) if sources.is_empty() => Test::Nothing,
             TestState::Networks(networks) => Test::Networks(Box::new(Networks::new(networks))),
             // What was stored is built within wider bounds than what is written, so this does not
             // fail; if it did, nothing would match.

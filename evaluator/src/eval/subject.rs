@@ -7,7 +7,13 @@
 //!
 //! Left out: what an attribute is compared with (`evaluate.rs`).
 
+use std::fmt;
+use std::sync::OnceLock;
+
+use arrayvec::ArrayString;
 use serde_json::Map;
+use smallvec::SmallVec;
+use smol_str::SmolStr;
 
 use crate::model::fault::{At, Fault, Faults, wrong};
 use crate::model::ids::KEY_LEN_MAX;
@@ -27,21 +33,55 @@ use crate::operators::key_table::{is_same, text_hash};
 /// let user = Subject::from_json("user-42", nested.as_object().unwrap()).unwrap();
 /// assert_eq!(user.attribute("address.city"), Some(&"Bonn".into()));
 /// ```
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone)]
 pub struct Subject {
-    key: String,
+    key: Stored,
     key_hash: u64,
-    /// Hashes of the names, apart from the entries, so that looking for one reads little memory.
-    names: Vec<u64>,
-    /// Sorted by name, each once.
-    entries: Vec<Entry>,
+    /// In the order in which they were set.
+    entries: SmallVec<[Entry; 8]>,
+    now_ms: Option<u64>,
+    /// The entries' values, made when a caller first asks for an inline text as an [`Attribute`].
+    owned: OnceLock<Box<[Attribute]>>,
+}
+
+#[derive(Clone)]
+enum Stored {
+    Inline(ArrayString<64>),
+    Owned(Attribute),
+}
+
+impl Stored {
+    #[inline]
+    fn copy_of(text: &str) -> Stored {
+        ArrayString::from(text).map_or_else(|_| Stored::Owned(text.into()), Stored::Inline)
+    }
+
+    #[inline]
+    fn text(&self) -> Option<&str> {
+        match self {
+            Stored::Inline(text) => Some(text),
+            Stored::Owned(Attribute::One(Scalar::String(text))) => Some(text),
+            Stored::Owned(_) => None,
+        }
+    }
+}
+
+/// A value for [`Subject::borrowed`]. Make one with `.into()` from a text, number, boolean or [`Attribute`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum AttributeValue<'a> {
+    /// A borrowed text.
+    Text(&'a str),
+    /// Any other value.
+    Owned(Attribute),
 }
 
 /// An attribute under its name.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone)]
 pub(crate) struct Entry {
-    name: String,
-    value: Attribute,
+    name: SmolStr,
+    name_hash: u64,
+    value: Stored,
     /// The hash of a text, the magnitude of an integer beyond 2^53, or 0.
     hash: u64,
 }
@@ -91,35 +131,87 @@ pub(crate) enum AttributeRef<'a> {
 impl Subject {
     /// Makes a subject without attributes. With an empty key it is in no rollout by subject key.
     pub fn new(key: impl Into<String>) -> Subject {
-        let key = key.into();
+        Subject::keyed(Stored::Owned(key.into().into()))
+    }
+
+    #[inline]
+    fn keyed(key: Stored) -> Subject {
         Subject {
-            key_hash: text_hash(&key),
+            key_hash: text_hash(key.text().unwrap_or_default()),
             key,
-            names: Vec::new(),
-            entries: Vec::new(),
+            entries: SmallVec::new(),
+            now_ms: None,
+            owned: OnceLock::new(),
         }
+    }
+
+    /// Builds a subject from borrowed data. It does not allocate for up to 8 attributes with names of up to 23 bytes,
+    /// if the key and the texts have up to 64.
+    ///
+    /// ```
+    /// use pennon_evaluator::Subject;
+    /// let user = Subject::borrowed("user-42", [("country", "DE".into()), ("seats", 12.into())]);
+    /// assert_eq!(user, Subject::new("user-42").with("seats", 12).with("country", "DE"));
+    /// ```
+    #[inline]
+    pub fn borrowed<'a>(
+        key: &str,
+        attributes: impl IntoIterator<Item = (&'a str, AttributeValue<'a>)>,
+    ) -> Subject {
+        let mut subject = Subject::keyed(Stored::copy_of(key));
+        for (name, value) in attributes {
+            match value {
+                AttributeValue::Text(text) => {
+                    subject.put(name, Stored::copy_of(text), text_hash(text))
+                }
+                AttributeValue::Owned(value) => subject.set_converted(name, value),
+            }
+        }
+        subject
+    }
+
+    /// Sets the time, in Unix milliseconds, that `$now` has unless it is an attribute. Clients default to their clock.
+    #[must_use]
+    pub fn at(mut self, unix_ms: u64) -> Subject {
+        self.now_ms = Some(unix_ms);
+        self
+    }
+
+    pub(crate) fn now_ms(&self) -> Option<u64> {
+        self.now_ms
     }
 
     /// Sets an attribute. The name `subject_key` always means the key, so setting it has no effect.
     #[must_use]
     pub fn with(mut self, name: impl Into<String>, value: impl Into<Attribute>) -> Subject {
-        let value = value.into();
-        match value.large_integer() {
-            Some(exact) => self.set(name.into(), (exact as f64).into(), Some(exact)),
-            None => self.set(name.into(), value, None),
-        }
+        self.owned.take();
+        self.set_converted(&name.into(), value.into());
         self
     }
 
     /// Returns the subject key.
+    #[inline]
     pub fn key(&self) -> &str {
-        &self.key
+        self.key.text().unwrap_or_default()
     }
 
     /// Returns an attribute that was set.
     pub fn attribute(&self, name: &str) -> Option<&Attribute> {
-        let found = self.place_of(name);
-        found.ok().map(|n| &self.entries[n].value)
+        self.find(name, text_hash(name))
+            .map(|place| self.value(place))
+    }
+
+    fn value(&self, place: usize) -> &Attribute {
+        let owned = |entry: &Entry| match &entry.value {
+            Stored::Inline(text) => text.as_str().into(),
+            Stored::Owned(value) => value.clone(),
+        };
+        match &self.entries[place].value {
+            Stored::Owned(value) => value,
+            Stored::Inline(_) => &self
+                .owned
+                .get_or_init(|| self.entries.iter().map(owned).collect())[place],
+        }
     }
 
     /// Returns the exact value of an integer attribute beyond 2^53, which [`Subject::attribute`]
@@ -130,18 +222,18 @@ impl Subject {
     /// assert_eq!(user.large_integer("id"), Some(u64::MAX.into()));
     /// ```
     pub fn large_integer(&self, name: &str) -> Option<i128> {
-        self.entries[self.place_of(name).ok()?].large_integer()
+        self.named(name)?.large_integer()
     }
 
     /// The digits that a number attribute is bucketed by.
     pub(crate) fn decimal(&self, name: &str) -> Option<Decimal> {
-        self.entries[self.place_of(name).ok()?].decimal()
+        self.named(name)?.decimal()
     }
 
     /// Whether an attribute name in a policy refers to this subject's key.
     pub(crate) fn is_key(&self, name: &str) -> bool {
         name == SUBJECT_KEY
-            || (name == TARGETING_KEY && !self.key.is_empty() && self.attribute(name).is_none())
+            || (name == TARGETING_KEY && !self.key().is_empty() && self.named(name).is_none())
     }
 
     /// Returns every attribute that was set, by name.
@@ -153,9 +245,12 @@ impl Subject {
     /// assert_eq!(names, ["age", "country"]);
     /// ```
     pub fn attributes(&self) -> impl Iterator<Item = (&str, &Attribute)> {
-        self.entries
-            .iter()
-            .map(|entry| (entry.name.as_str(), &entry.value))
+        let entries = self.entries.iter().enumerate();
+        let mut sorted: SmallVec<[_; 8]> = entries
+            .map(|(place, entry)| (entry.name.as_str(), self.value(place)))
+            .collect();
+        sorted.sort_unstable_by_key(|(name, _)| *name);
+        sorted.into_iter()
     }
 
     /// Makes a subject from a JSON object of attributes, within the default [`Limits`].
@@ -200,10 +295,9 @@ impl Subject {
             return faults.finish(None);
         }
         let lens = subject
-            .entries
-            .iter()
-            .map(|entry| entry.name.len() + entry.value.len());
-        let len = subject.key.len() + lens.sum::<usize>();
+            .attributes()
+            .map(|(name, value)| name.len() + value.len());
+        let len = subject.key().len() + lens.sum::<usize>();
         if len > limits.context_len_max {
             let max = limits.context_len_max;
             faults.push(
@@ -242,7 +336,7 @@ impl Subject {
                 }
             } else if let Some(attribute) = read_attribute(value, &at, faults) {
                 let exact = value.as_number().and_then(serde_json::Number::as_i128);
-                self.set(name, attribute, exact.filter(|exact| is_large(*exact)));
+                self.set(&name, attribute, exact.filter(|exact| is_large(*exact)));
             }
         }
     }
@@ -251,7 +345,7 @@ impl Subject {
     #[inline]
     pub(crate) fn key_ref(&self) -> TextRef<'_> {
         TextRef {
-            text: &self.key,
+            text: self.key(),
             hash: self.key_hash,
         }
     }
@@ -259,9 +353,8 @@ impl Subject {
     /// Returns the place of an attribute by its name, whose hash is `hash`.
     #[inline]
     pub(crate) fn find(&self, name: &str, hash: u64) -> Option<usize> {
-        let mut places = self.names.iter().zip(&self.entries);
-        places.position(|(have, entry)| {
-            *have == hash && is_same(entry.name.as_bytes(), name.as_bytes())
+        self.entries.iter().position(|entry| {
+            entry.name_hash == hash && is_same(entry.name.as_bytes(), name.as_bytes())
         })
     }
 
@@ -271,23 +364,59 @@ impl Subject {
         self.entries.get(place)
     }
 
-    fn place_of(&self, name: &str) -> Result<usize, usize> {
-        self.entries
-            .binary_search_by(|have| have.name.as_str().cmp(name))
+    pub(crate) fn named(&self, name: &str) -> Option<&Entry> {
+        self.entry(self.find(name, text_hash(name))?)
     }
 
-    fn set(&mut self, name: String, value: Attribute, exact: Option<i128>) {
+    #[inline]
+    fn set_converted(&mut self, name: &str, value: Attribute) {
+        match value.large_integer() {
+            Some(exact) => self.set(name, (exact as f64).into(), Some(exact)),
+            None => self.set(name, value, None),
+        }
+    }
+
+    #[inline]
+    fn set(&mut self, name: &str, value: Attribute, exact: Option<i128>) {
         let hash = match &value {
             Attribute::One(Scalar::String(text)) => text_hash(text),
             _ => exact.map_or(0, |exact| exact.unsigned_abs() as u64),
         };
-        match self.place_of(&name) {
-            Ok(n) => self.entries[n] = Entry { name, value, hash },
-            Err(n) => {
-                self.names.insert(n, text_hash(&name));
-                self.entries.insert(n, Entry { name, value, hash });
-            }
+        self.put(name, Stored::Owned(value), hash);
+    }
+
+    #[inline(always)]
+    fn put(&mut self, name: &str, value: Stored, hash: u64) {
+        let entry = Entry {
+            name: name.into(),
+            name_hash: text_hash(name),
+            value,
+            hash,
+        };
+        match self.find(name, entry.name_hash) {
+            Some(place) => self.entries[place] = entry,
+            None => self.entries.push(entry),
         }
+    }
+}
+
+impl PartialEq for Subject {
+    fn eq(&self, other: &Subject) -> bool {
+        (self.key(), self.now_ms) == (other.key(), other.now_ms)
+            && self.attributes().eq(other.attributes())
+            && self
+                .entries
+                .iter()
+                .all(|entry| entry.large_integer() == other.large_integer(&entry.name))
+    }
+}
+
+impl fmt::Debug for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Subject")
+            .field("key", &self.key())
+            .field("attributes", &self.attributes().collect::<Vec<_>>())
+            .finish_non_exhaustive()
     }
 }
 
@@ -305,7 +434,7 @@ fn is_large(integer: i128) -> bool {
 impl Entry {
     fn large_integer(&self) -> Option<i128> {
         match self.value {
-            Attribute::One(Scalar::Number(number)) if self.hash != 0 => {
+            Stored::Owned(Attribute::One(Scalar::Number(number))) if self.hash != 0 => {
                 Some(i128::from(self.hash) * number.signum() as i128)
             }
             _ => None,
@@ -316,14 +445,23 @@ impl Entry {
     pub(crate) fn decimal(&self) -> Option<Decimal> {
         match (self.large_integer(), &self.value) {
             (Some(exact), _) => Some(Decimal::write(exact)),
-            (None, Attribute::One(Scalar::Number(number))) => Decimal::of(*number),
+            (None, Stored::Owned(Attribute::One(Scalar::Number(number)))) => Decimal::of(*number),
             _ => None,
         }
     }
 
     #[inline]
     pub(crate) fn borrow(&self) -> AttributeRef<'_> {
-        match &self.value {
+        let value = match &self.value {
+            Stored::Owned(value) => value,
+            Stored::Inline(text) => {
+                return AttributeRef::One(ScalarRef::String(TextRef {
+                    text,
+                    hash: self.hash,
+                }));
+            }
+        };
+        match value {
             Attribute::One(Scalar::String(text)) => AttributeRef::One(ScalarRef::String(TextRef {
                 text,
                 hash: self.hash,
@@ -458,6 +596,26 @@ macro_rules! integer_from {
 }
 
 integer_from!(i64, u64, usize);
+
+macro_rules! value_from {
+    ($variant:ident: $($from:ty),*) => { $(
+        impl<'a> From<$from> for AttributeValue<'a> {
+            #[inline]
+            fn from(value: $from) -> Self {
+                Self::$variant(value.into())
+            }
+        }
+    )* };
+}
+
+value_from!(Text: &'a str);
+value_from!(Owned: bool, f64, f32, u8, i32, u32, i64, u64, usize, String, Attribute);
+
+impl<'a> From<&'a String> for AttributeValue<'a> {
+    fn from(text: &'a String) -> Self {
+        Self::Text(text)
+    }
+}
 
 impl From<Scalar> for Attribute {
     fn from(value: Scalar) -> Attribute {

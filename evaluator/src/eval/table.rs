@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use crate::eval::evaluate::Decision;
 use crate::eval::program::{Flag, Segment, Slots, constant};
+use crate::model::extended::Extended;
 use crate::model::ids::{FlagKey, SegmentKey, StateKey, StateKind, Version};
 use crate::model::limits::{CLOSURE_MAX, DEPTH_MAX};
 use crate::operators::key_table::{is_same, text_hash};
@@ -341,8 +342,11 @@ impl Table {
     }
 
     fn put(&mut self, encoded: &EncodedState) -> Result<u32, (StateKey, DecodeError)> {
-        let state = encoded
-            .decode()
+        let Extended {
+            base: state,
+            options,
+        } = encoded
+            .decode_extended()
             .map_err(|error| (encoded.state_key().clone(), error))?;
         let slot = self.slot_for(encoded.kind(), &encoded.state_key().shared());
         let constant = match &state {
@@ -355,13 +359,13 @@ impl Table {
                     // The key of an encoded flag is that of its state.
                     let key = encoded.state_key().as_flag();
                     let key = key.unwrap_or_else(|| state.key.clone());
-                    Flag::new(key, &state, encoded.bytes().len(), self)
+                    Flag::new(key, &state, &options, encoded.bytes().len(), self)
                 },
                 links: self.flag_links(&state),
                 encoded: encoded.clone(),
             })),
             EvaluationState::Segment(state) => Loaded::Segment(Arc::new(LoadedSegment {
-                segment: Segment::new(&state, self),
+                segment: Segment::new(&state, &options, self),
                 links: self.segment_links(&state),
                 encoded: encoded.clone(),
             })),

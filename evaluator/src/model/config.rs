@@ -15,6 +15,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::model::extended::Options;
 use crate::model::fault::{self, At, Fault, Faults, Fields};
 use crate::model::ids::{ApplicationKey, EnvironmentKey, FlagKey, KEY_LEN_MAX};
 use crate::model::limits::Limits;
@@ -157,12 +158,12 @@ impl FlagConfig {
         let mut faults = Faults::default();
         let config = Self::read(key, &value, &mut faults);
         if let Some(config) = &config {
-            config.check(&mut faults);
+            config.check(None, &mut faults);
         }
         faults.finish(config)
     }
 
-    fn read(key: &FlagKey, value: &Value, faults: &mut Faults) -> Option<FlagConfig> {
+    pub(super) fn read(key: &FlagKey, value: &Value, faults: &mut Faults) -> Option<FlagConfig> {
         let fields = Fields::open(value, &At::ROOT, &Self::FIELDS, faults)?;
         check_same_key(&fields, key.as_str(), faults);
         let value_type = read_type(&fields, faults);
@@ -191,7 +192,8 @@ impl FlagConfig {
     }
 
     /// Checks what can be checked on the FlagConfig alone.
-    pub(crate) fn check(&self, faults: &mut Faults) {
+    /// With `options`, by the rules of format 2.
+    pub(crate) fn check(&self, options: Option<&Options>, faults: &mut Faults) {
         let root = At::ROOT;
         let variants = root.key("variants");
         if self.variants.is_empty() {
@@ -200,7 +202,9 @@ impl FlagConfig {
         for (name, value) in &self.variants {
             let at = variants.key(name);
             check_name(name, "the name of a variant", &at, faults);
-            if !self.value_type.admits(value) {
+            if !self.value_type.admits(value)
+                && !options.is_some_and(|options| options.is_json || value.is_null())
+            {
                 let wanted = format!("a value of the flag's type {}", self.value_type);
                 faults.push(&at, fault::wrong(&wanted, value));
             }
@@ -208,7 +212,9 @@ impl FlagConfig {
         if !self.variants.is_empty() && !self.variants.contains_key(&self.off_variant) {
             faults.push(&root.key("off_variant"), self.no_variant(&self.off_variant));
         }
-        check_name(&self.salt, "a salt", &root.key("salt"), faults);
+        if options.is_none() || !self.salt.is_empty() {
+            check_name(&self.salt, "a salt", &root.key("salt"), faults);
+        }
     }
 
     /// Checks the sizes that a cluster limits.

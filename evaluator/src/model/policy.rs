@@ -317,7 +317,7 @@ impl TargetingPolicy {
         faults.finish(policy)
     }
 
-    fn read(value: &Value, faults: &mut Faults) -> Option<TargetingPolicy> {
+    pub(super) fn read(value: &Value, faults: &mut Faults) -> Option<TargetingPolicy> {
         let fields = Fields::open(value, &At::ROOT, &Self::FIELDS, faults)?;
         fields.required("enabled", faults);
         let enabled = fields.boolean_or("enabled", false, faults);
@@ -346,13 +346,17 @@ impl SegmentPolicy {
     pub fn parse(json: &str) -> Result<SegmentPolicy, Vec<Fault>> {
         let value = fault::parse(json)?;
         let mut faults = Faults::default();
-        let fields = Fields::open(&value, &At::ROOT, &Self::FIELDS, &mut faults);
-        let policy = fields.map(|fields| SegmentPolicy {
-            included: fields.strings("included", &mut faults),
-            excluded: fields.strings("excluded", &mut faults),
-            rules: fields.list("rules", &mut faults, read_segment_rule),
-        });
+        let policy = Self::read(&value, &mut faults);
         faults.finish(policy)
+    }
+
+    pub(super) fn read(value: &Value, faults: &mut Faults) -> Option<SegmentPolicy> {
+        let fields = Fields::open(value, &At::ROOT, &Self::FIELDS, faults)?;
+        Some(SegmentPolicy {
+            included: fields.strings("included", faults),
+            excluded: fields.strings("excluded", faults),
+            rules: fields.list("rules", faults, read_segment_rule),
+        })
     }
 }
 

@@ -52,6 +52,16 @@ struct Murmur3 {
     len: u32,
 }
 
+/// The hash of several parts in sequence.
+pub(super) fn murmur3(seed: u32, parts: &[&[u8]]) -> u32 {
+    let mut hash = Murmur3 {
+        hash: seed,
+        ..Murmur3::default()
+    };
+    parts.iter().for_each(|part| hash.update(part));
+    hash.finish()
+}
+
 impl Murmur3 {
     #[inline]
     fn update(&mut self, bytes: &[u8]) {

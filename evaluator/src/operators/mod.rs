@@ -3,6 +3,8 @@
 pub(crate) mod bucket;
 pub(crate) mod instant;
 pub(crate) mod key_table;
+pub(crate) mod lenient;
 pub(crate) mod network;
 pub(crate) mod pattern;
+pub(crate) mod scheme;
 pub(crate) mod semver;

@@ -136,7 +136,7 @@ impl PartialOrd for SemVerRef<'_> {
     }
 }
 
-fn split(text: &str, mark: char) -> (&str, Option<&str>) {
+pub(super) fn split(text: &str, mark: char) -> (&str, Option<&str>) {
     match text.split_once(mark) {
         Some((before, after)) => (before, Some(after)),
         None => (text, None),
@@ -154,7 +154,7 @@ fn number(digits: &str) -> Option<u64> {
 }
 
 /// Checks dot-separated identifiers. Leading zeros of numbers are wrong in a pre-release only.
-fn identifiers_ok(text: &str, pre: bool) -> bool {
+pub(super) fn identifiers_ok(text: &str, pre: bool) -> bool {
     text.split('.').all(|id| {
         let numeric = id.bytes().all(|b| b.is_ascii_digit());
         !id.is_empty()
@@ -163,7 +163,7 @@ fn identifiers_ok(text: &str, pre: bool) -> bool {
     })
 }
 
-fn compare_identifiers(a: &str, b: &str) -> Ordering {
+pub(super) fn compare_identifiers(a: &str, b: &str) -> Ordering {
     let (mut a, mut b) = (a.split('.'), b.split('.'));
     loop {
         let order = match (a.next(), b.next()) {

@@ -43,6 +43,9 @@ pub const HEADER_NODE: &str = "Pennon-Node";
 
 /// The request header that tells apart processes that use the same client id.
 pub const HEADER_CLIENT_INSTANCE: &str = "Pennon-Client-Instance";
+
+/// The highest state format that a client reads. Without it, format 1 is assumed.
+pub const HEADER_STATE_FORMAT: &str = "pennon-state-format";
 /// Header of a snapshot: the cluster that its version is of.
 pub const HEADER_CLUSTER: &str = "Pennon-Cluster";
 /// Header of a snapshot: the staleness bound of its environment in milliseconds.

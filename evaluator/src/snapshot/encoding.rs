@@ -7,7 +7,10 @@
 //!
 //! ```text
 //! format u8 = 1 | tag u32 LE (0 flag, 1 segment) | key length u64 LE | key | the other fields in order
+//! format u8 = 2 | the same | options
 //! ```
+//!
+//! A state is written in the lowest format that holds it, so that older clients read as much as possible.
 //!
 //! A state travels and is stored as these very bytes, in an `EncodedState` that knows the kind and
 //! key and a hash of the bytes and the environment.
@@ -18,6 +21,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::Xxh3Default;
 
+use crate::model::extended::{self, Extended};
 use crate::model::ids::{EnvironmentKey, KEY_LEN_MAX, StateKey, StateKind};
 use crate::model::limits::Limits;
 use crate::model::policy::{LAYER_SLOTS, WEIGHT_SUM_MAX};
@@ -26,9 +30,13 @@ use crate::snapshot::state::{
     ClauseState, Comparison, EvaluationState, ExperimentState, FlagState, LayerState, RolloutState,
     SegmentState, ServeState, ShareState, TestState,
 };
+use crate::snapshot::value::Parsed;
 
 /// The format of the encoded form; the first byte of it.
 pub const STATE_FORMAT: u8 = 1;
+
+/// The highest format that this release reads.
+pub const STATE_FORMAT_MAX: u8 = 2;
 
 /// The longest encoded state, in bytes. Compiling refuses a longer one.
 pub const STATE_LEN_MAX: usize = 64 << 20;
@@ -106,21 +114,113 @@ impl EvaluationState {
     /// # Errors
     /// When the bytes are not what [`EvaluationState::encode`] makes in a format of this release.
     pub fn decode(bytes: &[u8]) -> Result<EvaluationState, DecodeError> {
-        let (format, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
-        if *format != STATE_FORMAT {
-            return Err(DecodeError::Format { found: *format });
+        match bytes.first() {
+            Some(&found) if found != STATE_FORMAT => Err(DecodeError::Format { found }),
+            _ => Extended::decode(bytes).map(|state| state.base),
         }
+    }
+}
+
+impl Extended<EvaluationState> {
+    /// Whether format 1 holds this state, and a client of that format can recompile it from JSON.
+    pub(crate) fn is_format_1(&self) -> bool {
+        let has_values =
+            |when: &[ClauseState]| when.iter().all(|clause| value_count(clause) != Some(0));
+        let has_salt = |serve: &ServeState| match serve {
+            ServeState::Variant(_) => true,
+            ServeState::Rollout(rollout) => !rollout.salt.is_empty(),
+            ServeState::Experiment(experiment) => !experiment.rollout.salt.is_empty(),
+        };
+        self.options == extended::Options::default()
+            && match &self.base {
+                EvaluationState::Flag(flag) => {
+                    !flag.salt.is_empty()
+                        && has_salt(&flag.default)
+                        && flag.variants.iter().all(|variant| variant.value != "null")
+                        && flag
+                            .rules
+                            .iter()
+                            .all(|rule| has_values(&rule.when) && has_salt(&rule.serve))
+                }
+                EvaluationState::Segment(segment) => segment.rules.iter().all(|rule| {
+                    has_values(&rule.when)
+                        && rule
+                            .rollout
+                            .as_ref()
+                            .is_none_or(|share| !share.salt.is_empty())
+                }),
+            }
+    }
+
+    /// The state in which `$now` is an ordinary attribute, as releases without format 2 compile it.
+    #[must_use]
+    pub fn without_clock(mut self) -> Self {
+        let only_now = extended::ClauseOptions {
+            is_now: true,
+            ..Default::default()
+        };
+        self.options
+            .clauses
+            .retain(|_, options| *options != only_now);
+        self
+    }
+
+    /// As [`EvaluationState::with_explicit_fallbacks`]. Clients of format 2 do not need them.
+    #[must_use]
+    pub fn with_explicit_fallbacks(self) -> Self {
+        if self.is_format_1() {
+            self.base.with_explicit_fallbacks().into()
+        } else {
+            self
+        }
+    }
+
+    /// Encodes the state in the lowest format that holds it.
+    pub fn encode(&self) -> Bytes {
+        if self.is_format_1() {
+            return self.base.encode();
+        }
+        let mut bytes = vec![2];
+        let written = positional(u64::MAX).serialize_into(&mut bytes, self);
+        debug_assert!(written.is_ok(), "a state has no unsized part: {written:?}");
+        bytes.into()
+    }
+
+    /// The encoded state, with its hash in an environment.
+    pub fn encoded(&self, environment: &EnvironmentKey) -> EncodedState {
+        let bytes = self.encode();
+        EncodedState {
+            key: self.base.state_key(),
+            hash: hash(environment, &bytes),
+            bytes,
+        }
+    }
+
+    /// Decodes a state of any format.
+    ///
+    /// # Errors
+    /// The format is unknown, or [`Extended::encode`] cannot have written the bytes.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (&format, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
         if bytes.len() > STATE_LEN_MAX {
             return Err(DecodeError::TooLong { len: bytes.len() });
         }
-        let options = positional(STATE_LEN_MAX as u64);
-        let state = options
-            .deserialize(body)
-            .map_err(|error| malformed(&error))?;
-        match &state {
-            EvaluationState::Flag(flag) => check_flag(flag)?,
-            EvaluationState::Segment(segment) => check_segment(segment)?,
+        let reader = positional(STATE_LEN_MAX as u64);
+        let state: Self = match format {
+            1 => reader.deserialize::<EvaluationState>(body).map(Self::from),
+            2 => reader.deserialize(body),
+            found => return Err(DecodeError::Format { found }),
         }
+        .map_err(|error| malformed(&error))?;
+        let options = (format > 1).then_some(&state.options);
+        match &state.base {
+            EvaluationState::Flag(flag) => check_flag(flag, options)?,
+            EvaluationState::Segment(segment) => check_segment(segment, options.is_some())?,
+        }
+        require(
+            format == 1 || state.encode() == bytes,
+            "the encoding is not canonical",
+        )?;
         Ok(state)
     }
 }
@@ -169,6 +269,19 @@ impl EncodedState {
     /// As [`EvaluationState::decode`].
     pub fn decode(&self) -> Result<EvaluationState, DecodeError> {
         EvaluationState::decode(&self.bytes)
+    }
+
+    /// Decodes a state of any format, whereas [`EncodedState::decode`] reads only format 1.
+    ///
+    /// # Errors
+    /// As [`Extended::decode`].
+    pub fn decode_extended(&self) -> Result<Extended<EvaluationState>, DecodeError> {
+        Extended::decode(&self.bytes)
+    }
+
+    /// The state's format.
+    pub fn format(&self) -> u8 {
+        self.bytes.first().copied().unwrap_or_default()
     }
 
     /// Returns kind and key.
@@ -228,7 +341,7 @@ fn hash(environment: &EnvironmentKey, bytes: &[u8]) -> u128 {
 /// Reads kind and key from the head of encoded bytes.
 fn peek(bytes: &[u8]) -> Result<StateKey, DecodeError> {
     let (format, body) = bytes.split_first().ok_or(DecodeError::Empty)?;
-    if *format != STATE_FORMAT {
+    if !(STATE_FORMAT..=STATE_FORMAT_MAX).contains(format) {
         return Err(DecodeError::Format { found: *format });
     }
     let short = || DecodeError::Malformed {
@@ -280,7 +393,7 @@ fn sorted<T: Ord>(list: &[T]) -> Checked {
     require(rises(list, |item| item), "a list is not sorted")
 }
 
-fn check_flag(flag: &FlagState) -> Checked {
+fn check_flag(flag: &FlagState, options: Option<&extended::Options>) -> Checked {
     let variants = flag.variants.len();
     let known = |index: u32| (index as usize) < variants;
     require(variants > 0, "a flag without a variant")?;
@@ -290,7 +403,11 @@ fn check_flag(flag: &FlagState) -> Checked {
         "variants are not sorted",
     )?;
     for variant in &flag.variants {
-        let value = crate::snapshot::value::Parsed::read(flag.value_type, &variant.value);
+        let value = match options.is_some_and(|options| options.is_json || variant.value == "null")
+        {
+            true => Parsed::any(&variant.value),
+            false => Parsed::read(flag.value_type, &variant.value),
+        };
         require(value.is_some(), "a value is not of the flag's type")?;
     }
     require(known(flag.off_variant), "the off variant is out of range")?;
@@ -313,7 +430,7 @@ fn check_flag(flag: &FlagState) -> Checked {
     for rule in &flag.rules {
         rule.when
             .iter()
-            .try_for_each(|clause| check_clause(clause, flag.segments.len()))?;
+            .try_for_each(|clause| check_clause(clause, flag.segments.len(), options.is_some()))?;
         check_serve(&rule.serve, &known)?;
     }
     for (_, experiment) in flag.experiments() {
@@ -339,14 +456,14 @@ fn check_experiment(experiment: &ExperimentState, segments: usize) -> Checked {
     )
 }
 
-fn check_segment(segment: &SegmentState) -> Checked {
+fn check_segment(segment: &SegmentState, allows_empty: bool) -> Checked {
     sorted(&segment.included)?;
     sorted(&segment.excluded)?;
     sorted(&segment.segments)?;
     for rule in &segment.rules {
         rule.when
             .iter()
-            .try_for_each(|clause| check_clause(clause, segment.segments.len()))?;
+            .try_for_each(|clause| check_clause(clause, segment.segments.len(), allows_empty))?;
         rule.rollout.as_ref().map_or(Ok(()), check_share)?;
     }
     let clauses = segment.rules.iter().flat_map(|rule| &rule.when);
@@ -417,58 +534,62 @@ fn check_share(share: &ShareState) -> Checked {
     require(share.share <= share.of, "a share is greater than the whole")
 }
 
-fn check_clause(clause: &ClauseState, segments: usize) -> Checked {
+fn check_clause(clause: &ClauseState, segments: usize, allows_empty: bool) -> Checked {
     match clause {
         ClauseState::Exists { .. } => Ok(()),
         ClauseState::Segments { any_of, .. } => {
-            require(!any_of.is_empty(), "a clause without a value")?;
             let known = any_of.iter().all(|index| (*index as usize) < segments);
             require(known, "a segment is out of range")?;
             sorted(any_of)
         }
         ClauseState::Attribute { test, .. } => check_test(test),
-    }
+    }?;
+    require(
+        allows_empty || value_count(clause) != Some(0),
+        "a clause without a value",
+    )
 }
 
 fn check_test(test: &TestState) -> Checked {
-    let count = match test {
+    match test {
         TestState::In {
-            strings,
-            numbers,
-            booleans,
-        } => {
-            sorted(strings)?;
-            sorted(numbers)?;
-            strings.len() + numbers.len() + booleans.iter().filter(|given| **given).count()
-        }
-        TestState::Contains(texts) | TestState::StartsWith(texts) | TestState::EndsWith(texts) => {
-            sorted(texts)?;
-            texts.len()
-        }
-        TestState::Number(_, numbers) => {
-            sorted(numbers)?;
-            numbers.len()
-        }
-        TestState::SemVer(_, versions) => {
-            sorted(versions)?;
-            versions.len()
-        }
-        TestState::Matches(sources) => {
-            sorted(sources)?;
-            sources.len()
-        }
+            strings, numbers, ..
+        } => sorted(strings).and(sorted(numbers)),
+        TestState::Contains(texts)
+        | TestState::StartsWith(texts)
+        | TestState::EndsWith(texts)
+        | TestState::Matches(texts) => sorted(texts),
+        TestState::Number(_, numbers) => sorted(numbers),
+        TestState::SemVer(_, versions) => sorted(versions),
         TestState::Time(comparison, times) => {
             let known = matches!(comparison, Comparison::Lt | Comparison::Gt);
             require(known, "a comparison of times is neither before nor after")?;
-            sorted(times)?;
-            times.len()
+            sorted(times)
         }
-        TestState::Networks(networks) => {
-            sorted(networks)?;
-            networks.len()
-        }
-    };
-    require(count > 0, "a clause without a value")
+        TestState::Networks(networks) => sorted(networks),
+    }
+}
+
+fn value_count(clause: &ClauseState) -> Option<usize> {
+    Some(match clause {
+        ClauseState::Exists { .. } => return None,
+        ClauseState::Segments { any_of, .. } => any_of.len(),
+        ClauseState::Attribute { test, .. } => match test {
+            TestState::In {
+                strings,
+                numbers,
+                booleans,
+            } => strings.len() + numbers.len() + booleans.iter().filter(|given| **given).count(),
+            TestState::Contains(texts)
+            | TestState::StartsWith(texts)
+            | TestState::EndsWith(texts)
+            | TestState::Matches(texts) => texts.len(),
+            TestState::Number(_, numbers) => numbers.len(),
+            TestState::SemVer(_, versions) => versions.len(),
+            TestState::Time(_, times) => times.len(),
+            TestState::Networks(networks) => networks.len(),
+        },
+    })
 }
 
 #[cfg(test)]

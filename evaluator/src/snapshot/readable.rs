@@ -30,7 +30,9 @@ impl EncodedState {
     /// # Errors
     /// When the state cannot be read.
     pub fn to_json(&self) -> Result<Value, DecodeError> {
-        let mut json = self.decode()?.to_json();
+        let state = self.decode_extended()?;
+        let mut json = state.base.to_json();
+        state.options.show(&mut json);
         if let Value::Object(fields) = &mut json {
             fields.insert("hash".to_owned(), json!(Digest::new(self.hash())));
         }

@@ -19,6 +19,18 @@ pub(crate) enum Parsed<'a> {
 }
 
 impl<'a> Parsed<'a> {
+    /// Reads a value of any type. Lists and null count as objects.
+    pub(crate) fn any(json: &'a str) -> Option<Parsed<'a>> {
+        match json.bytes().next()? {
+            b't' | b'f' => Self::read(ValueType::Boolean, json),
+            b'"' => Self::read(ValueType::String, json),
+            b'{' | b'[' | b'n' => serde_json::from_str::<serde::de::IgnoredAny>(json)
+                .ok()
+                .map(|_| Parsed::Object),
+            _ => Self::read(ValueType::Number, json),
+        }
+    }
+
     /// Parses canonical JSON text as a value of a type; nothing when it is not one.
     pub(crate) fn read(value_type: ValueType, json: &'a str) -> Option<Parsed<'a>> {
         match value_type {

@@ -103,9 +103,9 @@ class Evaluator:
     def __init__(self, flags, segments):
         self.flags, self.segments = flags, segments
 
-    def evaluate(self, flag, subject):
+    def evaluate(self, flag, subject, decider=None):
         """Returns the answer, and whether an exposure is due."""
-        found = Decider(self, subject["key"], subject.get("attributes", {})).flag(flag)
+        found = (decider or Decider)(self, subject["key"], subject.get("attributes", {})).flag(flag)
         answer = {"flag": flag, "enabled": False, "variant": None, "value": None,
                   "config_version": self.config_version(flag), "reason": found["reason"]}
         if found["reason"] != "FLAG_NOT_FOUND":
@@ -167,7 +167,7 @@ class Decider:
         for prerequisite in policy.get("prerequisites", []):
             other = self.flag(prerequisite["flag"])
             unusable = other["reason"] in ("FLAG_NOT_FOUND", "DISABLED")
-            if unusable or other["variant"] not in prerequisite["variants"]:
+            if (unusable or other["variant"] not in prerequisite["variants"]) != prerequisite.get("negate", False):
                 return {**off, "reason": "PREREQUISITE_FAILED"}
         # 4. individual target
         for target in policy.get("targets", []):
@@ -205,7 +205,8 @@ class Decider:
         if place is None:
             served = [one["variant"] for one in weights if one["weight"] > 0]
             off = self.world.flags[flag]["config"]["off_variant"]
-            return {**found, "variant": off if off in served else served[-1], "detail": "BUCKETING_KEY_MISSING"}
+            fallback = rollout.get("if_missing", off if off in served else served[-1])
+            return {**found, "variant": fallback, "detail": "BUCKETING_KEY_MISSING"}
         end = 0
         for one in weights:
             end += one["weight"]
@@ -251,7 +252,7 @@ class Decider:
             return True
         share = rule["rollout"]
         place = self.bucket(share, share.get("salt", segment), share["of"])
-        return place is not None and place < share["share"]
+        return share.get("if_missing", False) if place is None else place < share["share"]
 
 
 def passes(op, value, wanted):

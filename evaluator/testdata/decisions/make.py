@@ -11,6 +11,7 @@ import sys
 sys.dont_write_bytecode = True
 
 import clauses  # noqa: E402
+import format2  # noqa: E402
 import policies  # noqa: E402
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -18,7 +19,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 def main():
     same = True
-    for theme in clauses.themes() + policies.themes():
+    for theme in clauses.themes() + policies.themes() + [format2.theme()]:
         text, path = theme.text().encode(), os.path.join(HERE, theme.name + ".json")
         if "--check" not in sys.argv:
             with open(path, "wb") as file:

@@ -9,8 +9,8 @@ SWITCH = {"type": "boolean", "variants": {"on": True, "off": False}, "off_varian
 class Theme:
     """One file. Every subject has the key `user-42` unless it says otherwise."""
 
-    def __init__(self, name, about):
-        self.name, self.about = name, about
+    def __init__(self, name, about, decider=None):
+        self.name, self.about, self.decider = name, about, decider
         self.flags, self.segments, self.decisions = {}, {}, []
 
     def flag(self, key, policy, config=None, at=1):
@@ -26,17 +26,17 @@ class Theme:
     def decide(self, flag, outcome, why, key="user-42", **attributes):
         """`outcome` is the start of "variant REASON rule-id detail experiment exposure", with those that there are."""
         subject = {"key": key, "attributes": attributes}
-        answer, due = Evaluator(self.flags, self.segments).evaluate(flag, subject)
+        answer, due = Evaluator(self.flags, self.segments).evaluate(flag, subject, self.decider)
         words = [answer["variant"] or "none", answer["reason"], answer.get("rule_id"), answer.get("detail"),
                  answer.get("experiment"), "exposure" if due else None]
         found = " ".join(word for word in words if word)
         assert found == outcome, f"{self.name}, {flag}, {why}: by hand {outcome!r}, from the specification {found!r}"
         self.decisions.append({"why": why, "flag": flag, "subject": subject, "answer": answer, "exposure_due": due})
 
-    def clause(self, key, op, values=None, attribute="a"):
+    def clause(self, key, op, values=None, attribute="a", **options):
         """Two flags with one rule each: it serves `on` when the clause holds, or when it holds negated."""
         for name, negate in [(key, None), (key + "/negated", True)]:
-            clause = {"attribute": attribute, "op": op, "values": values, "negate": negate}
+            clause = {"attribute": attribute, "op": op, "values": values, "negate": negate, **options}
             clause = {field: value for field, value in clause.items() if value is not None}
             rule = {"id": "r", "when": [clause], "serve": {"variant": "on"}}
             self.flag(name, {"enabled": True, "rules": [rule], "default": {"variant": "off"}})

@@ -9,9 +9,9 @@
 use std::collections::BTreeMap;
 
 use pennon_evaluator::{
-    ConfigSnapshot, EncodedState, EnvironmentKey, EvaluationState, Fault, FlagConfig, FlagKey,
-    Limits, References, SegmentKey, SegmentPolicy, Snapshot, TargetingPolicy, Version,
-    compile_flag, compile_segment,
+    ConfigSnapshot, EnvironmentKey, EvaluationState, Extended, Fault, FlagConfig, FlagKey, Limits,
+    References, SegmentKey, SegmentPolicy, Snapshot, TargetingPolicy, Version, compile_flag,
+    compile_segment,
 };
 use serde_json::{Map, Value, json};
 
@@ -107,12 +107,36 @@ impl World {
             .collect()
     }
 
+    /// The states, compiled with the full language.
+    pub(crate) fn extended(&self) -> Result<Vec<Extended<EvaluationState>>, Vec<Fault>> {
+        let limits = Limits::default();
+        let flags = self.flags.iter().map(|(key, (at, config, policy))| {
+            let config = Extended::<FlagConfig>::parse(&key.parse().unwrap(), &config.to_string())?;
+            Extended::<TargetingPolicy>::parse(&policy.to_string())?.compile(
+                &config,
+                [version(*at); 3],
+                self,
+                &limits,
+            )
+        });
+        let segments = self.segments.iter().map(|(key, (at, policy))| {
+            Extended::<SegmentPolicy>::parse(&policy.to_string())?.compile(
+                &key.parse().unwrap(),
+                [version(*at); 2],
+                self,
+                &limits,
+            )
+        });
+        flags.chain(segments).collect()
+    }
+
     pub(crate) fn snapshot(&self, at: u64) -> ConfigSnapshot {
         let environment = environment();
-        let states = self.states();
-        let states = states
+        let states = self
+            .extended()
+            .unwrap()
             .iter()
-            .map(|state| EncodedState::new(&environment, state))
+            .map(|state| state.encoded(&environment))
             .collect();
         ConfigSnapshot::new(environment, version(at), states).unwrap()
     }

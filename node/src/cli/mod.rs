@@ -82,6 +82,8 @@ enum Command {
     Diff(repository::CompareCommand),
     /// Apply local files to the cluster as one atomic change
     Apply(repository::ApplyCommand),
+    /// Import flags from LaunchDarkly, Unleash or flagd without reassigning subjects
+    Import(repository::import::ImportCommand),
     /// Show the audit log
     Audit(audit::AuditCommand),
     /// Export and import exposures and outcomes
@@ -225,6 +227,7 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Export(command) => repository::export(command, connection.asking()?).await,
         Command::Diff(command) => repository::compare(command, connection.asking()?).await,
         Command::Apply(command) => repository::apply(command, connection.asking()?).await,
+        Command::Import(command) => command.run(&connection.asking()?).await,
         Command::Audit(command) => command.run(connection.asking()?).await,
         Command::Events(command) => command.run(&connection.asking()?).await,
         Command::Eval(command) => evaluate::run(command, connection.asking()?).await,

@@ -108,8 +108,8 @@ function serves(page, found, policy) {
     !enabled && h('p', { class: 'no' }, `It is off: everybody gets ${off} (${short(found.value.variants[off])}). When it is on:`),
     h(
       'ol', { class: enabled ? 'serves' : 'serves idle' },
-      prerequisites.map(({ flag: other, variants }) => h(
-        'li', null, 'who does not have ', h('a', { href: page.link('flags', other) }, other), ` at ${variants.join(' or ')} `,
+      prerequisites.map(({ flag: other, variants, negate }) => h(
+        'li', null, negate ? 'who has ' : 'who does not have ', h('a', { href: page.link('flags', other) }, other), ` at ${variants.join(' or ')} `,
         h('b', null, off),
       )),
       targets.map(({ variant, subjects }) => line(

@@ -74,7 +74,7 @@ function lagging(laggards, behind) {
   const rows = laggards.slice(0, NAMED_MAX).map((one) => h(
     'tr', null,
     h('td', null, one.id),
-    h('td', null, `${one.state === 'connected' ? 'on' : 'was on'} ${one.node}`),
+    h('td', null, `${{ connected: 'on', 'needs-upgrade': 'needs an upgrade, on' }[one.state] ?? 'was on'} ${one.node}`),
     h('td', null, one.version === 0 ? 'no version yet' : `at version ${one.version}`),
     h('td', null, one.fresh_for_ms > 0 ? `may call it fresh for ${seconds(one.fresh_for_ms)}` : 'knows that it is stale'),
   ));

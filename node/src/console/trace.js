@@ -42,7 +42,7 @@ function prerequisite({ flag, accepts, found, holds, steps: below }) {
   const is = found === null ? 'it is missing, archived, disabled or cannot be decided' : `it is at ${found}`;
   const above = below.length === 0 && found !== null ? ', see above' : '';
   const off = holds ? '' : ': serves the off variant';
-  return line(holds, `needs ${flag} at ${accepts.join(' or ')} (${is}${above})${off}`, steps(below, found));
+  return line(holds, `needs ${flag} ${holds === accepts.includes(found) ? '' : 'not '}at ${accepts.join(' or ')} (${is}${above})${off}`, steps(below, found));
 }
 
 /** `rule 2 beta`; a rule without an id of its own has only its place. */

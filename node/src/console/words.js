@@ -42,14 +42,19 @@ const OPERATORS = {
   semver_gt: 'is a version >', semver_gte: 'is a version ≥',
 };
 
+const OPTIONS = {
+  ignore_case: 'ignoring case', lenient: 'lenient', inclusive: 'inclusive', whole_items: 'whole list items', if_missing: 'or missing',
+};
+
 /** What a clause asks. `more`: values that are not even here. */
-export function question({ attribute, op, values = [], negate }, more = 0) {
+export function question({ attribute, op, values = [], negate, ...options }, more = 0) {
   if (op === 'exists') return `${attribute} ${negate ? 'does not exist' : 'exists'}`;
   const shown = values.slice(0, VALUES_MAX).map((value) => (op === 'in_segment' ? value : short(value, 48)));
   const left = values.length - shown.length + more;
   const list = `${shown.join(' or ')}${left > 0 ? ` … and ${left} more` : ''}`;
   if (op === 'in_segment') return `${negate ? 'not ' : ''}in the segment ${list}`;
-  return `${negate ? 'not: ' : ''}${attribute} ${OPERATORS[op] ?? op} ${list}`;
+  const notes = Object.keys(OPTIONS).filter((name) => options[name]).map((name) => ` (${OPTIONS[name]})`).join('');
+  return `${negate ? 'not: ' : ''}${attribute} ${OPERATORS[op] ?? op} ${list || 'nothing'}${notes}`;
 }
 
 /** All clauses of a rule. */

@@ -181,7 +181,9 @@ impl<'a> Edit<'a> {
                 .iter()
                 .any(|used| used.kind() == StateKind::Experiment)
         }) {
-            if let Ok(EvaluationState::Flag(flag)) = state.encoded.decode() {
+            if let Ok(EvaluationState::Flag(flag)) =
+                state.encoded.decode_extended().map(|state| state.base)
+            {
                 found.extend(flag.experiments().map(|(_, one)| one.clone()));
             }
         }

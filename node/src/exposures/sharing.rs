@@ -65,7 +65,7 @@ impl Sharing {
         Ok(store)
     }
 
-    /// The time of day, for the times of events.
+    /// The time of day, for the times of events and for `$now`.
     pub(crate) fn time_ms(&self) -> u64 {
         self.clock.unix_ms()
     }

@@ -9,10 +9,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pennon_evaluator::{EnvironmentKey, EvaluationState, StateKey, StateKind, Version};
+use pennon_evaluator::{EnvironmentKey, EvaluationState, Extended, StateKey, StateKind, Version};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::machine::{CompiledState, Machine, Since, View};
-use pennon_raft_store::plan::compile_one;
+use pennon_raft_store::plan::compile_extended;
 use pennon_raft_store::raft::{Blocking, Raft};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -124,28 +124,34 @@ fn differs(
     served: Option<&CompiledState>,
 ) -> Option<String> {
     let name = format!("{key} in {environment}");
-    let decoded = served.map(|served| served.encoded.decode()).transpose();
+    let decoded = served
+        .map(|served| served.encoded.decode_extended().map(|state| state.base))
+        .transpose();
     let changed_at = match decoded {
         Ok(state) => state.map_or(machine.version(), |state| state.changed_at()),
         Err(why) => return Some(format!("{name} cannot be decoded: {why}")),
     };
-    let here = match compile_one(machine, environment, key, changed_at) {
+    let here = match compile_extended(machine, environment, key, changed_at) {
         Ok(here) => here,
         Err(why) => return Some(format!("{name} does not compile on this node: {why}")),
     };
     // A state has explicit fallbacks only if it was written at feature level 3 or later.
-    let is_served = |state: &EvaluationState, served: &CompiledState| {
+    let is_served = |state: &Extended<EvaluationState>, served: &CompiledState| {
+        let state = match served.encoded.format() {
+            1 => state.clone().without_clock(),
+            _ => state.clone(),
+        };
         state.encode() == served.encoded.bytes()
-            || state.clone().with_explicit_fallbacks().encode() == served.encoded.bytes()
+            || state.with_explicit_fallbacks().encode() == served.encoded.bytes()
     };
     match (here, served) {
         (Some(state), Some(served)) if !is_served(&state, served) => {
             Some(format!("{name} compiles to different bytes on this node"))
         }
-        (Some(state), Some(served)) if *state.uses() != *served.uses => Some(format!(
+        (Some(state), Some(served)) if *state.base.uses() != *served.uses => Some(format!(
             "{name} has recorded dependencies {}, but uses {}",
             list(&served.uses),
-            list(&state.uses())
+            list(&state.base.uses())
         )),
         (Some(_), Some(_)) | (None, None) => None,
         (None, Some(_)) => Some(format!("{name} has no source configuration on this node")),

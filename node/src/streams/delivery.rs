@@ -25,7 +25,7 @@ use crate::peer::PeerClient;
 use crate::peer::messages::Said;
 use crate::store::replica::{self, Replica};
 use crate::streams::hub::Hub;
-use crate::streams::hub::receipts::{Present, Roll, client_id};
+use crate::streams::hub::receipts::{Present, Roll, client_id, reads_format_2};
 
 mod evaluators;
 
@@ -451,7 +451,34 @@ impl Tracker {
         let bound = bound.staleness_bound_ms.max(told);
         let since = self.replica.now().saturating_sub(self.hub.reached(version));
         let since = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-        merge(environment, version, heard, bound, left_of(bound, since))
+        let is_withheld = view
+            .downgrade(environment)
+            .is_some_and(|older| !older.withheld(version).is_empty());
+        let known = if is_withheld {
+            evaluators(&heard)
+        } else {
+            BTreeMap::new()
+        };
+        let mut delivery = merge(environment, version, heard, bound, left_of(bound, since));
+        // These have the version, but with a substitute for what it changed.
+        for (id, one) in known {
+            if !reads_format_2(&id)
+                && one.version >= version
+                && (one.connected || one.seen_ms <= bound)
+            {
+                delivery.acknowledged -= usize::from(one.connected);
+                delivery.laggards.push(Laggard {
+                    id: client_id(&id).to_owned(),
+                    environment: environment.clone(),
+                    node: one.node,
+                    version: one.version,
+                    seen_ms: Some(one.seen_ms),
+                    lag: Lag::Connected,
+                    fresh_ms: 0,
+                });
+            }
+        }
+        delivery
     }
 
     fn note_members(&self) {

@@ -197,6 +197,7 @@ impl Hub {
             started,
             queued: VecDeque::new(),
             ended: false,
+            format: pennon_evaluator::STATE_FORMAT,
         }
     }
 
@@ -304,6 +305,8 @@ pub struct Streaming {
     started: Duration,
     queued: VecDeque<Bytes>,
     ended: bool,
+    /// The highest state format that the client reads.
+    pub(crate) format: u8,
 }
 
 /// What a stream's client may say.
@@ -421,13 +424,15 @@ impl Streaming {
                 // Encoding a whole environment takes long enough to hold up others.
                 let (channel, of) = (self.open.channel.clone(), shown.clone());
                 let encoding = self.subscription.encoding;
-                let work = move || channel.message(&of, None, encoding);
+                let format = self.format;
+                let work = move || channel.message(&of, None, encoding, format);
                 let encoded = self.blocking.run(work).await.ok().flatten()?;
                 self.queue(shown, &encoded);
             }
             Step::Delta(from) => {
                 let channel = &self.open.channel;
-                let encoded = channel.message(shown, Some(from), self.subscription.encoding)?;
+                let encoded =
+                    channel.message(shown, Some(from), self.subscription.encoding, self.format)?;
                 self.queue(shown, &encoded);
             }
             Step::Wait(_) => {}

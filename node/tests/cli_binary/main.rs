@@ -21,6 +21,7 @@ mod explain;
 mod files;
 mod help;
 mod history;
+mod import;
 mod input;
 mod members;
 mod nodes;

@@ -18,6 +18,7 @@ mod derived;
 mod experiments;
 mod explain;
 mod exposures;
+mod formats;
 mod history;
 mod openfeature;
 mod receipts;

@@ -7,8 +7,8 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use pennon_evaluator::{
-    Application, ApplicationKey, Environment, EnvironmentKey, ExperimentKey, Fault, FlagConfig,
-    FlagKey, SegmentKey, SegmentPolicy, Setting, TargetingPolicy, Token, TokenId,
+    Application, ApplicationKey, Environment, EnvironmentKey, ExperimentKey, Extended, Fault,
+    FlagConfig, FlagKey, SegmentKey, SegmentPolicy, Setting, TargetingPolicy, Token, TokenId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -71,7 +71,7 @@ object_kinds! {
         scoped: true,
         level: 1,
         check_key: check_key::<SegmentKey>,
-        check_value: |_, json| SegmentPolicy::parse(json).map(drop),
+        check_value: |_, json| Extended::<SegmentPolicy>::parse(json).map(drop),
     },
     /// The TargetingPolicy of a flag in one environment.
     Policy => KindSpec {
@@ -79,7 +79,7 @@ object_kinds! {
         scoped: true,
         level: 1,
         check_key: check_key::<FlagKey>,
-        check_value: |_, json| TargetingPolicy::parse(json).map(drop),
+        check_value: |_, json| Extended::<TargetingPolicy>::parse(json).map(drop),
     },
     /// A cluster-wide setting, such as the limits.
     Setting => KindSpec {
@@ -164,8 +164,20 @@ fn parse_key<K: FromStr<Err: Display>>(key: &str) -> Result<K, Vec<Fault>> {
     K::from_str(key).map_err(|error| vec![Fault::new("", error.to_string())])
 }
 
+/// Whether a release without state format 2 can parse a valid value.
+pub(crate) fn is_format_1(kind: ObjectKind, key: &str, json: &str) -> bool {
+    match kind {
+        ObjectKind::Flag => parse_key(key)
+            .and_then(|key| FlagConfig::parse(&key, json))
+            .is_ok(),
+        ObjectKind::Policy => TargetingPolicy::parse(json).is_ok(),
+        ObjectKind::Segment => SegmentPolicy::parse(json).is_ok(),
+        _ => true,
+    }
+}
+
 pub(crate) fn parse_flag(key: &str, json: &str) -> Result<FlagConfig, Vec<Fault>> {
-    FlagConfig::parse(&parse_key(key)?, json)
+    Extended::<FlagConfig>::parse(&parse_key(key)?, json).map(|config| config.base)
 }
 
 #[cfg(test)]

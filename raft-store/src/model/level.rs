@@ -19,6 +19,7 @@
 //! | 2 | tokens, and change sets that depend on one |
 //! | 3 | compiled rollouts end with their fallback variant, which the self-check of an older node would reject |
 //! | 4 | metrics, experiment analysis, and an event store with outcomes and retention per environment |
+//! | 5 | states of format 2, and the constructs that need it |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -49,11 +50,14 @@ pub(crate) const EXPLICIT_FALLBACKS: u32 = 3;
 /// The level from which nodes store outcomes and keep each environment's events apart.
 pub const EXPERIMENTS: u32 = 4;
 
+/// The level from which policies may use the constructs of state format 2.
+pub(crate) const STATE_FORMAT_2: u32 = 5;
+
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{
-    let mut parts = [(Part::State(1), FIRST_LEVEL); ObjectKind::ALL.len()];
+    let mut parts = [(Part::State(2), STATE_FORMAT_2); ObjectKind::ALL.len() + 1];
     let mut row = 0;
-    while row < parts.len() {
+    while row < ObjectKind::ALL.len() {
         let kind = ObjectKind::ALL[row];
         parts[row] = (Part::Object(kind), kind.spec().level);
         row += 1;
@@ -242,7 +246,10 @@ mod tests {
     fn everything_that_an_entry_can_hold_has_a_level() {
         let kinds = ObjectKind::ALL.into_iter().map(Part::Object);
         let names = NAMES.into_iter().map(Part::Name);
-        for part in kinds.chain(names).chain([Part::State(STATE_FORMAT)]) {
+        for part in kinds
+            .chain(names)
+            .chain((STATE_FORMAT..=pennon_evaluator::STATE_FORMAT_MAX).map(Part::State))
+        {
             let brought = Features::THIS.highest([part].into_iter()) > FIRST_LEVEL;
             assert!(brought != FIRST.contains(&part), "{part:?} needs a level");
         }

@@ -6,9 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::{
-    DEPTH_MAX, EnvironmentKey, EvaluationState, Fault, FlagConfig, FlagKey, Limits, References,
-    SegmentKey, SegmentPolicy, StateKey, StateKind, TargetingPolicy, Version, compile_flag,
-    compile_segment,
+    DEPTH_MAX, EnvironmentKey, EvaluationState, Extended, Fault, FlagConfig, FlagKey, Limits,
+    References, SegmentKey, SegmentPolicy, StateKey, StateKind, TargetingPolicy, Version,
 };
 
 use crate::machine::Machine;
@@ -60,6 +59,16 @@ pub fn compile_one(
     key: &StateKey,
     changed_at: Version,
 ) -> Result<Option<EvaluationState>, String> {
+    Ok(compile_extended(machine, environment, key, changed_at)?.map(|state| state.base))
+}
+
+/// As [`compile_one`], including the options of state format 2.
+pub fn compile_extended(
+    machine: &Machine,
+    environment: &EnvironmentKey,
+    key: &StateKey,
+    changed_at: Version,
+) -> Result<Option<Extended<EvaluationState>>, String> {
     compile_state(machine, environment, key, changed_at, &Limits::GREATEST).map_err(
         |StateFault::In(object, faults)| {
             let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
@@ -74,7 +83,7 @@ pub(super) fn compile_state(
     key: &StateKey,
     changed_at: Version,
     limits: &Limits,
-) -> Result<Option<EvaluationState>, StateFault> {
+) -> Result<Option<Extended<EvaluationState>>, StateFault> {
     let references = GroundReferences {
         machine: next,
         environment,
@@ -92,27 +101,24 @@ pub(super) fn compile_state(
             let Some(config_object) = next.object(&flag_id) else {
                 return Ok(None);
             };
-            let config = FlagConfig::parse(&flag, &config_object.value)
+            let config = Extended::<FlagConfig>::parse(&flag, &config_object.value)
                 .map_err(|faults| StateFault::In(flag_id, faults))?;
-            let policy = TargetingPolicy::parse(&policy_object.value).map_err(in_policy)?;
+            let policy =
+                Extended::<TargetingPolicy>::parse(&policy_object.value).map_err(in_policy)?;
             let (config_at, policy_at) = (config_object.version, policy_object.version);
-            compile_flag(
+            policy.compile(
                 &config,
-                config_at,
-                &policy,
-                policy_at,
-                changed_at,
+                [config_at, policy_at, changed_at],
                 &references,
                 limits,
             )
         }
         (None, Some(segment)) => {
-            let policy = SegmentPolicy::parse(&policy_object.value).map_err(in_policy)?;
-            compile_segment(
+            let policy =
+                Extended::<SegmentPolicy>::parse(&policy_object.value).map_err(in_policy)?;
+            policy.compile(
                 &segment,
-                &policy,
-                policy_object.version,
-                changed_at,
+                [policy_object.version, changed_at],
                 &references,
                 limits,
             )
@@ -140,7 +146,9 @@ impl References for GroundReferences<'_> {
 
     fn flag_variants(&self, flag: &FlagKey) -> Option<Vec<String>> {
         let object = self.machine.object(&ObjectId::flag(flag.shared()))?;
-        let config = FlagConfig::parse(flag, &object.value).ok()?;
+        let config = Extended::<FlagConfig>::parse(flag, &object.value)
+            .ok()?
+            .base;
         Some(config.variants.into_keys().collect())
     }
 }
@@ -196,7 +204,9 @@ fn keeps_variants(before: &Machine, next: &Machine, flag: &ObjectId) -> bool {
         return false;
     };
     let variants = |machine: &Machine| {
-        let config = FlagConfig::parse(&key, &machine.object(flag)?.value).ok()?;
+        let config = Extended::<FlagConfig>::parse(&key, &machine.object(flag)?.value)
+            .ok()?
+            .base;
         Some(config.variants)
     };
     let Some(had) = variants(before) else {

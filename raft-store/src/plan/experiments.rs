@@ -203,7 +203,7 @@ fn read(
     let Some(state) = here.and_then(|here| here.state(key)) else {
         return Ok(None);
     };
-    Ok(match state.encoded.decode()? {
+    Ok(match state.encoded.decode_extended()?.base {
         EvaluationState::Segment(_) => None,
         EvaluationState::Flag(mut flag) => {
             (flag.targets, flag.variants) = (Vec::new(), Vec::new());

@@ -130,3 +130,10 @@ fn with_snapshot(schema: &mut Schema) {
         required.extend(["snapshot_version".into(), "freshness".into()]);
     }
 }
+
+fn algorithms() -> Vec<&'static str> {
+    pennon_evaluator::Scheme::ALL
+        .iter()
+        .map(|one| one.1)
+        .collect()
+}

@@ -25,7 +25,7 @@ schema_types! {
         head: StateHead,
         /// The version of the flag definition it was compiled from.
         config_at: Version,
-        r#type: String [extend("enum" = ["boolean", "string", "number", "object"])],
+        r#type: String [extend("enum" = ["boolean", "string", "number", "object", "json"])],
         /// Values by variant name.
         variants: Map<String, Value>,
         /// The variant served while the flag is disabled.

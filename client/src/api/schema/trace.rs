@@ -96,7 +96,7 @@ schema_types! {
 
     /// A bucket: the hash of `input`, scaled to `total`.
     struct BucketStep {
-        algorithm: String [extend("enum" = ["murmur3-v1"])],
+        algorithm: String [extend("enum" = super::algorithms())],
         bucket_by: String,
         /// Salt and attribute value. Null if the attribute cannot be bucketed.
         input: Option<String>,

@@ -11,8 +11,8 @@ schema_types! {
     /// A flag definition, shared by all environments.
     struct FlagConfig {
         key?: Key,
-        r#type: String [extend("enum" = ["boolean", "string", "number", "object"])],
-        /// Values by variant name, all of the flag's type.
+        r#type: String [extend("enum" = ["boolean", "string", "number", "object", "json"])],
+        /// Values by variant name, all of the flag's type. Null serves the caller's default.
         variants: Map<String, Value> [extend("minProperties" = 1)],
         /// The variant served while the flag is disabled.
         off_variant: String,
@@ -76,6 +76,8 @@ schema_types! {
     struct Prerequisite {
         flag: Key,
         variants: Vec<String>,
+        /// Requires the opposite: the flag is disabled or serves another variant.
+        negate?: bool,
     }
 
     /// Assigns a variant to individual subjects.
@@ -93,7 +95,7 @@ schema_types! {
 
     /// A condition on the subject.
     struct Clause {
-        /// `subject_key` or an attribute name. Not used by in_segment.
+        /// `subject_key`, `$now` or an attribute name. Not used by in_segment.
         attribute?: String,
         /// in: equality within one JSON type. contains, starts_with, ends_with: substrings. matches: a regular
         /// expression search (Rust regex syntax, up to 4,096 bytes). lt, lte, gt, gte: numbers. semver_*: semantic
@@ -102,8 +104,18 @@ schema_types! {
         op: String [extend("enum" = evaluator::Op::ALL.map(evaluator::Op::as_str))],
         /// The clause matches if any value does. Not used by exists.
         values?: Vec<Scalar>,
-        /// Inverts the result. A missing attribute never matches, negated or not.
+        /// Inverts the result. It does not affect a missing attribute.
         negate?: bool,
+        /// Whether the clause matches when the attribute is missing. Default: false.
+        if_missing?: bool,
+        /// Compares texts in lowercase.
+        ignore_case?: bool,
+        /// Converts between texts, numbers and booleans, and accepts more forms of times and versions.
+        lenient?: bool,
+        /// With before and after, an equal time matches too.
+        inclusive?: bool,
+        /// With contains, an item of a list must equal a value.
+        whole_items?: bool,
     }
 
     /// Serves one variant.
@@ -123,9 +135,9 @@ schema_types! {
 
     /// How subjects are assigned to buckets.
     struct Bucketing {
-        /// The attribute to hash. Default: the subject key.
-        bucket_by?: String,
-        algorithm?: String [extend("enum" = ["murmur3-v1"])],
+        /// The attribute to hash, or a list of which the first usable one is hashed. Default: the subject key.
+        bucket_by?: BucketBy,
+        algorithm?: String [extend("enum" = super::algorithms())],
         /// Defaults to the flag's salt or the segment's key. Rollouts with the same salt select the same subjects.
         #[serde(skip_serializing_if = "Option::is_none")]
         salt: Option<String>,
@@ -136,6 +148,8 @@ schema_types! {
         #[serde(flatten)]
         bucketing: Bucketing,
         weights: Vec<Weight>,
+        /// The variant for subjects without a bucketing value.
+        if_missing?: String,
     }
 
     /// A weighted split, optionally as an experiment.
@@ -179,6 +193,8 @@ schema_types! {
     struct Share {
         #[serde(flatten)]
         bucketing: Bucketing,
+        /// Whether subjects without a bucketing value are included. Default: false.
+        if_missing?: bool,
         share: u32 [range(max = evaluator::WEIGHT_SUM_MAX)],
         of: u32 [range(min = 1, max = evaluator::WEIGHT_SUM_MAX)],
     }
@@ -208,6 +224,14 @@ pub(crate) enum Serve {
 pub(crate) enum RuleServe {
     Variant(ServeVariant),
     Rollout(Box<ServeRuleRollout>),
+}
+
+/// One attribute, or several in order of preference.
+#[derive(JsonSchema)]
+#[serde(untagged)]
+pub(crate) enum BucketBy {
+    One(String),
+    Several(Vec<String>),
 }
 
 /// A value in a clause.

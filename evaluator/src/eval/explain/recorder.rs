@@ -9,10 +9,11 @@ use super::{
     BucketStep, ClauseStep, ExperimentStep, HoldoutStep, LayerStep, Outcome, RuleStep, STEPS_MAX,
     SegmentBy, SegmentStep, ShareStep, Step, VALUES_SHOWN_MAX,
 };
-use crate::eval::decide::{Membership, Trace};
+use crate::eval::decide::{Membership, Trace, bucketing_value};
 use crate::eval::evaluate::{Decision, Reason, VariantRef};
 use crate::eval::subject::{Attribute, Scalar, Subject};
 use crate::eval::table::{Slot, Table};
+use crate::model::extended::{ClauseOptions, DEFAULT, Options};
 use crate::model::ids::SegmentKey;
 use crate::model::policy::{Algorithm, LAYER_SLOTS};
 use crate::operators::bucket::whole;
@@ -47,6 +48,7 @@ struct Frame {
     rule: Option<RuleStep>,
     /// The split of the default.
     default: Option<BucketStep>,
+    options: Options,
     /// Segments that were decided since the last clause.
     segments: Vec<SegmentStep>,
 }
@@ -77,12 +79,14 @@ impl<'a> Recorder<'a> {
         let state = match self.room() {
             true => self.table.at(slot).and_then(|slot| {
                 let encoded = slot.loaded.encoded()?;
-                encoded.decode().ok()
+                encoded.decode_extended().ok()
             }),
             false => None,
         };
+        let (state, options) = state.map(|state| (state.base, state.options)).unzip();
         self.open.push(Frame {
             state,
+            options: options.unwrap_or_default(),
             steps: Vec::new(),
             rules: Vec::new(),
             rule: None,
@@ -158,8 +162,14 @@ impl<'a> Recorder<'a> {
         }
     }
 
-    fn clause_step(&self, clause: &ClauseState, keys: &[SegmentKey]) -> ClauseStep {
+    fn clause_step(
+        &self,
+        clause: &ClauseState,
+        keys: &[SegmentKey],
+        options: &ClauseOptions,
+    ) -> ClauseStep {
         let mut shown = clause_json(clause, keys);
+        options.show(&mut shown);
         let mut values_more = 0;
         if let Some(Value::Array(values)) = shown.get_mut("values") {
             values_more = values.len().saturating_sub(VALUES_SHOWN_MAX);
@@ -170,7 +180,12 @@ impl<'a> Recorder<'a> {
         }
         let found = match clause {
             ClauseState::Attribute { name, .. } | ClauseState::Exists { name, .. } => {
-                self.attribute(name)
+                self.attribute(name).or_else(|| {
+                    self.subject
+                        .now_ms()
+                        .filter(|_| options.is_now)
+                        .map(Value::from)
+                })
             }
             ClauseState::Segments { .. } => None,
         };
@@ -297,13 +312,22 @@ impl Trace for Recorder<'_> {
             let Some((clause, keys)) = clause_of(top.state.as_ref(), rule.place, place) else {
                 return;
             };
-            let step = recorder.clause_step(clause, keys);
+            let options = top
+                .options
+                .clauses
+                .get(&(rule.place as u32, place as u32))
+                .cloned()
+                .unwrap_or_default();
+            let step = recorder.clause_step(clause, keys, &options);
             let outcome = match (outcome, clause) {
                 (Some(true), _) => Outcome::Match,
                 (None, ClauseState::Segments { .. }) => Outcome::Undecided,
                 (None, _) => Outcome::Missing,
                 (Some(false), ClauseState::Attribute { name, test, .. })
-                    if !recorder.subject_has_usable(name, test) =>
+                    if !options.lenient
+                        && !options.is_now
+                        && step.clause["values"] != json!([])
+                        && !recorder.subject_has_usable(name, test) =>
                 {
                     Outcome::WrongType
                 }
@@ -407,18 +431,40 @@ impl Trace for Recorder<'_> {
             let step = match &top.state {
                 Some(EvaluationState::Flag(flag)) => match serve_of(flag, place) {
                     Some(ServeState::Rollout(rollout)) => {
-                        Some(recorder.split(flag, rollout, bucket))
+                        Some((recorder.split(flag, rollout, bucket), &rollout.salt))
                     }
-                    Some(ServeState::Experiment(experiment)) => {
-                        Some(recorder.split(flag, &experiment.rollout, bucket))
-                    }
+                    Some(ServeState::Experiment(experiment)) => Some((
+                        recorder.split(flag, &experiment.rollout, bucket),
+                        &experiment.rollout.salt,
+                    )),
                     _ => None,
                 },
-                Some(EvaluationState::Segment(segment)) => {
-                    share_of(segment, place).map(|share| recorder.share(share, bucket))
-                }
+                Some(EvaluationState::Segment(segment)) => share_of(segment, place)
+                    .map(|share| (recorder.share(share, bucket), &share.salt)),
                 None => None,
             };
+            let step = step.map(|(step, salt)| {
+                let Some(options) = top
+                    .options
+                    .rollouts
+                    .get(&place.map_or(DEFAULT, |place| place as u32))
+                else {
+                    return step;
+                };
+                let (by, input) = bucketing_value(
+                    recorder.subject,
+                    &step.bucket_by,
+                    options,
+                    |name, text, _| (name.to_owned(), format!("{salt}{text}")),
+                )
+                .unzip();
+                BucketStep {
+                    algorithm: options.scheme.as_str(),
+                    bucket_by: by.unwrap_or(step.bucket_by),
+                    input,
+                    ..step
+                }
+            });
             match &mut top.rule {
                 Some(rule) => rule.rollout = step,
                 None => top.default = step,

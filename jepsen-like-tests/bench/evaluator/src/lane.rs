@@ -93,7 +93,7 @@ impl<C: Contestant> Lane for Prepared<C> {
         match workload {
             Workload::On => can(Kind::On),
             Workload::Rollout => can(Kind::Rollout),
-            Workload::Rules => can(Kind::Rules),
+            Workload::Request | Workload::Rules => can(Kind::Rules),
             Workload::Segment | Workload::SmallSegment => can(Kind::Segment(0)),
             Workload::Prerequisites => can(Kind::Prerequisites([0, 0])),
             Workload::Mix => can(Kind::Segment(0)) && can(Kind::Prerequisites([0, 0])),
@@ -102,6 +102,15 @@ impl<C: Contestant> Lane for Prepared<C> {
 
     fn run(&self, plan: &Plan, laps: usize) -> u64 {
         let mut sum = 0_u64;
+if plan.workload == Workload::Request {
+for step in (0..laps).flat_map(|_| &plan.steps) {
+// None was refused when the lane was prepared.
+if let Ok(subject) = &self.contestant.subject(black_box(&self.specs[step.subject])) {
+sum += u64::from(self.contestant.variant(black_box(&step.flag), black_box(subject)));
+}
+}
+return black_box(sum);
+}
         for lap in 0..laps {
             let shift = if plan.moves { lap } else { 0 };
             for step in &plan.steps {

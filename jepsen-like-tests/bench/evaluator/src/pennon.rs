@@ -237,14 +237,7 @@ pub fn consistent(client: &Client, store: &Store) -> Result<()> {
 }
 
 fn subject_of(spec: &SubjectSpec) -> Subject {
-    Subject::new(&*spec.key)
-        .with("country", spec.country)
-        .with("plan", spec.plan)
-        .with("platform", spec.platform)
-        .with("build", spec.build)
-        .with("seats", spec.seats)
-        .with("beta", spec.beta)
-}
+    Subject::borrowed(&spec.key, [("country", spec.country.into()),("plan", spec.plan.into()),("platform", spec.platform.into()),("build", spec.build.into()),("seats", spec.seats.into()),("beta", spec.beta.into())])}
 
 /// Answers on an earlier state do not count, nor do STALE ones.
 #[derive(Clone)]

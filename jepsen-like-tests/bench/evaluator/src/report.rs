@@ -16,7 +16,7 @@ const OURS: &str = "pennon read";
 const OURS_KEPT: &str = "pennon evaluate";
 const FLOOR: &str = "floor";
 /// At most this part of what the best peer takes.
-const GOALS: [(Workload, f64); 6] = [
+const GOALS: [(Workload, f64); 7] = [(Workload::Request, 0.3),
     (Workload::On, 0.7),
     (Workload::Rollout, 0.4),
     (Workload::Rules, 0.25),
@@ -141,7 +141,7 @@ impl Report {
 
     fn row(&self, title: &str, cells: impl Iterator<Item = String>) -> String {
         let cells: String = cells.map(|cell| format!(" {cell:>15}")).collect();
-        format!("{title:<31}{cells}\n")
+        format!("{title:<36}{cells}\n")
     }
 
     fn decisions(&self) -> String {

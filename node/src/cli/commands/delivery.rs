@@ -170,6 +170,12 @@ fn people(asking: &Asking, delivery: &Delivery) -> Result<(), Failure> {
     if let Some(doubt) = doubt(delivery) {
         terminal.line(doubt)?;
     }
+    if all
+        .iter()
+        .any(|one| one.state == "needs-upgrade".to_owned().into())
+    {
+        return terminal.line("clients that need an upgrade cannot read this change and serve the default in their code");
+    }
     match delivery.settled_in_ms {
         Some(0) | None => Ok(()),
         Some(ms) => terminal.line(format!(

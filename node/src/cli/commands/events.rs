@@ -4,6 +4,7 @@ mod file;
 
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use pennon_client::api::{EventList, EventStatus, ExposuresTaken};
@@ -236,6 +237,10 @@ impl Import {
     }
 }
 
+/// How long a batch is retried while the node's rate limit refuses it, and the pause between attempts.
+const THROTTLED_MAX: Duration = Duration::from_secs(120);
+const THROTTLED_PAUSE: Duration = Duration::from_millis(500);
+
 struct Upload<'a> {
     asking: &'a Asking,
     path: String,
@@ -269,10 +274,21 @@ impl Upload<'_> {
 
     async fn send(&mut self) -> Result<(), Failure> {
         let (lines, events): (Vec<u64>, Vec<Value>) = self.batch.drain(..).unzip();
-        let sent = self
-            .asking
-            .question(&self.path, &Value::from_iter([("events", events)]))
-            .await;
+        let (body, deadline) = (
+            Value::from_iter([("events", events)]),
+            tokio::time::Instant::now() + THROTTLED_MAX,
+        );
+        let sent = loop {
+            match self.asking.question(&self.path, &body).await {
+                Err(failure)
+                    if failure.problem()["status"] == 429
+                        && tokio::time::Instant::now() < deadline =>
+                {
+                    tokio::time::sleep(THROTTLED_PAUSE).await
+                }
+                sent => break sent,
+            }
+        };
         let answer = sent.map_err(|failure| {
             failure.hint(format!(
                 "{} were recorded. It is safe to import the file again.",

@@ -14,6 +14,7 @@
 mod cluster;
 mod export;
 mod files;
+pub(crate) mod import;
 mod plan;
 
 use std::path::PathBuf;

@@ -135,7 +135,12 @@ impl Tree<'_> {
             false => "",
         };
         let (flag, accepts) = (name(&step["flag"]), any_of(&accepts, 0));
-        let mut text = format!("prerequisite {flag} at {accepts}  ({is}{above})");
+        let not = if step["holds"] == list(&step["accepts"]).contains(found) {
+            ""
+        } else {
+            "not "
+        };
+        let mut text = format!("prerequisite {flag} {not}at {accepts}  ({is}{above})");
         if step["holds"] == false {
             text = self.bold_at(depth, &format!("{text}: serves the off variant"));
         }
@@ -178,6 +183,7 @@ impl Tree<'_> {
         let (clause, found) = (&step["clause"], &step["found"]);
         if found.is_null() {
             let either = match clause["negate"] == true && step["outcome"] == "missing" {
+                _ if clause["if_missing"] == true => ", which matches by if_missing",
                 true => ", so the clause fails even when negated",
                 false => "",
             };
@@ -371,7 +377,15 @@ fn question(step: &Value) -> String {
         }
         op => {
             let values: Vec<String> = values.map(|value| json(value, VALUE_CHARS_MAX)).collect();
-            format!("{not}{attribute} {} {}", word(op), any_of(&values, more))
+            let options = ["ignore_case", "lenient", "inclusive", "whole_items"]
+                .into_iter()
+                .filter(|name| clause[name] == true);
+            let options: String = options.map(|name| format!(" [{name}]")).collect();
+            format!(
+                "{not}{attribute} {} {}{options}",
+                word(op),
+                any_of(&values, more)
+            )
         }
     }
 }

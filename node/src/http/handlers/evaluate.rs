@@ -13,7 +13,7 @@
 
 use pennon_client::api;
 use pennon_evaluator::{
-    Evaluation, Fault, FlagKey, Freshness, Limits, Reason, Snapshot, Subject, json_kind, judge,
+    Evaluation, Fault, FlagKey, Freshness, Limits, NOW, Reason, Snapshot, Subject, json_kind, judge,
 };
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::View;
@@ -155,6 +155,12 @@ pub(super) async fn decided<T: Send + 'static>(
         .header(RECORD)?
         .map_or(Ok(true), str::parse)
         .map_err(|_| Problem::in_header(RECORD, "must be true or false"))?;
+    if subject.attribute(NOW).is_some() && !call.caller.may_see_rules() {
+        return Err(Problem::forbidden(format!(
+            "a browser token cannot set {NOW}"
+        )));
+    }
+    let subject = subject.at(core.sharing.time_ms());
     let work = move || {
         let snapshot = core
             .snapshot(&read.view, &read.key)

@@ -4,14 +4,13 @@
 
 use pennon_client::api;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Fault, FlagConfig};
+use pennon_evaluator::{Extended, Fault, FlagConfig};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Ask, AskedWrite};
 use pennon_raft_store::values::{ExperimentConfig, Metric, PhaseSums, StoredValue};
 use pennon_raft_store::window::Known;
 use serde::de::DeserializeOwned;
-use serde_json::json;
 
 use super::{ingest, write};
 use crate::experiments::lifecycle::{Edit, check_variant};
@@ -69,7 +68,8 @@ impl Request {
 
     fn flag(&self, key: &str) -> Result<FlagConfig, Problem> {
         let parsed = key.parse().map_err(|why| invalid(format!("flag: {why}")))?;
-        FlagConfig::parse(&parsed, &self.find(&ObjectId::flag(key))?.value)
+        Extended::<FlagConfig>::parse(&parsed, &self.find(&ObjectId::flag(key))?.value)
+            .map(|config| config.base)
             .map_err(|faults| Problem::faults(&faults))
     }
 
@@ -119,9 +119,11 @@ impl Request {
         writes.extend(is_edited.then(|| self.put(&edit.object, edit.text())));
         let mut done = write::submit(&self.call, writes, None, false).await?;
         if !edit.is_enabled() {
-            let warning = json!({"code": "flag-disabled", "pointer": "", "message": format!("flag {} is disabled, so every subject gets its off variant until it is enabled", config.flag)});
-            done.warnings
-                .extend(serde_json::from_value::<Warning>(warning));
+            let message = format!(
+                "flag {} is disabled, so every subject gets its off variant until it is enabled",
+                config.flag
+            );
+            done.warnings.push(Warning::new("flag-disabled", message));
         }
         let version = done.decided.version;
         let body = build!(api::Written {

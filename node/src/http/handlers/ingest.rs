@@ -158,8 +158,9 @@ impl Catalog<'_> {
                     .compiled(self.environment)?
                     .state(&StateKey::flag(&flag.parse().ok()?))?
                     .encoded
-                    .decode()
+                    .decode_extended()
                     .ok()?
+                    .base
                 {
                     EvaluationState::Flag(state) => Some(state),
                     EvaluationState::Segment(_) => None,

@@ -84,7 +84,7 @@ pub(crate) async fn waited(
         Ack::Delivered => {
             let delivery = core.delivery_of(written, version, within).await;
             Some(build!(api::WriteDelivery {
-                delivery: shown(&delivery),
+                delivery: shown(&delivery, version),
                 r#for: "delivered".into(),
                 complete: delivery.is_delivered() && delivery.is_applied()
             }))
@@ -164,7 +164,7 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
         .delivery(std::slice::from_ref(&read.key), version, wait);
     let delivery = delivery.await;
     let body = build!(api::Receipts {
-        delivery: shown(&delivery),
+        delivery: shown(&delivery, version),
         environment: read.key.to_string(),
         version,
         complete: delivery.is_delivered() && delivery.is_applied()
@@ -179,7 +179,7 @@ pub(crate) async fn status(call: Call) -> Result<Answer, Problem> {
     let changed_at = compiled.map_or(Version::ZERO, |compiled| compiled.changed_at());
     let core = call.core()?;
     let delivery = core.delivery(std::slice::from_ref(&read.key), changed_at, LOOK_TIME);
-    let delivery = shown(&delivery.await);
+    let delivery = shown(&delivery.await, changed_at);
     let digest = compiled.map(|compiled| compiled.digest());
     let here = core.hub().receipts().count(&read.key, core.now());
     let body = build!(api::EnvironmentStatus {
@@ -214,7 +214,7 @@ pub(crate) async fn flag_status(call: Call) -> Result<Answer, Problem> {
     let (enabled, version) = (found.enabled, found.config_version);
     let delivery = core.delivery(std::slice::from_ref(&read.key), version, LOOK_TIME);
     let body = build!(api::FlagStatus {
-        delivery: shown(&delivery.await),
+        delivery: shown(&delivery.await, version),
         flag: flag.to_string(),
         environment: read.key.to_string(),
         enabled,
@@ -267,7 +267,7 @@ fn by_version(evaluators: &[Known]) -> Vec<api::VersionCount> {
 }
 
 /// A delivery as it is shown.
-fn shown(delivery: &Delivery) -> api::Delivery {
+fn shown(delivery: &Delivery, version: Version) -> api::Delivery {
     let named = delivery.laggards.iter().take(NAMED_MAX);
     let mut nodes = shown_nodes(&delivery.nodes);
     for (shown, node) in nodes.iter_mut().zip(&delivery.nodes) {
@@ -277,21 +277,29 @@ fn shown(delivery: &Delivery) -> api::Delivery {
         connected: Some(delivery.connected as u64),
         acknowledged: Some(delivery.acknowledged as u64),
         unnamed: Some(delivery.unnamed),
-        laggards: Some(named.map(shown_laggard).collect()),
+        laggards: Some(named.map(|one| shown_laggard(one, version)).collect()),
         laggards_total: Some(delivery.laggards.len() as u64),
         nodes,
         settled_in_ms: Some(delivery.settled_ms)
     })
 }
 
-fn shown_laggard(laggard: &Laggard) -> api::Laggard {
+fn shown_laggard(laggard: &Laggard, version: Version) -> api::Laggard {
+    let needs_upgrade =
+        laggard.lag == crate::streams::delivery::Lag::Connected && laggard.version >= version;
     api::Laggard {
         id: laggard.id.clone(),
         environment: laggard.environment.to_string(),
         node: laggard.node.clone(),
         version: laggard.version,
         last_seen: laggard.seen_ms.map(Duration::from_millis),
-        state: laggard.lag.as_str().to_owned().into(),
+        state: if needs_upgrade {
+            "needs-upgrade"
+        } else {
+            laggard.lag.as_str()
+        }
+        .to_owned()
+        .into(),
         fresh_for: Some(Duration::from_millis(laggard.fresh_ms)),
     }
 }

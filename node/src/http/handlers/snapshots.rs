@@ -9,10 +9,10 @@
 use std::collections::BTreeSet;
 
 use http::StatusCode;
-use http::header::{CACHE_CONTROL, HeaderValue};
+use http::header::{CACHE_CONTROL, HeaderValue, VARY};
 use pennon_client::api;
-use pennon_evaluator::wire::{HEADER_CLUSTER, HEADER_STALENESS_BOUND_MS};
-use pennon_evaluator::{ConfigSnapshot, StateKey, Version};
+use pennon_evaluator::wire::{HEADER_CLUSTER, HEADER_STALENESS_BOUND_MS, HEADER_STATE_FORMAT};
+use pennon_evaluator::{ConfigSnapshot, STATE_FORMAT_MAX, StateKey, Version};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Since;
 use serde_json::{Value, json};
@@ -50,17 +50,22 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     }
     let (decided, version) = (read.decided, read.decided.version);
     let part = Part::of(&call, &read).await?;
+    let is_older = stream::state_format(&call)? < STATE_FORMAT_MAX;
     let bound = read.environment.staleness_bound().as_millis();
     let finished = |answer: Answer| {
         let answer = answer.etag(version).named(HEADER_CLUSTER, core.cluster());
-        answer.named(HEADER_STALENESS_BOUND_MS, bound)
+        answer
+            .named(HEADER_STALENESS_BOUND_MS, bound)
+            .named(VARY.as_str(), HEADER_STATE_FORMAT)
     };
     if part.unchanged(&read, &tags) {
         return Ok(finished(
             Answer::empty(StatusCode::NOT_MODIFIED).decided(decided),
         ));
     }
-    let text = core.compute(move || part.body(&read, since)).await;
+    let text = core
+        .compute(move || part.body(&read, since, is_older))
+        .await;
     let text = text.flatten().map_err(|why| Problem::internal(&why))?;
     Ok(finished(Answer::json(decided, text)))
 }
@@ -106,8 +111,12 @@ impl Part {
         }
     }
 
-    fn snapshot(&self, read: &EnvironmentRead) -> Option<ConfigSnapshot> {
+    fn snapshot(&self, read: &EnvironmentRead, is_older: bool) -> Option<ConfigSnapshot> {
         match self {
+            _ if is_older => read
+                .view
+                .downgrade(&read.key)?
+                .snapshot(self.snapshot(read, false)?),
             Self::Whole => read.view.config_snapshot(&read.key),
             Self::Application(keys, _) => read.view.snapshot_of(&read.key, keys),
         }
@@ -124,9 +133,14 @@ impl Part {
         }
     }
 
-    fn body(&self, read: &EnvironmentRead, since: Option<Version>) -> Result<String, String> {
+    fn body(
+        &self,
+        read: &EnvironmentRead,
+        since: Option<Version>,
+        is_older: bool,
+    ) -> Result<String, String> {
         let whole = || {
-            let whole = self.snapshot(read);
+            let whole = self.snapshot(read, is_older);
             let whole = whole.ok_or("the environment has no snapshot")?;
             whole.to_json().map_err(|why| why.to_string())
         };
@@ -146,11 +160,14 @@ impl Part {
         };
         Ok(match self.since(read, since) {
             Since::Nothing => {
-                let digest = self.snapshot(read).map(|whole| whole.digest());
+                let digest = self.snapshot(read, is_older).map(|whole| whole.digest());
                 let digest = digest.unwrap_or_default();
                 with_intent("none", json!({ "digest": digest }))
             }
-            Since::Changes(delta) => {
+            Since::Changes(mut delta) => {
+                if is_older && let Some(older) = read.view.downgrade(&read.key) {
+                    delta = older.delta(delta, None);
+                }
                 with_intent("changes", delta.to_json().map_err(|why| why.to_string())?)
             }
             Since::Full | Since::Ahead => with_intent("full", whole()?),
@@ -168,6 +185,7 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
     // Only the version counts here, not how new it is.
     let read = read::environment(&call, Consistency::Stale, Some(wanted)).await?;
     let part = Part::of(&call, &read).await?;
+    let is_older = stream::state_format(&call)? < STATE_FORMAT_MAX;
     let oldest = part.changed_at(&read);
     if wanted < oldest {
         let newest = read.decided.version;
@@ -198,7 +216,7 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
     }
     let render = move || {
         let states = part
-            .snapshot(&read)
+            .snapshot(&read, is_older)
             .map(|whole| whole.states().to_vec())
             .unwrap_or_default();
         // Nothing has changed here since `wanted`, so these are its states.
@@ -222,5 +240,8 @@ fn immutable(answer: Answer, version: Version, public: bool) -> Answer {
         false => "private, max-age=31536000, immutable", // I12
     };
     let keep = HeaderValue::from_static(keep);
-    answer.header(CACHE_CONTROL, keep).etag(version)
+    answer
+        .header(CACHE_CONTROL, keep)
+        .named(VARY.as_str(), HEADER_STATE_FORMAT)
+        .etag(version)
 }

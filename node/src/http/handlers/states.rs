@@ -85,7 +85,11 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
 }
 
 fn shown(state: &CompiledState) -> Result<(pennon_evaluator::Version, Value), String> {
-    let read: EvaluationState = state.encoded.decode().map_err(|why| why.to_string())?;
+    let read: EvaluationState = state
+        .encoded
+        .decode_extended()
+        .map_err(|why| why.to_string())?
+        .base;
     let json = state.encoded.to_json().map_err(|why| why.to_string())?;
     Ok((read.changed_at(), json))
 }

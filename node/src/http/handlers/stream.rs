@@ -18,10 +18,11 @@ use axum::body::Body;
 use futures_util::StreamExt;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONNECTION, HeaderName, HeaderValue, UPGRADE};
-use pennon_evaluator::Version;
 use pennon_evaluator::wire::{
-    HEADER_CLIENT_INSTANCE, MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
+    HEADER_CLIENT_INSTANCE, HEADER_STATE_FORMAT, MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES,
+    PROTOCOL_FRAMES,
 };
+use pennon_evaluator::{STATE_FORMAT, STATE_FORMAT_MAX, Version};
 use tokio::time::Instant;
 
 use crate::core::Core;
@@ -30,7 +31,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::parse;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read;
-use crate::streams::hub::receipts::evaluator_key;
+use crate::streams::hub::receipts::{evaluator_key, with_format};
 use crate::streams::hub::{Encoding, Hub, Scope, Subscription};
 use pennon_raft_store::command::ObjectId;
 
@@ -88,7 +89,8 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         encoding,
         caller: call.caller.clone(),
     };
-    let streaming = Hub::open(core, subscription, call.started());
+    let mut streaming = Hub::open(core, subscription, call.started());
+    streaming.format = state_format(&call)?;
     if let (Some(switch), Encoding::Frames) = (&call.switch, encoding) {
         switch.to(streaming);
         let switching = Answer::empty(StatusCode::SWITCHING_PROTOCOLS).decided(decided);
@@ -142,6 +144,21 @@ pub(super) fn evaluator(call: &Call, id: &str) -> Result<String, Problem> {
             HEADER_CLIENT_INSTANCE,
             "must have 1 to 64 bytes",
         )),
-        instance => Ok(evaluator_key(id, instance)),
+        instance => Ok(with_format(
+            evaluator_key(id, instance),
+            state_format(call)?,
+        )),
+    }
+}
+
+/// The highest state format that both the client and this node read.
+pub(super) fn state_format(call: &Call) -> Result<u8, Problem> {
+    match call.header(HEADER_STATE_FORMAT)?.map(str::parse::<u8>) {
+        None => Ok(STATE_FORMAT),
+        Some(Ok(format @ 1..)) => Ok(format.min(STATE_FORMAT_MAX)),
+        Some(_) => Err(Problem::in_header(
+            HEADER_STATE_FORMAT,
+            "must be a number from 1 to 255",
+        )),
     }
 }

@@ -3,7 +3,7 @@
 //! The node that took the request computes them after the commit. They cost the leader nothing and
 //! cannot fail the write; a node that lags for more than [`WAIT_MAX`] may miss some.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +18,18 @@ use crate::lint;
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
 const WARNINGS_MAX: usize = 100;
+/// Outside rollouts and prerequisites, compact JSON needs state format 2 only if it contains one of these.
+const FORMAT_2_HINTS: [&str; 9] = [
+    "ignore_case",
+    "lenient",
+    "inclusive",
+    "if_missing",
+    "whole_items",
+    "$now",
+    "\"values\":[]",
+    ":null",
+    "\"json\"",
+];
 /// Larger writes are checked on a blocking thread.
 const INLINE_BYTES_MAX: usize = 4096;
 
@@ -84,7 +96,15 @@ impl Review {
         in_list: bool,
     ) -> Vec<Warning> {
         let Review(puts) = self;
-        let needs_context = puts.iter().any(Put::needs_context);
+        let may_withhold = core.view().has_extended_states()
+            || puts
+                .iter()
+                .any(|put| FORMAT_2_HINTS.iter().any(|hint| put.value.contains(hint)));
+        let needs_context = may_withhold || puts.iter().any(Put::needs_context);
+        let scopes: BTreeSet<_> = results
+            .iter()
+            .map(|one| one.object.environment().cloned())
+            .collect();
         if needs_context && core.at_least(version, WAIT_MAX).await.is_err() {
             return Vec::new();
         }
@@ -107,11 +127,45 @@ impl Review {
                 }
                 found
             });
-            all.take(WARNINGS_MAX).collect()
+            let environments = view.environments().filter(|key| {
+                scopes
+                    .iter()
+                    .any(|scope| scope.as_ref().is_none_or(|scope| scope == *key))
+            });
+            environments
+                .filter_map(|key| withheld(&view, key, version))
+                .chain(all)
+                .take(WARNINGS_MAX)
+                .collect()
         };
         match needs_context || bytes > INLINE_BYTES_MAX {
             true => core.compute(check).await.unwrap_or_default(),
             false => check(),
         }
     }
+}
+
+/// Names the changed flags that clients of state format 1 cannot evaluate.
+fn withheld(
+    view: &pennon_raft_store::machine::Machine,
+    environment: &pennon_evaluator::EnvironmentKey,
+    version: Version,
+) -> Option<Warning> {
+    let flags =
+        Some(view.downgrade(environment)?.withheld(version)).filter(|flags| !flags.is_empty())?;
+    let mut names: Vec<String> = flags
+        .iter()
+        .take(WARNINGS_MAX)
+        .map(|key| key.key().into())
+        .collect();
+    if flags.len() > names.len() {
+        names.push(format!("and {} more", flags.len() - names.len()));
+    }
+    Some(Warning::new(
+        "needs-newer-client",
+        format!(
+            "clients without state format 2 serve the default in their code for these flags in {environment}: {}",
+            names.join(", ")
+        ),
+    ))
 }

@@ -183,6 +183,9 @@ fn parameters(route: &Route) -> Vec<Value> {
     if route.permission == Permission::Evaluate && route.path.ends_with("flag}") {
         header(RECORD, false, "Set to false to record no exposure.".into());
     }
+    if route.permission == Permission::Stream {
+        header("Pennon-State-Format", false, "The highest state format that the client reads. Default: 1, which gets substitutes for newer states.".into());
+    }
     if route.permission == Permission::Report {
         let about = "The time since the first attempt that may have arrived. Events older than the deduplication window \
          are rejected.";

@@ -43,7 +43,7 @@ pub enum Encoding {
 }
 
 /// From which version (`None`: a full snapshot) to which, in which encoding.
-type EncodedKey = (Option<Version>, Version, Encoding);
+type EncodedKey = (Option<Version>, Version, (Encoding, u8));
 
 /// A message, encoded.
 #[derive(Clone)]
@@ -151,14 +151,10 @@ impl Channel {
         shown: &Shown,
         from: Option<Version>,
         encoding: Encoding,
+        format: u8,
     ) -> Option<Encoded> {
-        let make = || match from {
-            None => shown
-                .snapshot()
-                .map(|whole| StreamMessage::snapshot(&whole)),
-            Some(since) => shown.delta(since).map(|delta| StreamMessage::delta(&delta)),
-        };
-        let key = (from, shown.view.version(), encoding);
+        let make = || shown.message(from, format);
+        let key = (from, shown.view.version(), (encoding, format));
         let slot = self.slot(key);
         let encoded = slot.get_or_init(|| encode(encoding, &self.scope.environment, &make()?));
         encoded.clone()
@@ -321,19 +317,19 @@ mod tests {
         write(&mut machine, ObjectId::segment(e(), "a"), "{}");
         let channel = channel(&machine);
         let shown = channel.follow().borrow().clone();
-        let body = |from| match channel.message(&shown, from, Encoding::Frames) {
+        let body = |from| match channel.message(&shown, from, Encoding::Frames, 1) {
             Some(Encoded::Frame(frame)) => frame.body().as_ptr(),
             _ => panic!("no frame"),
         };
         assert_eq!(body(Some(from)), body(Some(from)));
         assert_eq!(body(None), body(None));
         assert_ne!(body(None), body(Some(from)));
-        let events = channel.message(&shown, Some(from), Encoding::Events);
+        let events = channel.message(&shown, Some(from), Encoding::Events, 1);
         assert!(matches!(events, Some(Encoded::Event(_))));
         let ahead = shown.view.version();
         assert!(
             channel
-                .message(&shown, Some(ahead), Encoding::Frames)
+                .message(&shown, Some(ahead), Encoding::Frames, 1)
                 .is_none()
         );
     }
@@ -350,17 +346,25 @@ mod tests {
         };
         let mut here = VecDeque::new();
         for n in 1..100 {
-            keep(&mut here, (Some(v(n)), v(n + 1), Encoding::Frames), of(10));
+            keep(
+                &mut here,
+                (Some(v(n)), v(n + 1), (Encoding::Frames, 1)),
+                of(10),
+            );
         }
         assert_eq!(here.len(), ENCODED_MAX);
         for n in 1..10 {
-            keep(&mut here, (None, v(n), Encoding::Frames), of(10));
+            keep(&mut here, (None, v(n), (Encoding::Frames, 1)), of(10));
         }
         let full = here.iter().filter(|((from, _, _), _)| from.is_none());
         assert_eq!(full.count(), 1, "older snapshots go");
         let huge = ENCODED_BYTES_MAX + 1;
-        keep(&mut here, (None, v(10), Encoding::Frames), of(huge));
-        keep(&mut here, (Some(v(10)), v(11), Encoding::Frames), of(10));
+        keep(&mut here, (None, v(10), (Encoding::Frames, 1)), of(huge));
+        keep(
+            &mut here,
+            (Some(v(10)), v(11), (Encoding::Frames, 1)),
+            of(10),
+        );
         assert_eq!(
             here.len(),
             1,

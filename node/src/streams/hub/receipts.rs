@@ -56,6 +56,21 @@ pub(crate) fn has_instance(key: &str) -> bool {
     key.contains(INSTANCE_SEPARATOR)
 }
 
+/// Ends the instance of a client that reads state format 2. Older nodes take it for a part of the instance.
+const FORMAT_2: char = '\u{1e}';
+
+/// Adds a client's state format to its key. Without an instance, the key may be shared by clients of any format.
+pub(crate) fn with_format(mut key: String, format: u8) -> String {
+    if format >= 2 && has_instance(&key) {
+        key.push(FORMAT_2);
+    }
+    key
+}
+
+pub(crate) fn reads_format_2(key: &str) -> bool {
+    key.ends_with(FORMAT_2)
+}
+
 /// The receipts of one node.
 pub struct Receipts {
     inner: Mutex<Inner>,

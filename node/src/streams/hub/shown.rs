@@ -11,7 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use imbl::Vector;
-use pennon_evaluator::{ConfigSnapshot, Delta, Digest, EnvironmentKey, StateKey, Version};
+use pennon_evaluator::{
+    ConfigSnapshot, Delta, Digest, EnvironmentKey, STATE_FORMAT_MAX, StateKey, Version,
+    wire::StreamMessage,
+};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::{Since, View};
 
@@ -94,6 +97,22 @@ pub(crate) enum Standing {
 }
 
 impl Shown {
+    /// A snapshot, or the delta from a version, for a client of a state format.
+    pub(crate) fn message(&self, from: Option<Version>, format: u8) -> Option<StreamMessage> {
+        let older = (format < STATE_FORMAT_MAX)
+            .then(|| self.view.downgrade(&self.scope.environment))
+            .flatten();
+        let members = self.members.as_ref().map(|members| &*members.now.keys);
+        Some(match (from, older) {
+            (None, None) => StreamMessage::snapshot(&self.snapshot()?),
+            (None, Some(older)) => StreamMessage::snapshot(&older.snapshot(self.snapshot()?)?),
+            (Some(from), None) => StreamMessage::delta(&self.delta(from)?),
+            (Some(from), Some(older)) => {
+                StreamMessage::delta(&older.delta(self.delta(from)?, members))
+            }
+        })
+    }
+
     /// Shows a view.
     pub(crate) fn new(scope: Scope, view: View, fresh_at: Option<Duration>) -> Self {
         let members = Members::of(&scope, &view).map(Arc::new);

@@ -1,7 +1,7 @@
 //! `pennon flag create`, `enable` and `disable`.
 
 use clap::{Args, Subcommand};
-use pennon_client::ValueType;
+
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Map, Value, json};
 
@@ -46,9 +46,9 @@ pub(crate) struct CreateCommand {
     /// Key of the flag
     key: String,
 
-    /// Value type: boolean, string, number or object
-    #[arg(long = "type", value_name = "TYPE", value_parser = parse_type, default_value = "boolean")]
-    value_type: ValueType,
+    /// Value type; json allows lists and mixed values
+    #[arg(long = "type", value_name = "TYPE", value_parser = ["boolean", "string", "number", "object", "json"], default_value = "boolean")]
+    value_type: String,
 
     /// Variant and its value; may be repeated. Boolean flags default to on=true and off=false
     #[arg(long = "variant", value_name = "NAME=VALUE")]
@@ -85,26 +85,14 @@ impl FlagVerb {
     }
 }
 
-fn parse_type(word: &str) -> Result<ValueType, String> {
-    let types = [
-        ValueType::Boolean,
-        ValueType::String,
-        ValueType::Number,
-        ValueType::Object,
-    ];
-    let found = types.into_iter().find(|known| known.as_str() == word);
-    found
-        .ok_or_else(|| format!("unknown type {word:?}; expected boolean, string, number or object"))
-}
-
 impl CreateCommand {
     /// Makes the FlagConfig that the options describe.
     fn value(&self) -> Result<Value, Failure> {
         let mut variants = Map::new();
         for pair in &self.variants {
             let (name, text) = split("--variant", pair)?;
-            let value = match self.value_type {
-                ValueType::String => text.into(),
+            let value = match self.value_type.as_str() {
+                "string" => text.into(),
                 _ => document::json(text).map_err(|why| {
                     Failure::usage(format!("--variant {pair:?}: the value is not JSON: {why}"))
                         .hint("For string values, use --type string.")
@@ -112,7 +100,7 @@ impl CreateCommand {
             };
             variants.insert(name.to_owned(), value);
         }
-        if variants.is_empty() && self.value_type == ValueType::Boolean {
+        if variants.is_empty() && self.value_type == "boolean" {
             variants = Map::from_iter([
                 ("on".to_owned(), true.into()),
                 ("off".to_owned(), false.into()),
@@ -159,21 +147,18 @@ mod tests {
         };
         let key = "f".parse().unwrap();
         for (value_type, variants, off) in [
-            (ValueType::Boolean, &[][..], "off"),
-            (ValueType::String, &["a=1", "b=x=y"], "a"),
-            (ValueType::Number, &["a=1", "off=2.5"], "off"),
-            (ValueType::Object, &["a={}"], "a"),
+            ("boolean".into(), &[][..], "off"),
+            ("string".into(), &["a=1", "b=x=y"], "a"),
+            ("number".into(), &["a=1", "off=2.5"], "off"),
+            ("object".into(), &["a={}"], "a"),
         ] {
             let value = create(value_type, variants).value().unwrap();
             let config = pennon_evaluator::FlagConfig::parse(&key, &value.to_string()).unwrap();
             assert_eq!(config.off_variant, off);
         }
+        assert_eq!(create("number".into(), &[]).value().unwrap_err().code(), 2);
         assert_eq!(
-            create(ValueType::Number, &[]).value().unwrap_err().code(),
-            2
-        );
-        assert_eq!(
-            create(ValueType::Number, &["a=x"])
+            create("number".into(), &["a=x"])
                 .value()
                 .unwrap_err()
                 .code(),

@@ -285,6 +285,14 @@ pub(crate) fn write(
     from.save(root)
 }
 
+/// Writes objects that come from no cluster.
+pub(super) fn write_new(root: &Path, objects: &BTreeMap<ObjectId, Value>) -> Result<(), Failure> {
+    let names = Names::of(objects.keys());
+    objects
+        .iter()
+        .try_for_each(|(object, value)| save(&root.join(names.path(object)), value, 0))
+}
+
 /// Where the files of objects are that have none yet.
 struct Names(BTreeMap<Name, usize>);
 

@@ -1,0 +1,457 @@
+//! LaunchDarkly's SDK payload. The user context is the subject; other kinds are dotted attributes.
+
+use std::collections::BTreeSet;
+
+use pennon_evaluator::SUBJECT_KEY;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::condition::{Condition, accepts};
+use super::{CALLER_DEFAULT, Sdk, Translated, Translation, read, variant, weights, with_policy};
+
+const BUCKETS: u64 = 100_000;
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Flag {
+    on: bool,
+    salt: String,
+    off_variation: Option<i64>,
+    prerequisites: Vec<Prerequisite>,
+    targets: Vec<Target>,
+    context_targets: Vec<Target>,
+    rules: Vec<Rule>,
+    fallthrough: Rule,
+}
+
+#[derive(Deserialize)]
+struct Prerequisite {
+    key: String,
+    variation: i64,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Target {
+    context_kind: String,
+    variation: Option<i64>,
+    values: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Rule {
+    clauses: Vec<Clause>,
+    variation: Option<i64>,
+    rollout: Rollout,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Clause {
+    context_kind: String,
+    attribute: String,
+    op: String,
+    values: Vec<Value>,
+    negate: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Rollout {
+    kind: String,
+    context_kind: String,
+    bucket_by: Option<String>,
+    seed: Option<i64>,
+    variations: Vec<Share>,
+}
+
+#[derive(Deserialize)]
+struct Share {
+    variation: i64,
+    weight: u64,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Segment {
+    salt: String,
+    unbounded: bool,
+    included: BTreeSet<String>,
+    excluded: BTreeSet<String>,
+    included_contexts: Vec<Target>,
+    excluded_contexts: Vec<Target>,
+    rules: Vec<SegmentRule>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct SegmentRule {
+    clauses: Vec<Clause>,
+    weight: Option<u64>,
+    bucket_by: Option<String>,
+    rollout_context_kind: String,
+}
+
+pub(super) fn translate(document: &Value, sdks: &[Sdk]) -> Result<Translation, String> {
+    let live = |kind: &str| {
+        document[kind]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter(|(_, one)| is_live(one))
+    };
+    let translator = |key| Translator {
+        document,
+        key,
+        is_python: sdks.contains(&Sdk::Python),
+        out: with_policy(json!({})),
+    };
+    Ok(Translation {
+        flags: live("flags")
+            .map(|(key, one)| {
+                (
+                    key.clone(),
+                    read(one).and_then(|one| translator(key).flag(&one)),
+                )
+            })
+            .collect(),
+        segments: live("segments")
+            .map(|(key, one)| {
+                (
+                    key.clone(),
+                    read(one).and_then(|one| translator(key).segment(&one)),
+                )
+            })
+            .collect(),
+    })
+}
+
+fn is_live(object: &Value) -> bool {
+    !object.is_null() && object["deleted"] != true
+}
+
+struct Translator<'a> {
+    document: &'a Value,
+    key: &'a String,
+    is_python: bool,
+    out: Translated,
+}
+
+impl Translator<'_> {
+    /// Names a variation after its value where that is readable and unique. An invalid one gives the caller's default.
+    fn name(&self, flag: &str, index: Option<i64>) -> String {
+        let all = self.document["flags"][flag]["variations"]
+            .as_array()
+            .map_or(&[][..], Vec::as_slice);
+        let Some((index, value)) =
+            index.and_then(|index| Some((index, all.get(usize::try_from(index).ok()?)?)))
+        else {
+            return CALLER_DEFAULT.into();
+        };
+        let word = |value: &Value| match value {
+            Value::Bool(on) => if *on { "on" } else { "off" }.into(),
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        let name = word(value);
+        let is_plain = (1..=40).contains(&name.len())
+            && name
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+        let is_unique = all.iter().filter(|other| word(other) == name).count() == 1
+            && name != CALLER_DEFAULT
+            && !name.starts_with("variation-");
+        if is_plain && is_unique {
+            name
+        } else {
+            format!("variation-{index}")
+        }
+    }
+
+    fn flag(mut self, flag: &Flag) -> Result<Translated, String> {
+        self.out.policy["enabled"] = flag.on.into();
+        let off = self.name(self.key, flag.off_variation);
+        for Prerequisite { key, variation } in &flag.prerequisites {
+            let name = self.name(key, Some(*variation));
+            match is_live(&self.document["flags"][key]) && name != CALLER_DEFAULT {
+                true => self
+                    .out
+                    .push("prerequisites", json!({"flag": key, "variants": [name]})),
+                false => {
+                    self.out.notes.insert(format!("always off, and imported without its rules: the prerequisite {key} can never hold"));
+                    self.out.rule(true.into(), &variant(&off));
+                }
+            }
+        }
+        self.targets(flag);
+        for rule in flag.rules.iter().chain([&flag.fallthrough]) {
+            let when = self.clauses(&rule.clauses)?;
+            match rule.variation.is_some() || rule.rollout.variations.is_empty() {
+                true => self
+                    .out
+                    .rule(when, &variant(&self.name(self.key, rule.variation))),
+                false => self.rollout(when, &rule.rollout, &flag.salt)?,
+            }
+        }
+        let values = self.document["flags"][self.key]["variations"]
+            .as_array()
+            .ok_or("malformed: no variations")?;
+        self.out.define(
+            values
+                .iter()
+                .zip(0..)
+                .map(|(value, at)| (self.name(self.key, Some(at)), value.clone()))
+                .collect(),
+            &off,
+            None,
+        );
+        Ok(self.out)
+    }
+
+    /// Users are individual targets, unless a target of another kind precedes them.
+    fn targets(&mut self, flag: &Flag) {
+        let mut seen = BTreeSet::from([""]);
+        for target in if flag.context_targets.is_empty() {
+            &flag.targets
+        } else {
+            &flag.context_targets
+        } {
+            let (key, name) = (
+                key_of(&target.context_kind),
+                self.name(self.key, target.variation),
+            );
+            // In contextTargets, a user entry only gives the order.
+            let listed = match key == SUBJECT_KEY && !flag.context_targets.is_empty() {
+                true => flag
+                    .targets
+                    .iter()
+                    .find(|one| one.variation == target.variation),
+                false => Some(target),
+            };
+            let values: Vec<_> = listed
+                .into_iter()
+                .flat_map(|one| &one.values)
+                .filter(|value| key != SUBJECT_KEY || seen.insert(value.as_str()))
+                .collect();
+            match key == SUBJECT_KEY
+                && self.out.policy["rules"].is_null()
+                && self.out.policy["default"].is_null()
+            {
+                _ if values.is_empty() => {}
+                true => self
+                    .out
+                    .push("targets", json!({"variant": name, "subjects": values})),
+                false => self.out.rule(
+                    Condition::test(&key, "in", json!(values), &[]),
+                    &variant(&name),
+                ),
+            }
+        }
+    }
+
+    fn rollout(&mut self, when: Condition, rollout: &Rollout, salt: &str) -> Result<(), String> {
+        let is_experiment = rollout.kind == "experiment";
+        if is_experiment {
+            self.out.notes.insert("an experiment is imported as a rollout with the same assignment, without its metrics".into());
+        }
+        // The last variation gets the remaining buckets.
+        let (mut left, mut shares) = (BUCKETS, Vec::new());
+        for (at, share) in rollout.variations.iter().enumerate() {
+            let weight = if at + 1 == rollout.variations.len() {
+                left
+            } else {
+                share.weight.min(left)
+            };
+            left -= weight;
+            shares.push((self.name(self.key, Some(share.variation)), weight));
+        }
+        if let (true, Some((first, 0))) = (self.is_python, shares.first()) {
+            self.out.rule(
+                when.clone()
+                    .and(Condition::exists(&key_of(&rollout.context_kind)).not()?)?,
+                &variant(first),
+            );
+        }
+        let by = attribute(
+            &rollout.context_kind,
+            rollout
+                .bucket_by
+                .as_deref()
+                .filter(|by| !is_experiment && !by.is_empty())
+                .unwrap_or("key"),
+        )?;
+        let salt = rollout.seed.map_or_else(
+            || format!("{}.{salt}.", self.key),
+            |seed| format!("{seed}."),
+        );
+        let first = shares
+            .iter()
+            .find(|share| share.1 > 0)
+            .map(|share| &share.0);
+        let weights = weights(shares.iter().map(|(name, weight)| (name.as_str(), *weight)));
+        let rollout = json!({"algorithm": "launchdarkly", "salt": salt, "bucket_by": by, "if_missing": first, "weights": weights});
+        self.out.rule(when, &json!({"rollout": rollout}));
+        Ok(())
+    }
+
+    fn segment(mut self, segment: &Segment) -> Result<Translated, String> {
+        if segment.unbounded {
+            return Err("the members of a big segment are not in the file".into());
+        }
+        let listed = |target: &Target| {
+            Condition::test(
+                &key_of(&target.context_kind),
+                "in",
+                json!(target.values),
+                &[],
+            )
+        };
+        let excluded: Vec<_> = segment
+            .excluded
+            .difference(&segment.included)
+            .filter(|key| !key.is_empty())
+            .collect();
+        self.out.policy["included"] = segment
+            .included
+            .iter()
+            .filter(|key| !key.is_empty())
+            .cloned()
+            .collect();
+        // Any inclusion wins over any exclusion.
+        let mut eligible = Condition::from(true);
+        match segment.included_contexts.is_empty() || excluded.is_empty() {
+            true => self.out.policy["excluded"] = json!(excluded),
+            false => eligible = Condition::test(SUBJECT_KEY, "in", json!(excluded), &[]).not()?,
+        }
+        for target in &segment.included_contexts {
+            self.out.segment_rule(listed(target), None);
+        }
+        for target in &segment.excluded_contexts {
+            eligible = eligible.and(listed(target).not()?)?;
+        }
+        for rule in &segment.rules {
+            let (when, kind) = (
+                eligible.clone().and(self.clauses(&rule.clauses)?)?,
+                &rule.rollout_context_kind,
+            );
+            if self.is_python && rule.weight == Some(0) {
+                self.out.segment_rule(
+                    when.clone().and(Condition::exists(&key_of(kind)).not()?)?,
+                    None,
+                );
+            }
+            let by = attribute(
+                kind,
+                rule.bucket_by
+                    .as_deref()
+                    .filter(|by| !by.is_empty())
+                    .unwrap_or("key"),
+            )?;
+            let salt = format!("{}.{}.", self.key, segment.salt);
+            let share = rule.weight.map(|weight| {
+                json!({
+                    "algorithm": "launchdarkly", "salt": salt, "bucket_by": by,
+                    "if_missing": weight > 0, "share": weight.min(BUCKETS), "of": BUCKETS,
+                })
+            });
+            self.out.segment_rule(when, share.as_ref());
+        }
+        Ok(self.out)
+    }
+
+    fn clauses(&mut self, clauses: &[Clause]) -> Result<Condition, String> {
+        clauses
+            .iter()
+            .try_fold(Condition::from(true), |all, clause| {
+                all.and(self.clause(clause)?)
+            })
+    }
+
+    fn clause(&mut self, clause: &Clause) -> Result<Condition, String> {
+        let op = match clause.op.as_str() {
+            "segmentMatch" => {
+                let keys = clause.values.iter().filter_map(Value::as_str);
+                let within = Condition::in_segment(
+                    &keys
+                        .filter(|key| is_live(&self.document["segments"][key]))
+                        .collect::<Vec<_>>(),
+                );
+                return if clause.negate {
+                    within.not()
+                } else {
+                    Ok(within)
+                };
+            }
+            same @ ("in" | "contains" | "matches" | "before" | "after") => same,
+            "startsWith" => "starts_with",
+            "endsWith" => "ends_with",
+            "lessThan" => "lt",
+            "lessThanOrEqual" => "lte",
+            "greaterThan" => "gt",
+            "greaterThanOrEqual" => "gte",
+            "semVerEqual" => "semver_eq",
+            "semVerLessThan" => "semver_lt",
+            "semVerGreaterThan" => "semver_gt",
+            other => return Err(format!("unknown operator {other:?}")),
+        };
+        let name = match attribute(&clause.context_kind, &clause.attribute)? {
+            _ if matches!(clause.attribute.as_str(), "kind" | "/kind") => "kind".into(),
+            name => name,
+        };
+        if name == "kind" || name.rsplit('.').next() == Some("anonymous") {
+            self.out.notes.insert(format!(
+                "always pass the attribute {name}, which LaunchDarkly's SDKs fill in"
+            ));
+        }
+        let is_version = op.starts_with("semver_");
+        // A value of the wrong type or syntax never matches.
+        let values = clause.values.iter().filter_map(|value| match (op, value) {
+            (_, Value::Null) => None,
+            ("in", _) | ("lt" | "lte" | "gt" | "gte", Value::Number(_)) => Some(value.clone()),
+            ("matches", Value::String(source)) => Some(self.out.pattern(source).into()),
+            (_, Value::String(text)) if is_version && text.starts_with(['v', 'V']) => None,
+            _ => accepts(op, value).then(|| value.clone()),
+        });
+        let mut test = Condition::test(&name, op, values.collect(), &[]);
+        if is_version {
+            test =
+                test.and(Condition::test(&name, "starts_with", json!(["v", "V"]), &[]).negate()?)?;
+        }
+        match (clause.negate, name.as_str()) {
+            (false, _) => Ok(test),
+            (true, SUBJECT_KEY) => test.negate()?.and(Condition::exists(&name)),
+            (true, _) => test.negate(),
+        }
+    }
+}
+
+fn key_of(kind: &str) -> String {
+    if matches!(kind, "" | "user") {
+        SUBJECT_KEY.into()
+    } else {
+        format!("{kind}.key")
+    }
+}
+
+/// With a context kind, a name that starts with a slash is a path.
+fn attribute(kind: &str, reference: &str) -> Result<String, String> {
+    let parts: Vec<String> = match reference.strip_prefix('/').filter(|_| !kind.is_empty()) {
+        None => vec![reference.into()],
+        Some(path) if path.replace("~0", "_").replace("~1", "_").contains('~') => {
+            vec![String::new()]
+        }
+        Some(path) => path
+            .split('/')
+            .map(|part| part.replace("~1", "/").replace("~0", "~"))
+            .collect(),
+    };
+    match (kind, parts.join(".")) {
+        _ if parts.iter().any(String::is_empty) => {
+            Err(format!("malformed: attribute reference {reference:?}"))
+        }
+        (_, name) if name == "key" => Ok(key_of(kind)),
+        ("" | "user", name) => super::attribute(name),
+        (_, name) => Ok(format!("{kind}.{name}")),
+    }
+}

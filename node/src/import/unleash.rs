@@ -1,0 +1,582 @@
+//! Unleash's client API. A feature becomes a boolean flag, and a second flag `NAME/variant` if it has variants.
+
+use std::collections::BTreeMap;
+
+use pennon_evaluator::{NOW, SUBJECT_KEY};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use super::condition::{Condition, accepts};
+use super::{Objects, Sdk, Translated, Translation, read, variant, weights, with_policy};
+
+const DISABLED: &str = "disabled";
+/// Unleash reads only versions with three numbers and no prefix.
+const FULL_VERSION: &str = r"^\d+\.\d+\.\d";
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Feature {
+    name: String,
+    description: String,
+    enabled: bool,
+    impression_data: bool,
+    strategies: Vec<Strategy>,
+    variants: Vec<Variant>,
+    dependencies: Vec<Dependency>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Strategy {
+    name: String,
+    disabled: bool,
+    parameters: Map<String, Value>,
+    constraints: Vec<Constraint>,
+    segments: Vec<i64>,
+    variants: Vec<Variant>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Constraint {
+    context_name: String,
+    operator: String,
+    values: Vec<String>,
+    value: Option<String>,
+    inverted: bool,
+    case_insensitive: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Variant {
+    name: String,
+    weight: u64,
+    stickiness: Option<String>,
+    payload: Option<Value>,
+    overrides: Vec<Constraint>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Dependency {
+    feature: String,
+    enabled: Option<bool>,
+    variants: Vec<String>,
+}
+
+/// Features by name and segments by id.
+#[derive(Default)]
+struct Source<'a> {
+    features: BTreeMap<&'a str, &'a Value>,
+    segments: BTreeMap<i64, &'a Value>,
+    is_legacy: bool,
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+pub(super) fn translate(document: &Value, sdks: &[Sdk]) -> Result<Translation, String> {
+    let mut source = Source {
+        is_legacy: sdks.contains(&Sdk::UnleashLegacy),
+        ..Source::default()
+    };
+    [document]
+        .into_iter()
+        .chain(list(&document["events"]))
+        .try_for_each(|event| source.apply(event))?;
+    let mut all = Translation::default();
+    for (id, segment) in &source.segments {
+        let mut out = with_policy(json!({}));
+        let when = read::<Vec<Constraint>>(&segment["constraints"])
+            .and_then(|list| constraints(&list, &mut out));
+        all.segments.insert(
+            segment_key(*id),
+            when.map(|when| {
+                out.segment_rule(when, None);
+                out
+            }),
+        );
+    }
+    for (name, feature) in &source.features {
+        let flags =
+            match read(feature).and_then(|feature| source.feature(&feature, &mut all.segments)) {
+                Ok(flags) => flags.into_iter().map(Ok).collect(),
+                Err(why) => vec![Err(why)],
+            };
+        for (key, flag) in [name.to_string(), format!("{name}/variant")]
+            .into_iter()
+            .zip(flags)
+        {
+            if all.flags.insert(key.clone(), flag).is_some() {
+                return Err(format!("two flags would be named {key}"));
+            }
+        }
+    }
+    Ok(all)
+}
+
+fn segment_key(id: i64) -> String {
+    format!("unleash-{id}")
+}
+
+impl Feature {
+    /// The values of the variant flag. Strategies can give one name different payloads.
+    fn variant_values(&self) -> Map<String, Value> {
+        let mut values =
+            Map::from_iter([(DISABLED.into(), json!({"name": DISABLED, "enabled": false}))]);
+        for one in self.variants.iter().chain(
+            self.strategies
+                .iter()
+                .flat_map(|strategy| &strategy.variants),
+        ) {
+            values.insert(one.key(&values), one.value());
+        }
+        values
+    }
+}
+
+impl Variant {
+    fn value(&self) -> Value {
+        [("name", json!(self.name)), ("enabled", json!(true))]
+            .into_iter()
+            .chain(self.payload.clone().map(|payload| ("payload", payload)))
+            .collect()
+    }
+
+    fn key(&self, values: &Map<String, Value>) -> String {
+        let mut keys = [self.name.clone()]
+            .into_iter()
+            .chain((2..).map(|n| format!("{}#{n}", self.name)));
+        keys.find(|key| {
+            key != super::CALLER_DEFAULT
+                && values.get(key).is_none_or(|value| *value == self.value())
+        })
+        .unwrap_or_default()
+    }
+}
+
+impl Strategy {
+    fn parameter(&self, name: &str) -> Option<String> {
+        self.parameters
+            .get(name)
+            .map(|value| value.as_str().map_or_else(|| value.to_string(), Into::into))
+    }
+
+    fn items(&self, name: &str) -> Vec<Value> {
+        self.parameter(name)
+            .iter()
+            .flat_map(|text| text.split(','))
+            .map(|item| item.trim().into())
+            .collect()
+    }
+}
+
+impl<'a> Source<'a> {
+    /// Applies the full response, or one event of the delta API.
+    fn apply(&mut self, event: &'a Value) -> Result<(), String> {
+        if event["type"] == "hydration" {
+            (self.features, self.segments) = Default::default();
+        }
+        for feature in list(&event["features"]).chain(event.get("feature")) {
+            let name = feature["name"].as_str().ok_or("a feature has no name")?;
+            if self.features.insert(name, feature).is_some() && event["features"].is_array() {
+                return Err(format!("the feature {name} appears twice"));
+            }
+        }
+        for segment in list(&event["segments"]).chain(event.get("segment")) {
+            self.segments.insert(
+                segment["id"].as_i64().ok_or("a segment has no id")?,
+                segment,
+            );
+        }
+        self.features
+            .retain(|name, _| event["featureName"] != *name);
+        self.segments.retain(|id, _| event["segmentId"] != *id);
+        Ok(())
+    }
+
+    fn feature(
+        &self,
+        feature: &Feature,
+        segments: &mut Objects,
+    ) -> Result<Vec<Translated>, String> {
+        let (name, values) = (&feature.name, feature.variant_values());
+        let mut flag = with_policy(json!({"enabled": feature.enabled}));
+        let mut variants = with_policy(
+            json!({"enabled": true, "prerequisites": [{"flag": name, "variants": ["on"]}]}),
+        );
+        feature
+            .dependencies
+            .iter()
+            .try_for_each(|one| self.dependency(one, &mut flag))?;
+        let (strategies, mut generated): (Vec<_>, _) = (
+            feature
+                .strategies
+                .iter()
+                .filter(|one| !one.disabled)
+                .collect(),
+            Objects::new(),
+        );
+        for (at, strategy) in strategies.iter().enumerate() {
+            let (mut when, rollout) = self.strategy(strategy, name, &mut flag)?;
+            let (is_last, mut serve) = (at + 1 == strategies.len(), variant("on"));
+            match rollout {
+                Some((percent, mut rollout)) if is_last => {
+                    rollout["weights"] = weights([("on", percent), ("off", 100 - percent)]);
+                    serve = json!({"rollout": rollout});
+                }
+                // Subjects outside a segment continue with the next rule, as they do with the next strategy.
+                Some((percent, mut rollout)) => {
+                    (rollout["share"], rollout["of"]) = (percent.into(), 100.into());
+                    let key = format!("{name}/rollout-{}", at + 1);
+                    when = when.and(Condition::in_segment(&[&key]))?;
+                    generated.insert(
+                        key,
+                        Ok(with_policy(
+                            json!({"rules": [{"when": [], "rollout": rollout}]}),
+                        )),
+                    );
+                }
+                None => {}
+            }
+            flag.rule(when.clone(), &serve);
+            // The prerequisite already says that some strategy matched.
+            if strategies[at..].iter().any(|one| !one.variants.is_empty()) {
+                self.variants(
+                    if is_last { true.into() } else { when },
+                    feature,
+                    strategy,
+                    &mut variants,
+                )?;
+            }
+        }
+        flag.rule(
+            true.into(),
+            &variant(if feature.strategies.is_empty() {
+                "on"
+            } else {
+                "off"
+            }),
+        );
+        flag.define(
+            Map::from_iter([("on".into(), true.into()), ("off".into(), false.into())]),
+            "off",
+            Some(&feature.description),
+        );
+        if feature.impression_data {
+            flag.config["track"] = true.into();
+        }
+        self.variants(true.into(), feature, &Strategy::default(), &mut variants)?;
+        segments.extend(generated);
+        if values.len() == 1 {
+            return Ok(vec![flag]);
+        }
+        variants.define(values, DISABLED, Some(&format!("The variant of {name}")));
+        Ok(vec![flag, variants])
+    }
+
+    fn dependency(&self, dependency: &Dependency, out: &mut Translated) -> Result<(), String> {
+        let name = &dependency.feature;
+        let parent = self
+            .features
+            .get(name.as_str())
+            .map(|parent| read::<Feature>(parent))
+            .transpose()?;
+        let Some(parent) = parent.filter(|parent| parent.dependencies.is_empty()) else {
+            out.notes.insert(format!("always off, and imported without its strategies: the parent {name} is missing or has a parent itself"));
+            out.rule(true.into(), &variant("off"));
+            return Ok(());
+        };
+        let (values, mut prerequisite) = (
+            parent.variant_values(),
+            json!({"flag": name, "variants": ["on"]}),
+        );
+        let needs_variant = !dependency.variants.is_empty() && values.len() > 1;
+        if dependency.enabled == Some(false) {
+            prerequisite["negate"] = true.into();
+            if needs_variant {
+                out.approximations
+                    .insert("the variants of a parent that must be off are ignored".into());
+            }
+        } else if needs_variant {
+            // A parent that has no variant for the subject satisfies the dependency.
+            let accepted = values.iter().filter(|(key, value)| {
+                *key == DISABLED
+                    || dependency
+                        .variants
+                        .iter()
+                        .any(|name| value["name"] == *name)
+            });
+            let accepted: Vec<_> = accepted.map(|(key, _)| key).collect();
+            out.push(
+                "prerequisites",
+                json!({"flag": format!("{name}/variant"), "variants": accepted}),
+            );
+        }
+        out.push("prerequisites", prerequisite);
+        Ok(())
+    }
+
+    /// The audience of a strategy, and its percentage and bucketing unless all of the audience is in.
+    fn strategy(
+        &self,
+        strategy: &Strategy,
+        feature: &str,
+        out: &mut Translated,
+    ) -> Result<(Condition, Option<(u64, Value)>), String> {
+        let mut when = constraints(&strategy.constraints, out)?;
+        for id in &strategy.segments {
+            if !self.segments.contains_key(id) {
+                return Err(format!("malformed: segment {id} is not in the file"));
+            }
+            when = when.and(Condition::in_segment(&[&segment_key(*id)]))?;
+        }
+        let (group, only) = (strategy.parameter("groupId"), |also: Condition| {
+            Ok((when.clone().and(also)?, None))
+        });
+        let (percent, stickiness) = match strategy.name.as_str() {
+            "default" => return only(true.into()),
+            "userWithId" => {
+                return only(Condition::test(
+                    SUBJECT_KEY,
+                    "in",
+                    strategy.items("userIds").into(),
+                    &[],
+                ));
+            }
+            "remoteAddress" => {
+                return only(Condition::test(
+                    "remoteAddress",
+                    "in_cidr",
+                    strategy
+                        .items("IPs")
+                        .into_iter()
+                        .filter(|one| accepts("in_cidr", one))
+                        .collect(),
+                    &[],
+                ));
+            }
+            "applicationHostname" => {
+                out.approximations
+                    .insert("the host name must be passed as the attribute hostname".into());
+                return only(Condition::test(
+                    "hostname",
+                    "in",
+                    strategy.items("hostNames").into(),
+                    &["ignore_case"],
+                ));
+            }
+            "gradualRolloutUserId" | "gradualRolloutSessionId" if group.is_none() => {
+                return only(false.into());
+            }
+            "gradualRolloutUserId" => ("percentage", "userId".into()),
+            "gradualRolloutSessionId" => ("percentage", "sessionId".into()),
+            "gradualRolloutRandom" => ("percentage", "random".into()),
+            "flexibleRollout" => (
+                "rollout",
+                strategy.parameter("stickiness").unwrap_or("default".into()),
+            ),
+            custom => {
+                return Err(format!(
+                    "the custom strategy {custom:?} is code in the application"
+                ));
+            }
+        };
+        match (
+            strategy
+                .parameter(percent)
+                .and_then(|text| text.parse().ok())
+                .unwrap_or(0),
+            stickiness.as_str(),
+        ) {
+            (100.., "default" | "random") => only(true.into()),
+            (100.., field) => only(Condition::exists(&attribute(field)?)),
+            (percent, _) => {
+                // At 0%, random stickiness makes no difference.
+                let by = if percent == 0 {
+                    bucket_by(&stickiness, &mut Translated::default())
+                } else {
+                    bucket_by(&stickiness, out)
+                }?;
+                let salt = format!("{}:", group.as_deref().unwrap_or(feature));
+                Ok((
+                    when,
+                    Some((
+                        percent,
+                        json!({"algorithm": "unleash", "salt": salt, "bucket_by": by}),
+                    )),
+                ))
+            }
+        }
+    }
+
+    /// Serves the variants of a strategy, or else those of the feature.
+    fn variants(
+        &self,
+        when: Condition,
+        feature: &Feature,
+        strategy: &Strategy,
+        out: &mut Translated,
+    ) -> Result<(), String> {
+        let values = feature.variant_values();
+        let (list, stickiness, group) = match strategy.variants.is_empty() {
+            true => (
+                &feature.variants,
+                feature
+                    .variants
+                    .first()
+                    .and_then(|first| first.stickiness.clone()),
+                None,
+            ),
+            false => (
+                &strategy.variants,
+                strategy.parameter("stickiness"),
+                strategy.parameter("groupId"),
+            ),
+        };
+        for one in list.iter().filter(|_| strategy.variants.is_empty()) {
+            for listed in &one.overrides {
+                let listed = Condition::test(
+                    &attribute(&listed.context_name)?,
+                    "in",
+                    json!(listed.values),
+                    &[],
+                );
+                out.rule(when.clone().and(listed)?, &variant(&one.key(&values)));
+            }
+        }
+        let shares: Vec<_> = list
+            .iter()
+            .filter(|one| one.weight > 0)
+            .map(|one| (one.key(&values), one.weight))
+            .collect();
+        let serve = match &shares[..] {
+            [] => variant(DISABLED),
+            [(only, _)] => variant(only),
+            _ => {
+                let mut by = bucket_by(stickiness.as_deref().unwrap_or("default"), out)?;
+                match by.as_array_mut() {
+                    Some(fallbacks) => fallbacks.push("remoteAddress".into()),
+                    None => drop(out.notes.insert(format!(
+                        "subjects without {by} get the last variant, not a random one"
+                    ))),
+                }
+                let algorithm = if self.is_legacy {
+                    "unleash"
+                } else {
+                    "unleash-variant"
+                };
+                let salt = format!("{}:", group.as_ref().unwrap_or(&feature.name));
+                let weights = weights(shares.iter().map(|(key, weight)| (key.as_str(), *weight)));
+                json!({"rollout": {"algorithm": algorithm, "salt": salt, "bucket_by": by, "weights": weights}})
+            }
+        };
+        out.rule(when, &serve);
+        Ok(())
+    }
+}
+
+fn bucket_by(stickiness: &str, out: &mut Translated) -> Result<Value, String> {
+    match stickiness {
+"default" => out.notes.insert("subjects with neither userId nor sessionId are not assigned at random; pass a random sessionId".into()),
+"random" => out.approximations.insert("random assignment becomes sticky by userId or sessionId".into()),
+field => return Ok(attribute(field)?.into()),
+};
+    Ok(json!([SUBJECT_KEY, "sessionId"]))
+}
+
+fn attribute(field: &str) -> Result<String, String> {
+    match field {
+        "userId" => Ok(SUBJECT_KEY.into()),
+        "currentTime" => Ok(NOW.into()),
+        other => super::attribute(other.into()),
+    }
+}
+
+fn constraints(list: &[Constraint], out: &mut Translated) -> Result<Condition, String> {
+    list.iter().try_fold(Condition::from(true), |all, one| {
+        all.and(constraint(one, out)?)
+    })
+}
+
+fn constraint(constraint: &Constraint, out: &mut Translated) -> Result<Condition, String> {
+    let Constraint {
+        operator, values, ..
+    } = constraint;
+    let (name, value) = (
+        attribute(&constraint.context_name)?,
+        constraint.value.as_deref().unwrap_or_default(),
+    );
+    let (family, op) = operator
+        .split_once('_')
+        .map_or((operator.as_str(), String::new()), |(family, op)| {
+            (family, op.to_lowercase())
+        });
+    let case: &[_] = if constraint.case_insensitive {
+        &["ignore_case"]
+    } else {
+        &[]
+    };
+    let malformed = || format!("malformed: {operator} {value:?}");
+    let test = |op: &str, values, options: &[&str]| Condition::test(&name, op, values, options);
+    let holds = match (family, op.as_str()) {
+        ("IN", "") | ("NOT", "in") => {
+            // Unleash's SDKs turn numbers and booleans into text.
+            let may_be_typed = name != SUBJECT_KEY
+                && values
+                    .iter()
+                    .any(|text| text.parse::<f64>().is_ok() || text.parse::<bool>().is_ok());
+            test(
+                "in",
+                json!(values),
+                if may_be_typed { &["lenient"] } else { &[] },
+            )
+        }
+        ("IN", "cidr") => test(
+            "in_cidr",
+            values
+                .iter()
+                .map(|one| json!(one))
+                .filter(|one| accepts("in_cidr", one))
+                .collect(),
+            &[],
+        ),
+        ("STR", "contains" | "starts_with" | "ends_with") => test(&op, json!(values), case),
+        ("REGEX", _) if regex_syntax::parse(value).is_err() => false.into(),
+        ("REGEX", _) => test("matches", json!([out.pattern(value)]), case),
+        ("NUM", "eq" | "lt" | "lte" | "gt" | "gte") => test(
+            if op == "eq" { "in" } else { &op },
+            json!([value.trim().parse::<f64>().map_err(|_| malformed())?]),
+            &["lenient"],
+        ),
+        ("DATE", "before" | "after") => test(
+            &op,
+            json!([value
+                .parse::<jiff::Timestamp>()
+                .map_err(|_| malformed())?
+                .to_string()]),
+            &[],
+        ),
+        ("SEMVER", _) if value.starts_with('v') => return Ok(false.into()),
+        ("SEMVER", _)
+            if value
+                .split(['-', '+'])
+                .next()
+                .is_some_and(|core| core.split('.').count() == 3) =>
+        {
+            test(&format!("semver_{op}"), json!([value]), &[]).and(test(
+                "matches",
+                json!([FULL_VERSION]),
+                &[],
+            ))?
+        }
+        _ => return Err(malformed()),
+    };
+    if constraint.inverted == (family == "NOT") {
+        Ok(holds)
+    } else {
+        holds.not()
+    }
+}
