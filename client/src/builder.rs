@@ -447,6 +447,7 @@ impl ClientBuilder {
             link: Link::Closed,
             offers,
             receipts: Receipts::default(),
+            usage: Default::default(),
             on_version: self.on_version,
             cache,
             bootstrap: None,

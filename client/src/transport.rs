@@ -16,6 +16,7 @@ mod alarm;
 pub(crate) mod bare;
 mod polling;
 pub(crate) mod receipts;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -32,8 +33,8 @@ use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
 use pennon_evaluator::Version;
 use pennon_evaluator::wire::{
-    FrameDecoder, HEADER_CLIENT_INSTANCE, HEADER_NODE, HEADER_STATE_FORMAT, MEDIA_TYPE_FRAMES,
-    PROTOCOL_FRAMES,
+    FrameDecoder, HEADER_CLIENT_INSTANCE, HEADER_NODE, HEADER_STATE_FORMAT, HEADER_USAGE,
+    MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
 };
 use tokio::sync::oneshot;
 
@@ -73,6 +74,7 @@ pub(crate) struct Driver {
     pub(crate) link: Link,
     pub(crate) offers: Offers,
     pub(crate) receipts: Receipts,
+    pub(crate) usage: usage::Usage,
     pub(crate) on_version: Option<OnVersion>,
     pub(crate) cache: Option<Cache>,
     pub(crate) bootstrap: Option<Restored>,
@@ -96,6 +98,7 @@ impl Driver {
             };
             let wake = self.session.wake_at(now).into_iter().chain([exposures]);
             alarm.set(wake.min(), now);
+            self.report_usage(now);
             let event = tokio::select! {
                 biased;
                 _ = &mut gone => break,
@@ -104,6 +107,7 @@ impl Driver {
                 event = self.receipts.next() => event,
                 event = saved(&mut self.cache) => event,
                 () = self.exposures.next() => Event::Tick,
+                () = self.usage.sent(), if self.usage.is_sending() => Event::Tick,
             };
             if self.instance.renew_after_fork() {
                 // A single-threaded runtime can go on in the child. The connections are the
@@ -120,9 +124,11 @@ impl Driver {
         if let Some(cache) = self.cache.take() {
             cache.close(self.session.held().cloned()).await;
         }
+        self.usage.sent().await;
+        self.report_usage(Duration::MAX);
         let clock = Arc::clone(&self.shared.clock);
         drop(self.shared); // Who watches the client is told of its end now.
-        self.exposures.close(clock).await;
+        tokio::join!(self.exposures.close(clock), self.usage.sent());
     }
 
     /// Looks for a state to begin with.
@@ -153,7 +159,7 @@ impl Driver {
             self.warn();
         }
         if requested {
-            self.link.request();
+            self.link.request(self.usage.accepted.clone());
         }
         for effect in effects {
             match effect {
@@ -244,6 +250,10 @@ impl Driver {
                 tracing::error!(%version, "the on_version callback panicked");
             }
         }
+        if let Some(held) = held {
+            self.usage
+                .follow(&held.snapshot, self.session.counters().snapshots);
+        }
     }
 
     fn save(&mut self) {
@@ -307,6 +317,7 @@ impl Driver {
     fn headers(&self) -> HeaderMap {
         let mut headers = http1::headers(self.token.as_ref());
         headers.insert(HEADER_CLIENT_INSTANCE, self.instance.header());
+        headers.insert(HEADER_USAGE, HeaderValue::from_static("1"));
         headers.insert(
             HEADER_STATE_FORMAT,
             u16::from(pennon_evaluator::STATE_FORMAT_MAX).into(),
@@ -503,7 +514,7 @@ impl Link {
     }
 
     /// Writes the request, if the connection is open and waits for that.
-    fn request(&mut self) {
+    fn request(&mut self, accepted: usage::Accepted) {
         match std::mem::replace(self, Link::Closed) {
             Link::Dialed {
                 attempt,
@@ -511,7 +522,7 @@ impl Link {
                 wanted: Wanted::Poll(poll),
                 connection,
             } => {
-                let polling = Box::pin(poll.ask(connection, endpoint));
+                let polling = Box::pin(poll.ask(connection, endpoint, accepted));
                 *self = Link::Polling { attempt, polling };
             }
             Link::Dialed {
@@ -520,7 +531,13 @@ impl Link {
                 wanted: Wanted::Stream(outgoing, offered),
                 connection,
             } => {
-                let asking = Box::pin(ask(connection, outgoing, offered, endpoint.clone()));
+                let asking = Box::pin(ask(
+                    connection,
+                    outgoing,
+                    offered,
+                    endpoint.clone(),
+                    accepted,
+                ));
                 *self = Link::Asking {
                     attempt,
                     endpoint,
@@ -629,6 +646,7 @@ async fn ask(
     outgoing: Outgoing,
     mut offered: Option<Offered>,
     endpoint: Endpoint,
+    accepted: usage::Accepted,
 ) -> Result<(Source, FrameDecoder), Refusal> {
     let no_answer = Refusal::no_answer;
     if let Some(offered) = &mut offered {
@@ -636,6 +654,7 @@ async fn ask(
     }
     let response = connection.send(&outgoing, &endpoint).await;
     let response = response.map_err(|e| no_answer(e.into_error()))?;
+    accepted.learn(response.headers());
     let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS
         && response
             .headers()

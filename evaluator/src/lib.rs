@@ -128,6 +128,7 @@ pub use model::retention::Retention;
 pub use model::text::{EncodingError, decode_text};
 pub use model::token::{SecretHash, Token, TokenId, TokenIdError, TokenKind};
 pub use operators::bucket::bucket;
+pub use operators::ranges;
 pub use operators::scheme::Scheme;
 pub use protocol::freshness::{AgeBound, Freshness, age_max, judge};
 pub use protocol::wire;

@@ -11,7 +11,6 @@
 //! run wrote is kept and its place printed.
 
 pub mod bench;
-pub mod browser;
 pub mod chaos;
 pub mod checkers;
 mod harness;

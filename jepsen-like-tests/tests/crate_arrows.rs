@@ -23,7 +23,7 @@ use serde_json::Value;
 const CLIENT_TREE_MAX: usize = 75;
 
 /// Each crate of the workspace with those it may depend on.
-const ARROWS: [(&str, &[&str]); 8] = [
+const ARROWS: [(&str, &[&str]); 7] = [
     ("pennon-evaluator", &[]),
     ("pennon-raft-store", &["pennon-evaluator"]),
     ("pennon-client", &["pennon-evaluator"]),
@@ -42,10 +42,9 @@ const ARROWS: [(&str, &[&str]); 8] = [
     ),
     ("pennon-between", &[]),
     ("pennon-bench", TOOL_DEPENDENCIES),
-    ("pennon-browser-tests", TOOL_DEPENDENCIES),
 ];
 
-/// What benchmarks and browser tests may depend on.
+/// What benchmarks  may depend on.
 const TOOL_DEPENDENCIES: &[&str] = &[
     "pennon-evaluator",
     "pennon-raft-store",

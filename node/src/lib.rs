@@ -8,6 +8,7 @@
 //!  server                         starts, connects and stops the services
 //!  http                           the API and the console
 //!  core                           a facade over the services
+//!  editing                        everyday edits as change sets, and their effects
 //!  sinks                          delivery of events to ClickHouse, Kafka and files
 //!  experiments                    their lifecycle, sums and statistics
 //!  cluster  streams  exposures    membership and failover; client streams; exposure events
@@ -37,6 +38,7 @@ pub mod cli;
 pub mod clock;
 mod cluster;
 pub mod core;
+mod editing;
 pub mod experiments;
 pub mod exposures;
 pub mod http;

@@ -31,6 +31,7 @@ use crate::storage::disk::{Disk, Space};
 mod book;
 mod event;
 mod exchange;
+mod last_used;
 mod partition;
 mod reading;
 mod records;
@@ -39,6 +40,7 @@ mod shelf;
 pub use book::{Budget, Counted, PERIODS, Stored};
 pub use event::{Body, Event, parse_time};
 pub use exchange::{Checkpoint, Evicted, Offer};
+pub use last_used::LastUsed;
 pub use reading::{Cursor, EventPage, Select, Usage};
 
 use book::Book;

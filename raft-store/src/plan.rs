@@ -101,6 +101,11 @@ impl Draft {
         self.base
     }
 
+    /// The state with the change sets so far. Its version is still the base.
+    pub fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
     /// Decides one change set.
     pub fn plan(&mut self, request: &ChangeRequest) -> Planned {
         if request.writes.iter().any(|write| self.is_touched(write)) {

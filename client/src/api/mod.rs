@@ -22,11 +22,13 @@ mod exposures;
 mod fields;
 mod history;
 mod objects;
+mod preview;
 mod problems;
 #[cfg(feature = "schema")]
 pub mod schema;
+mod usage;
 
 pub use self::{
     cluster::*, delivery::*, evaluation::*, events::*, experiments::*, exposures::*, history::*,
-    objects::*, problems::*,
+    objects::*, preview::*, problems::*, usage::*,
 };

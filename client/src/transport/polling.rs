@@ -44,9 +44,11 @@ impl Poll {
         self,
         mut connection: Connection,
         endpoint: Endpoint,
+        accepted: super::usage::Accepted,
     ) -> Result<Polled, Refusal> {
         let (path, headers) = self.request();
         let response = send(&mut connection, &endpoint, path, headers).await?;
+        accepted.learn(response.headers());
         let at = |error: Error| Refusal::no_answer(error.at(&endpoint));
         let (meta, fresh_age_ms) = said(response.headers()).map_err(at)?;
         let message = if response.status() == StatusCode::NOT_MODIFIED {

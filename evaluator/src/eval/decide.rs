@@ -105,6 +105,7 @@ impl Snapshot {
         let Some((number, slot)) = self.table.flag_slot(flag) else {
             return Decision::NOT_FOUND;
         };
+        slot.used.set();
         if let Some(decision) = slot.constant() {
             return decision;
         }

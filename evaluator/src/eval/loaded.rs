@@ -103,6 +103,11 @@ impl Snapshot {
         self.table.all_flags().map(|flag| &flag.key)
     }
 
+    /// The flags that were evaluated since the last call. A delta carries them over to the next snapshot.
+    pub fn take_used_flags(&self) -> impl Iterator<Item = &str> {
+        self.table.take_used()
+    }
+
     /// Returns the flags that may be decided otherwise than at an earlier snapshot, sorted: those that
     /// are new or changed, and those that use, directly or not, a flag or segment that did.
     ///

@@ -6,5 +6,6 @@ pub(crate) mod key_table;
 pub(crate) mod lenient;
 pub(crate) mod network;
 pub(crate) mod pattern;
+pub mod ranges;
 pub(crate) mod scheme;
 pub(crate) mod semver;

@@ -46,6 +46,9 @@ pub const HEADER_CLIENT_INSTANCE: &str = "Pennon-Client-Instance";
 
 /// The highest state format that a client reads. Without it, format 1 is assumed.
 pub const HEADER_STATE_FORMAT: &str = "pennon-state-format";
+
+/// In a request: the client reports which flags it evaluates. In the response: the node accepts such reports.
+pub const HEADER_USAGE: &str = "pennon-usage";
 /// Header of a snapshot: the cluster that its version is of.
 pub const HEADER_CLUSTER: &str = "Pennon-Cluster";
 /// Header of a snapshot: the staleness bound of its environment in milliseconds.

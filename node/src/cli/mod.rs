@@ -23,8 +23,8 @@ use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub(crate) use self::commands::tls;
 use self::commands::{
-    audit, backup, cluster, completions, delivery, dev, doctor, evaluate, events, explain, objects,
-    repository, schema, serve, watch, write,
+    audit, backup, cluster, completions, delivery, dev, doctor, edit, evaluate, events, explain,
+    objects, repository, schema, serve, usage, watch, write,
 };
 use self::failure::{Exit, Failure};
 use self::remote::connection::ConnectionArgs;
@@ -71,6 +71,13 @@ enum Command {
     Dev(dev::DevCommand),
     #[command(flatten)]
     Object(objects::args::ObjectCommand),
+    /// Edit the targeting rules of a flag
+    #[command(subcommand)]
+    Rule(edit::rule::RuleCommand),
+    /// Undo one change, keeping later ones
+    Undo(edit::UndoCommand),
+    /// List connected clients with their version and lag
+    Clients(usage::ClientsCommand),
     /// Create TLS certificates
     #[command(subcommand)]
     Tls(tls::TlsCommand),
@@ -188,7 +195,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
     let waits = asks
         && !matches!(
             cli.command,
-            Command::Watch(_) | Command::Cluster(_) | Command::Doctor(_)
+            Command::Watch(_) | Command::Clients(_) | Command::Cluster(_) | Command::Doctor(_)
         );
     let asking = asks.then(|| cli.connection.asking().ok()).flatten();
     let connection = cli.connection.clone();
@@ -228,6 +235,9 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Diff(command) => repository::compare(command, connection.asking()?).await,
         Command::Apply(command) => repository::apply(command, connection.asking()?).await,
         Command::Import(command) => command.run(&connection.asking()?).await,
+        Command::Rule(command) => command.run(&connection.asking()?).await,
+        Command::Undo(command) => command.run(&connection.asking()?).await,
+        Command::Clients(command) => command.run(&connection.asking()?).await,
         Command::Audit(command) => command.run(connection.asking()?).await,
         Command::Events(command) => command.run(&connection.asking()?).await,
         Command::Eval(command) => evaluate::run(command, connection.asking()?).await,

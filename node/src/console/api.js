@@ -72,7 +72,7 @@ async function send(method, where, { query = {}, headers = {}, body, signal } = 
     text = await answer.text();
   } catch (why) {
     if (signal?.aborted) throw why;
-    throw new Problem('unreachable', `${last.node || 'the node'} does not answer`);
+    throw new Problem('unreachable', `${last.node || 'the node'} is unreachable`);
   }
   const { headers: says } = answer;
   last.version = Number(says.get('pennon-version') ?? 0);
@@ -91,7 +91,7 @@ async function send(method, where, { query = {}, headers = {}, body, signal } = 
   // A node says what is wrong. Whoever refuses a request in its place has not passed it on; what became of one that
   // ended in another way is not known.
   const isRefused = answer.status >= 400 && answer.status < 500;
-  throw new Problem(isRefused ? 'refused' : 'unreadable', `something between this page and the node answered ${answer.status}`);
+  throw new Problem(isRefused ? 'refused' : 'unreadable', `A proxy responded with status ${answer.status}`);
 }
 
 /** Reads the newest state; where there is no majority, what this node has. */
@@ -137,7 +137,7 @@ export async function list(where, signal) {
   const items = [];
   let [after, version] = [undefined, undefined];
   do {
-    const page = await read(where, { after }, signal);
+    const page = await read(where, { after, limit: 10_000 }, signal);
     items.push(...page.items);
     version ??= page.version;
     after = page.next;

@@ -5,7 +5,7 @@
 // key, one that certainly changed nothing says nothing about those before it. (I9)
 
 import * as api from './api.js';
-import { differences, parse, pretty } from './json.js';
+import { differences } from './json.js';
 import { fill, h, keeper } from './dom.js';
 import { followAll } from './receipts.js';
 
@@ -13,14 +13,14 @@ import { followAll } from './receipts.js';
 const AGAIN_MS = 1000;
 
 /**
- * Asks a person, writes, and shows who has it. `plan`: title, about (what it means), label (of the button), did (what is
- * so afterwards), danger,
+ * Asks a person, writes, and shows who has it. `plan`: title, about (what it means), label (of the button), after (shown
+ * afterwards), danger, guarded (protected environments),
  * request (see `api.write`), environments (whose applications are waited for). Returns what was written, or null.
  */
 export function change(plan) {
   return new Promise((done) => {
     const ended = new AbortController();
-    let { request } = plan;
+    const { request, guarded = [] } = plan;
     let written = null;
     const giveBack = keeper(document.body);
     const close = () => {
@@ -29,7 +29,7 @@ export function change(plan) {
       giveBack();
       done(written);
     };
-    const reason = h('input', { name: 'reason', maxlength: 300, placeholder: 'for the history', autocomplete: 'off' });
+    const reason = h('input', { name: 'reason', maxlength: 300, required: guarded.length > 0 && !plan.danger, pattern: '.*\\S.*', autocomplete: 'off' });
     const who = h('input', { name: 'who', maxlength: 100, value: api.name.get(), autocomplete: 'name' });
     const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel');
     const go = h('button', { type: 'submit', class: plan.danger ? 'danger' : 'primary' }, plan.label);
@@ -38,33 +38,29 @@ export function change(plan) {
     const about = h('div', null, plan.about);
     const fields = h(
       'fieldset', null,
-      h('label', null, 'Why', reason),
-      !api.token.get() && h('label', null, 'You', who),
+      guarded.length > 0 && h('p', { class: 'notice' }, `${guarded.join(', ')} is protected. Give a reason for this change.`),
+      h('label', null, 'Reason', reason),
+      !api.token.get() && h('label', null, 'Your name', who),
     );
     const submit = async (event) => {
       event.preventDefault();
       if (!api.token.get()) api.name.set(who.value.trim());
       fields.disabled = true;
       go.disabled = true;
-      fill(outcome, h('p', null, 'Writing …'));
-      fill(cancel, 'Do not wait for it');
+      fill(outcome, h('p', null, 'Saving …'));
+      fill(cancel, 'Stop waiting');
       try {
         written = await insist(request, reason.value.trim(), outcome, ended.signal);
       } catch (why) {
         if (ended.signal.aborted) return;
-        fill(outcome, problem(why, request));
-        if (why.slug === 'version-conflict') {
-          // They have seen it now; what comes after that is again a conflict.
-          request = { ...request, at: why.fields.current_version };
-          fill(go, 'Replace that');
-        }
+        fill(outcome, problem(why));
         fill(cancel, 'Cancel');
         fields.disabled = false;
         go.disabled = false;
         return;
       }
       for (const element of [fields, go, about]) element.remove();
-      fill(title, plan.did);
+      fill(title, 'Saved');
       fill(cancel, 'Close');
       cancel.focus();
       const before = written.previous_version;
@@ -72,19 +68,21 @@ export function change(plan) {
       const who_has_it = h('div');
       fill(
         outcome,
-        h('p', { class: 'yes' }, same ? `It was so already, since version ${before}.` : `Done, at version ${written.version}.`),
+        h('p', { class: 'yes' }, same ? `Unchanged since version ${before}.` : `Saved as version ${written.version}.`),
+        plan.after,
         (written.warnings ?? []).map(({ pointer, message }) => h('p', { class: 'warn', role: 'alert' }, 'Warning: ', pointer && h('code', null, pointer), ' ', message)),
         who_has_it,
       );
       followAll(plan.environments, written.version, who_has_it, ended.signal);
     };
     const dialog = h(
-      'dialog', { onclose: close },
-      h('form', { onsubmit: submit }, title, about, fields, outcome, h('menu', null, cancel, go)),
+      'dialog', { onclose: close, 'aria-label': plan.title }, title, about,
+      h('form', { onsubmit: submit }, fields, outcome, h('div', { class: 'actions' }, cancel, go)),
     );
     document.body.append(dialog);
     dialog.showModal();
-    reason.focus();
+    reason.focus({ preventScroll: true });
+    dialog.scrollTop = 0;
   });
 }
 
@@ -100,7 +98,7 @@ async function insist(request, reason, outcome, signal) {
       // Only a node knows what became of it.
       const isOver = !why.isUnknown && !why.isForNow && why.slug !== 'refused';
       if (isOver || !mayHaveHappened || signal.aborted) throw why;
-      const text = `It is not known whether this happened: ${why.message}. Asking again; it happens once at most.`;
+      const text = `The outcome is unknown: ${why.message}. Retrying; the change is applied at most once.`;
       fill(outcome, h('p', { class: 'warn' }, text));
     }
     await new Promise((done) => { setTimeout(done, AGAIN_MS); });
@@ -109,27 +107,16 @@ async function insist(request, reason, outcome, signal) {
 }
 
 /** Why something was refused, with what the node said about it. */
-export function problem(why, request) {
-  const { faults = [], users = [], current, current_version: now } = why.fields ?? {};
-  if (why.slug === 'version-conflict') return conflict(now, current, request);
+export function problem(why) {
+  const { faults = [], users = [], current } = why.fields ?? {};
+  const isRace = why.slug === 'version-conflict' && why.message.includes('current_version');
+  const race = `${current?.updated_by ?? 'Someone'} saved a conflicting change. Nothing was saved; cancel and review again.`;
   return h(
     'div', { class: 'problem', role: 'alert' },
-    h('p', { class: 'no' }, why.message),
+    h('p', { class: 'no' }, isRace ? race : why.message),
     // One alone is the message.
     faults.length > 1 && h('ul', null, faults.map(({ pointer, message }) => h('li', null, pointer && h('code', null, pointer), ' ', message))),
     users.length > 0 && h('p', null, `Used by ${users.join(', ')}.`),
-  );
-}
-
-/** Somebody else was quicker: what is there now, and what one would make of it. */
-function conflict(now, current, request) {
-  const by = current ? `, by ${current.updated_by}` : '';
-  const said = now === 0 ? 'Somebody deleted it meanwhile.' : `Somebody else was quicker: version ${now} is there${by}.`;
-  const mine = request?.text === undefined ? '' : pretty(parse(request.text));
-  return h(
-    'div', { class: 'problem', role: 'alert' },
-    h('p', { class: 'no' }, said, ' Nothing was written.'),
-    current && mine && [h('p', null, 'This is what you would make of it:'), shownDifference(pretty(current.value), mine)],
   );
 }
 
@@ -152,5 +139,5 @@ export function shownDifference(before, after) {
     hidden = true;
     return first && h('span', { class: 'neither' }, '…\n');
   });
-  return h('pre', { class: 'difference' }, near.some(Boolean) ? rows : 'no difference');
+  return h('pre', { class: 'difference', tabindex: 0 }, near.some(Boolean) ? rows : 'no difference');
 }

@@ -35,18 +35,18 @@ function shown(answer) {
   const rows = all.map((one) => h(
     'tr', { class: !one.answers && 'silent' },
     h('td', null, one.name),
-    h('td', null, one.answers ? one.role : 'does not answer'),
-    h('td', null, known(one.lag, (lag) => (lag === 0 ? 'has everything' : `${lag} versions behind`))),
+    h('td', null, one.answers ? one.role : 'unreachable'),
+    h('td', null, known(one.lag, (lag) => (lag === 0 ? 'up to date' : `${lag} versions behind`))),
     h('td', null, known(one.staleness_ms, (ms) => `${seconds(ms)} at most`)),
     h('td', null, known(one.streams, String)),
     h('td', null, one.release ?? '–'),
     h('td', null, h('code', null, one.api)),
   ));
-  const titles = ['Node', 'Role', 'State', 'Old by', 'Streams', 'Release', 'Address'];
+  const titles = ['Node', 'Role', 'State', 'Lag', 'Streams', 'Release', 'Address'];
   return [
-    h('h1', { class: verdict === 'healthy' ? 'yes' : 'warn' }, verdict, tolerance(answer)),
-    changing && h('p', { class: 'warn' }, 'A change of members is not over yet.'),
-    h('table', null, h('thead', null, h('tr', null, titles.map((title) => h('th', null, title)))), h('tbody', null, rows)),
+    h('h2', { class: verdict === 'healthy' ? 'yes' : 'warn' }, verdict, tolerance(answer)),
+    changing && h('p', { class: 'warn' }, 'A membership change is in progress.'),
+    h('div', { class: 'scroll', tabindex: 0 }, h('table', null, h('thead', null, h('tr', null, titles.map((title) => h('th', null, title)))), h('tbody', null, rows))),
     h('p', { class: 'when' }, `Version ${version} of cluster ${id}.`),
   ];
 }

@@ -1,248 +1,150 @@
-// The frame: which page, which environment, who is signed in, and whether what is shown is the newest.
+// @ts-check
+// Navigation and routing. An address is `#/environment/section/key/tab`.
 //
-// An address is `#/environment/page/key`. Every two seconds the node is asked how it is, which is one small answer;
-// only when its version has risen, the changes are fetched. A page is told of them and draws itself.
+// The node is polled for its version, and changes are fetched only when that has risen.
 
 import * as api from './api.js';
+import { problem } from './change.js';
 import { cluster } from './cluster.js';
-import { history } from './changes.js';
-import { Data } from './data.js';
-import { ago, fill, h, seconds } from './dom.js';
-import { flag } from './flag.js';
-import { flags } from './flags.js';
+import { ago, fill, h } from './dom.js';
 import { isAble } from './json.js';
-import { segment, segments } from './segments.js';
+import { clientsPage } from './pages/clients.js';
+import { experimentPage, experimentsPage } from './pages/experiments.js';
+import { flagPage } from './pages/flag.js';
+import { flagsPage } from './pages/flags.js';
+import { historyPage } from './pages/history.js';
+import { objectPage } from './pages/objects.js';
+import { segmentPage, segmentsPage } from './pages/segments.js';
+import { signInPage, tokensPage } from './pages/tokens.js';
+import { Store, sorted } from './store.js';
+import { button, select } from './ui/controls.js';
+import { banner, showHealth, statusLine } from './ui/health.js';
+import { badge, heading, hint, live, refill } from './ui/layout.js';
+/** @import { Page } from './store.js' */
 
-const LOOK_MS = 2000;
+const POLL_MS = 2000;
 
-/** An answer that may be older than this is called old. */
-const OLD_MS = 10_000;
+/** By section: its list, and the page of one object. @type {Record<string, ((page: Page, key: string, tab: string) => unknown)[]>} */
+const SECTIONS = {
+  Flags: [flagsPage, flagPage],
+  Segments: [segmentsPage, segmentPage],
+  Experiments: [experimentsPage, experimentPage],
+  Metrics: [objectPage('metric')],
+  History: [historyPage],
+  Clients: [clientsPage],
+  Environments: [objectPage('environment')],
+  Applications: [objectPage('application')],
+  Tokens: [tokensPage],
+  Cluster: [(page) => [heading('Cluster'), cluster(page).element]],
+};
 
-const PAGES = [['flags', 'Flags'], ['segments', 'Segments'], ['history', 'History'], ['cluster', 'Cluster']];
+const [menu, main] = [h('div'), h('main')];
+let store = new Store();
+let visit = new AbortController();
 
-const places = h('select', { 'aria-label': 'Environment', onchange: () => go(places.value, route().name) });
-const links = h('nav', null);
-const state = h('span', { class: 'state' });
-const leave = h('button', { type: 'button', hidden: true, onclick: () => signIn(true) }, 'Sign out');
-const banner = h('div', { class: 'banner', hidden: true });
-/** The same for who hears the page: only when it says something else, and not for each second that passes. */
-const spoken = h('div', { class: 'spoken', role: 'alert' });
-const main = h('main', null, h('p', { class: 'nothing' }, 'Loading …'));
+/** @param {...string} parts */
+const address = (...parts) => `#/${parts.map(encodeURIComponent).join('/')}`;
 
-/** What pages remember while this tab is open. */
-const kept = {};
-let environments = [];
-let data = null;
-let shown = null;
-
-function route() {
-  const [, place = '', name = 'flags', ...key] = location.hash.split('/').map((part) => {
-    try {
-      return decodeURIComponent(part);
-    } catch {
-      return part;
-    }
-  });
-  return { place, name, key: key.join('/') };
+/** @param {string | null} error */
+function signOut(error) {
+  api.token.set(null);
+  visit.abort();
+  store = new Store();
+  main.inert = false;
+  fill(menu);
+  fill(main, signInPage(error, show)).querySelector('[type=password]').focus();
 }
 
-const link = (place, ...parts) => `#/${[place, ...parts].map(encodeURIComponent).join('/')}`;
-const go = (...parts) => { location.hash = link(...parts); };
+/** @param {Page} page @param {string} section @param {string[]} rest */
+const navigation = (page, section, rest) => [
+  page.environments.size > 0 && select('Environment', page.env, sorted(page.environments).map(({ key, value }) => [key, value.name ?? key]), (env) => {
+    location.hash = address(env, section.toLowerCase(), ...section === 'Flags' ? rest : []);
+  }),
+  page.environments.get(page.env)?.value.protected && badge('protected', 'warn'),
+  h('nav', { 'aria-label': 'Sections' }, Object.keys(SECTIONS).map(
+    (name) => h('a', { href: page.link(name.toLowerCase()), 'aria-current': name === section && 'page' }, name),
+  )),
+  api.token.get() && button('Sign out', () => signOut(null)),
+];
 
-/** Shows what the address says. */
-async function show() {
-  const { place, name, key } = route();
-  const environment = environments.find((one) => one.key === place);
-  if (!environment) {
-    const first = environments.find((one) => one.key === sessionStorage.getItem('pennon-place')) ?? environments[0];
-    if (first) location.replace(link(first.key, name, ...(key ? [key] : [])));
-    else nowhere();
-    return;
-  }
-  shown?.ended.abort();
-  const ended = new AbortController();
-  const mine = { ended, view: null };
-  shown = mine;
-  sessionStorage.setItem('pennon-place', place);
-  places.value = place;
-  fill(links, PAGES.map(([page, text]) => h(
-    'a', { href: link(place, page), 'aria-current': page === name && 'page' }, text,
-  )));
-  if (data?.environment !== place) {
-    data = null;
-    fill(main, h('p', { class: 'nothing' }, 'Loading …'));
-    const read = await new Data(place).load(ended.signal);
-    if (shown !== mine) return;
-    data = read;
-  }
+/** @param {AbortSignal} signal */
+async function route(signal) {
+  const [, wanted, name, ...rest] = location.hash.split('/').map(decodeURIComponent);
+  await refresh();
+  const environments = await store.list('environment');
+  if (signal.aborted) return;
+  const env = [wanted, sessionStorage.getItem('pennon-place') ?? '', ...environments.keys()].find((key) => environments.has(key)) ?? '';
+  if (wanted && env !== wanted && rest.length > 0) throw new Error(`The environment ${wanted} does not exist, or your token does not cover it.`);
+  const section = Object.keys(SECTIONS).find((one) => one.toLowerCase() === name) ?? 'Flags';
+  /** @type {Page} */
   const page = {
-    data, environment, environments: environments.map((one) => one.key), kept, signal: ended.signal,
-    link: (...parts) => link(place, ...parts), refresh: () => follow().catch(behind),
+    store, env, environments, signal, refresh,
+    link: (...parts) => address(env, ...parts),
+    onChange: (listener) => store.addEventListener('change', listener, { signal }),
   };
-  const views = { flags: key ? flag : flags, segments: key ? segment : segments, history, cluster };
-  mine.view = (views[name] ?? flags)(page, key);
-  document.title = `${mine.view.title} · ${place} · Pennon`;
-  fill(main, mine.view.element);
-  // Where nobody would have to look for a keyboard first.
-  if (matchMedia('(hover: hover)').matches) mine.view.focus?.focus({ preventScroll: true });
-  window.scrollTo(0, 0);
+  sessionStorage.setItem('pennon-place', env);
+  refill(menu, live(page, () => navigation(page, section, rest)));
+  const [list, one = list] = SECTIONS[section];
+  const isEmpty = !env && !['Tokens', 'Cluster'].includes(section);
+  const content = await (isEmpty ? objectPage('environment')(page, '+') : (rest[0] ? one : list)(page, rest[0], rest[1]));
+  if (signal.aborted) return;
+  const title = fill(main, content).querySelector('h1');
+  document.title = `${title.textContent} · ${env} · Pennon`;
+  main.inert = false;
+  if (document.activeElement?.tagName !== 'SELECT') (main.querySelector('.tabs [aria-current]') ?? title).focus();
 }
 
-/** Takes what changed, and tells the page. */
-async function follow() {
-  const [mine, read] = [shown, data];
-  if (!mine?.view || !read) return;
-  const keys = await read.follow(mine.ended.signal);
-  if (shown === mine && data === read && (keys === null || keys.length > 0)) mine.view.changed(keys);
-}
-
-/** Before there is an environment there is nothing to show. */
-function nowhere() {
-  const key = h('input', { required: true, value: 'production', pattern: '[A-Za-z0-9._:\\/\\-]+' });
-  const outcome = h('p', { class: 'no', role: 'status' });
-  const submit = async (event) => {
-    event.preventDefault();
-    const request = { method: 'PUT', where: api.path('environments', key.value), text: '{}', at: 0 };
-    try {
-      await api.write(request, { key: api.requestKey() });
-      await begin();
-    } catch (why) {
-      fill(outcome, why.message);
-    }
-  };
-  fill(main, h(
-    'form', { class: 'alone', onsubmit: submit }, h('h1', null, 'Nothing here yet'),
-    h('p', null, 'Flags are switched in environments. The first one is called'),
-    h('label', null, 'Environment', key), h('button', { class: 'primary' }, 'Create'), outcome,
-  ));
-}
-
-/** Asks for a token; `out`: forgets the one there is. */
-function signIn(out, why) {
-  if (out) api.token.set(null);
-  shown?.ended.abort();
-  shown = null;
-  data = null;
-  leave.hidden = true;
-  const text = h('input', {
-    type: 'password', required: true, autocomplete: 'current-password', placeholder: 'pn_…', pattern: '\\s*[!-~]+\\s*',
-    title: 'A token has letters, digits and _ alone. Something invisible may have been copied with it.',
-  });
-  const submit = (event) => {
-    event.preventDefault();
-    api.token.set(text.value.trim());
-    begin();
-  };
-  fill(links);
-  fill(main, h(
-    'form', { class: 'alone', onsubmit: submit }, h('h1', null, 'Sign in'),
-    h('p', null, 'This cluster has tokens. Show yours: an admin’s, or a writer’s for the environments where you switch flags. '
-      + 'It is kept until this tab is closed.'),
-    // By this name a password manager knows it.
-    h('input', { autocomplete: 'username', value: 'Pennon', readonly: true, hidden: true }),
-    h('label', null, 'Token', text), h('button', { class: 'primary' }, 'Sign in'), why && h('p', { class: 'no' }, why),
-  ));
-  text.focus();
-}
-
-/** What went wrong on the way to a page. */
-function failed(why) {
-  if (why.name === 'AbortError') return;
-  if (why.slug === 'unauthenticated') {
-    signIn(true, api.token.get() && why.message);
-    return;
-  }
-  if (!(why instanceof api.Problem)) throw why;
-  fill(main, h('p', { class: 'nothing no' }, why.message), h('button', { type: 'button', onclick: begin }, 'Try again'));
-}
-
-/** Says that what is shown is not the newest, and why. It is asked for again with the next look. */
-function behind(why) {
-  if (why.name === 'AbortError') return;
-  if (why.slug === 'unauthenticated') {
-    failed(why);
-    return;
-  }
-  state.className = 'state no';
-  fill(state, 'not up to date');
-  const more = why.slug === 'unreachable' ? ' Another node has this page, too.' : '';
-  complain([`${why.message}. What is shown is as it was.${more}`]);
-  if (!(why instanceof api.Problem)) reportError(why);
-}
-
-/** Says how old what is shown may be, and what the node complains about. */
-function say(complaints) {
-  const { stale, stalenessMs: old, node, version } = api.last;
-  const isOld = stale || old > OLD_MS;
-  state.className = isOld ? 'state warn' : 'state yes';
-  const age = old > 1e12 ? 'of unknown age' : `at most ${seconds(old)} old`;
-  fill(state, `${node} · version ${version} · ${isOld ? age : 'current'}`);
-  const alone = 'No majority of the nodes can be reached: what is shown may be old, and nothing can be changed.';
-  complain(stale ? [...complaints, alone] : complaints);
-}
-
-function complain(texts) {
-  fill(banner, texts.map((text) => h('p', null, text)));
-  banner.hidden = texts.length === 0;
-  const words = (text) => text.replace(/\d+/g, '');
-  const now = texts.join(' ');
-  if (words(now) !== words(spoken.textContent)) spoken.textContent = now;
-}
-
-async function look() {
-  if (document.hidden) return;
-  const before = data?.version ?? 0;
+async function show() {
+  visit.abort();
+  visit = new AbortController();
+  const { signal } = visit;
+  // Until it is replaced, the previous page would act on the previous environment.
+  main.inert = true;
   try {
-    const complaints = await api.look();
-    if (api.last.version > before) await follow();
-    say(complaints);
+    await route(signal);
   } catch (why) {
-    behind(why);
+    if (signal.aborted) return;
+    if (why.slug === 'unauthenticated' || (why.slug === 'forbidden' && store.version === Infinity)) signOut(api.token.get() && why.message);
+    else fill(main, heading('Cannot load this page'), problem(why), button('Retry', show));
+    main.inert = false;
   }
 }
 
-async function begin() {
+async function refresh() {
   try {
-    environments = (await api.list(api.path('environments'))).items;
-    leave.hidden = !api.token.get();
-    fill(places, environments.map(({ key, value }) => h('option', { value: key }, value.name ?? key)));
-    await show();
+    await store.follow();
   } catch (why) {
-    // A token that does not even show what there is helps nobody here: they need to show another.
-    if (why.slug === 'forbidden') signIn(true, why.message);
-    else failed(why);
+    if (why.slug === 'unauthenticated') signOut(api.token.get() && why.message);
+    else showHealth([`${why.message}. This page may be stale.`], true);
   }
 }
 
-/** Asks again and again, one question at a time. */
-async function watch() {
-  for (;;) {
-    await look();
-    await new Promise((done) => { setTimeout(done, LOOK_MS); });
+async function poll() {
+  try {
+    if (document.hidden) return;
+    showHealth(await api.look());
+    if (api.last.version > store.version) await refresh();
+    for (const time of document.querySelectorAll('time')) fill(time, ago(new Date(time.dateTime)));
+  } catch (why) {
+    showHealth([`${why.message}. This page may be stale.`], true);
+  } finally {
+    setTimeout(poll, POLL_MS);
   }
 }
 
 document.body.append(
-  h(
-    'header', { class: 'top' },
-    h('a', { class: 'home', href: '#/' }, h('img', { src: 'icon.svg', alt: '' }), 'Pennon'), places, links, state, leave,
-  ),
-  banner, spoken, main,
+  h('header', { class: 'side' }, h('a', { class: 'home', href: '#/' }, h('img', { src: 'icon.svg', alt: '' }), 'Pennon'), menu, statusLine),
+  h('div', { class: 'content' }, banner, main),
 );
+addEventListener('keydown', (event) => {
+  const search = main.querySelector('[type=search]');
+  if (event.key !== '/' || !search || document.activeElement?.matches('input, textarea, select')) return;
+  event.preventDefault();
+  search.focus();
+});
 if (isAble) {
-  addEventListener('hashchange', () => show().catch(failed));
-  addEventListener('keydown', (event) => {
-    if (event.key !== '/' || /INPUT|TEXTAREA|SELECT/.test(event.target.tagName)) return;
-    const search = main.querySelector('input[type=search]');
-    if (search) {
-      event.preventDefault();
-      search.focus();
-    }
-  });
-  setInterval(() => {
-    for (const time of document.querySelectorAll('time')) fill(time, ago(new Date(time.dateTime)));
-  }, 20_000);
-  begin().then(watch);
+  addEventListener('hashchange', show);
+  show().then(poll);
 } else {
-  fill(main, h('p', { class: 'nothing' }, 'This page needs a browser of 2025 or later. The command line can do all of it, too.'));
+  fill(main, hint('The console needs a browser from 2025 or later.'));
 }

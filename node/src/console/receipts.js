@@ -38,7 +38,7 @@ async function isSettled({ key, part, wait }, version, signal) {
     fill(part, receipts(said));
     return said.complete && said.settled_in_ms === 0;
   } catch (why) {
-    if (!signal.aborted) fill(part, h('p', { class: 'warn' }, `Who has it is not known: ${why.message}. Asking again …`));
+    if (!signal.aborted) fill(part, h('p', { class: 'warn' }, `Delivery is unknown: ${why.message}. Retrying …`));
     return false;
   }
 }
@@ -49,25 +49,25 @@ export function receipts(said) {
   const nodes = said.nodes.map((node) => h(
     'span', { class: `node ${node.applied ? 'yes' : 'no'}`, title: nodeSays(node) }, node.name, node.applied ? ' ✓' : ' …',
   ));
-  const where = said.nodes.every((node) => node.answers) ? '' : ' to the nodes that answer';
+  const where = said.nodes.every((node) => node.answers) ? '' : ' to reachable nodes';
   const people = connected === 0
-    ? `No application is connected${where}.`
-    : `${acknowledged} of ${counted(connected, 'application')} ${connected === 1 ? 'has' : 'have'} it.`;
+    ? `No clients are connected${where}.`
+    : `${acknowledged} of ${counted(connected, 'client')} up to date.`;
   return h(
     'div', { class: 'receipts' },
     h('p', null, 'Nodes: ', nodes),
-    connected > 0 && h('progress', { max: connected, value: acknowledged, 'aria-label': 'Applications that have it' }),
-    h('p', { class: 'people' }, people, unnamed > 0 && ` ${counted(unnamed, 'stream')} without a name: nothing is known of them.`),
+    connected > 0 && h('progress', { max: connected, value: acknowledged, 'aria-label': 'Clients up to date' }),
+    h('p', { class: 'people' }, people, unnamed > 0 && ` ${counted(unnamed, 'stream')} without a name cannot send receipts.`),
     behind > 0 && lagging(laggards, behind),
     h('p', { class: settles === 0 ? 'yes settled' : 'settled' }, settles === 0
-      ? 'Nobody acts on an older state as if it were fresh.'
-      : `In ${seconds(settles)} nobody acts on an older state as if it were fresh.`),
+      ? 'All clients are up to date or report STALE.'
+      : `In ${seconds(settles)}, all clients are up to date or report STALE.`),
   );
 }
 
 function nodeSays({ answers, applied }) {
-  if (applied) return 'has it';
-  return answers ? 'does not have it yet' : 'does not answer';
+  if (applied) return 'applied';
+  return answers ? 'not applied yet' : 'unreachable';
 }
 
 function lagging(laggards, behind) {
@@ -76,11 +76,11 @@ function lagging(laggards, behind) {
     h('td', null, one.id),
     h('td', null, `${{ connected: 'on', 'needs-upgrade': 'needs an upgrade, on' }[one.state] ?? 'was on'} ${one.node}`),
     h('td', null, one.version === 0 ? 'no version yet' : `at version ${one.version}`),
-    h('td', null, one.fresh_for_ms > 0 ? `may call it fresh for ${seconds(one.fresh_for_ms)}` : 'knows that it is stale'),
+    h('td', null, one.fresh_for_ms > 0 ? `may report FRESH for ${seconds(one.fresh_for_ms)}` : 'reports STALE'),
   ));
   const more = behind - rows.length;
   return [
-    h('p', { class: 'warn' }, `${counted(behind, 'application')} may still act on an older state:`),
+    h('p', { class: 'warn' }, `${counted(behind, 'client')} lagging:`),
     h('table', { class: 'laggards' }, h('tbody', null, rows)),
     more > 0 && h('p', null, `… and ${more} more`),
   ];

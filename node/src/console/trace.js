@@ -32,7 +32,7 @@ function steps(all, serves) {
           ? line(null, 'no target names this subject')
           : line(true, `target: serves ${step.variant} to this subject`);
       case 'rule': return rule(step, serves);
-      case 'default': return line(true, `everybody else: serves ${serves}`, split(step.rollout));
+      case 'default': return line(true, `default rule: serves ${serves}`, split(step.rollout));
       default: return line(null, short(step));
     }
   });

@@ -13,12 +13,26 @@ export function percent(weight, total) {
 
 const sum = (weights) => weights.reduce((all, one) => all + one.weight, 0);
 
+/**
+ * The percentage of each variant, over all its ranges.
+ * @returns {Map<string, number>}
+ */
+export function percentages(serve) {
+  const weights = serve.rollout?.weights ?? [{ variant: serve.variant, weight: 1 }];
+  const ranges = Map.groupBy(weights.filter((one) => one.weight > 0), (one) => one.variant);
+  return new Map([...ranges].map(([variant, some]) => [variant, (sum(some) * 100) / sum(weights)]));
+}
+
 /** What is served: a variant, or shares of several. */
 export function served(serve) {
-  if (serve?.variant !== undefined) return serve.variant;
-  const weights = serve?.rollout?.weights ?? [];
-  const total = sum(weights);
-  return weights.filter((one) => one.weight > 0).map((one) => `${percent(one.weight, total)}% ${one.variant}`).join(' / ');
+  if (!serve.rollout) return serve.variant;
+  const { key, layer, holdout } = serve.rollout.experiment ?? {};
+  return [
+    [...percentages(serve)].map(([variant, share]) => `${Number(share.toFixed(3))}% ${variant}`).join(' / '),
+    key && ` in experiment ${key}`,
+    layer && `, for ${(layer.range[1] - layer.range[0]) / 100}% of layer ${layer.key}`,
+    holdout && `, except holdout ${holdout}`,
+  ].join('');
 }
 
 /** A policy in a few words. */
@@ -35,7 +49,7 @@ export function servedFirst({ variants, off_variant: off }) {
   return others.length === 1 ? others[0] : off;
 }
 
-const OPERATORS = {
+export const OPERATORS = {
   in: 'is', contains: 'contains', starts_with: 'starts with', ends_with: 'ends with', matches: 'matches',
   lt: '<', lte: '≤', gt: '>', gte: '≥', before: 'is before', after: 'is after', in_cidr: 'is in the network',
   semver_eq: 'is version', semver_lt: 'is a version <', semver_lte: 'is a version ≤',
@@ -59,5 +73,5 @@ export function question({ attribute, op, values = [], negate, ...options }, mor
 
 /** All clauses of a rule. */
 export const condition = (clauses = []) => (
-  clauses.length === 0 ? 'everybody' : clauses.map((clause) => question(clause)).join(', and ')
+  clauses.length === 0 ? 'all subjects' : clauses.map((clause) => question(clause)).join(', and ')
 );

@@ -23,6 +23,7 @@ use crate::cluster::membership::{Membership, MembershipError};
 use crate::cluster::status::{ClusterView, cluster_view};
 use crate::exposures::recorder::Recorder;
 use crate::exposures::sharing::Sharing;
+use crate::exposures::usage::Usage;
 use crate::exposures::{Collector, ExposureError, retention};
 use crate::peer::PeerClient;
 use crate::sinks::Sinks;
@@ -49,6 +50,7 @@ pub struct Core {
     pub(crate) failover: Arc<Failover>,
     pub(crate) sharing: Arc<Sharing>,
     pub(crate) recorder: Arc<Recorder>,
+    pub(crate) usage: Arc<Usage>,
     pub(crate) sinks: Arc<Sinks>,
     /// Held while results are computed, which bounds their memory.
     pub(crate) summing: Arc<tokio::sync::Mutex<()>>,

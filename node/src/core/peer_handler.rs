@@ -162,6 +162,13 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
                 .await
                 .map_err(unreadable)
         }
+        "usage" => {
+            let (cluster, environment) = codec::decode(FORMAT, body).map_err(bad)?;
+            ours(cluster)?;
+            encoded(core.blocking, core.usage.local(&environment).await)
+                .await
+                .map_err(unreadable)
+        }
         "judgement" => {
             let (cluster, reign): (ClusterId, Reign) = codec::decode(FORMAT, body).map_err(bad)?;
             ours(cluster)?;

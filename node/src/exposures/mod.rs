@@ -28,6 +28,7 @@ mod rate;
 pub(crate) mod recorder;
 pub(crate) mod retention;
 pub(crate) mod sharing;
+pub(crate) mod usage;
 
 use rate::Rate;
 

@@ -237,7 +237,7 @@ impl Sharing {
     }
 
     /// Asks a member about exposures; `None` without an answer, and when it cannot tell.
-    async fn ask_exposures<Q, A>(&self, to: &Member, path: &str, call: Q) -> Option<A>
+    pub(super) async fn ask_exposures<Q, A>(&self, to: &Member, path: &str, call: Q) -> Option<A>
     where
         Q: Serialize + Send + 'static,
         A: DeserializeOwned + Send + 'static,

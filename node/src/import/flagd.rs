@@ -155,9 +155,10 @@ impl Translator<'_> {
             Some([name, weight]) => Ok((
                 self.name(name)?,
                 weight
-                    .as_i64()
+                    .as_f64()
+                    .filter(|weight| weight.fract() == 0.0)
                     .ok_or("computed or fractional weights are not supported")?
-                    .max(0) as u64,
+                    .max(0.0) as u64,
             )),
             _ => Err(String::from("malformed: fractional")),
         };

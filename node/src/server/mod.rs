@@ -31,6 +31,7 @@ use crate::exposures::Collector;
 use crate::exposures::recorder::Recorder;
 use crate::exposures::retention::{DAY, DAYS_DEFAULT};
 use crate::exposures::sharing::{self, Sharing};
+use crate::exposures::usage::Usage;
 use crate::http::{AllowedHosts, App};
 use crate::net::Connect;
 use crate::peer::{Greeter, PeerClient};
@@ -233,9 +234,11 @@ impl Node {
             tracing::warn!("aborted requests that did not finish within the shutdown grace period");
         }
         if let Some(core) = shared.app.core()
-            && tokio::time::timeout(HAND_OVER_MAX, core.recorder.flush())
-                .await
-                .is_err()
+            && tokio::time::timeout(HAND_OVER_MAX, async {
+                tokio::join!(core.recorder.flush(), core.usage.save(0))
+            })
+            .await
+            .is_err()
         {
             tracing::warn!(
                 "some exposures of evaluations on this node could not be replicated before it stopped"
@@ -434,6 +437,11 @@ impl Shared {
         tokio::spawn(
             self.stop
                 .clone()
+                .run_until_cancelled_owned(core.usage.clone().run()),
+        );
+        tokio::spawn(
+            self.stop
+                .clone()
                 .run_until_cancelled_owned(core.sinks.clone().run()),
         );
         self.app.set_core(Arc::new(core));
@@ -486,6 +494,7 @@ impl Shared {
             recorder: Arc::new(Recorder::new(sharing.clone(), self.seed)),
             sinks: Arc::new(Sinks::new(sharing.clone(), self.sinks.clone())),
             summing: Arc::default(),
+            usage: Arc::new(Usage::new(sharing.clone())),
             sharing,
             failover: Arc::new(failover),
             raft: raft.clone(),

@@ -197,6 +197,7 @@ impl Hub {
             started,
             queued: VecDeque::new(),
             ended: false,
+            unreported: None,
             format: pennon_evaluator::STATE_FORMAT,
         }
     }
@@ -307,6 +308,8 @@ pub struct Streaming {
     ended: bool,
     /// The highest state format that the client reads.
     pub(crate) format: u8,
+    /// Held for a client that does not report its usage.
+    pub(crate) unreported: Option<Arc<()>>,
 }
 
 /// What a stream's client may say.

@@ -5,7 +5,7 @@ use tempfile::TempDir;
 
 use crate::support::{Said, Single, eventually};
 
-fn node() -> Single {
+pub(crate) fn node() -> Single {
     let node = Single::start();
     eventually("feature level 5", || {
         node.run("cluster status -o json").json()["feature_level"]

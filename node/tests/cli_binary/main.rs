@@ -16,6 +16,7 @@
 mod backups;
 mod commands;
 mod doctor;
+mod editing;
 mod encryption;
 mod explain;
 mod files;

@@ -15,6 +15,7 @@ mod conditional;
 mod contexts;
 mod degraded;
 mod derived;
+mod editing;
 mod experiments;
 mod explain;
 mod exposures;

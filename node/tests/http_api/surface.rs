@@ -76,6 +76,7 @@ async fn every_route_answers_as_documented() {
     let taken = api.post("/v1/environments/prod/receipts", receipt).await;
     assert_eq!(taken.status, StatusCode::NO_CONTENT);
     crate::experiments::exercise(&api).await;
+    crate::editing::exercise(&api).await;
     let exposures = "/v1/environments/prod/exposures";
     api.post(exposures, json!({"events": []})).await.ok();
     for path in [exposures.to_owned(), format!("{exposures}/counts")] {

@@ -6,6 +6,7 @@
 //! "m"                     what goes with every batch: newest period, next number, time open, starts
 //! "p" environment         the head of a partition; only in an isolated store
 //! "r" node u64 BE         how far the store of that node was read
+//! "u" environment         when each flag was last used; only in an isolated store
 //! ```
 //! Chunks have format 2 (`Event`) in an isolated store, and format 1 (`Exposure`) before.
 //! A body repeats its key where that says something, so that a value in another's place is found.
@@ -25,6 +26,7 @@ use super::{Checkpoint, Event, Exposure, Place};
 const FORMAT: u8 = 1;
 const EVENT_FORMAT: u8 = 2;
 const CHECKPOINT: u8 = b'c';
+const USED: u8 = b'u';
 const HEAD: u8 = b'p';
 const OLD: u8 = b'b';
 const CHUNK: u8 = b'e';
@@ -124,6 +126,22 @@ pub(super) fn checkpoint(name: &str, checkpoint: &Checkpoint) -> io::Result<Chan
         [&[CHECKPOINT], name.as_bytes()].concat(),
         Some(encode(&(name, checkpoint))?),
     ))
+}
+
+pub(super) fn last_used(environment: &str, used: &super::LastUsed) -> io::Result<Change> {
+    Ok((
+        [&[USED], environment.as_bytes()].concat(),
+        Some(encode(&(environment, used))?),
+    ))
+}
+
+pub(super) fn all_last_used(shelf: &Shelf) -> io::Result<Vec<(String, super::LastUsed)>> {
+    let mut all = Vec::new();
+    each(shelf, USED, 0, &mut |_, value| {
+        all.push(decode(value)?);
+        Ok(true)
+    })?;
+    Ok(all)
 }
 
 pub(super) fn checkpoints(shelf: &Shelf) -> io::Result<BTreeMap<String, Checkpoint>> {
@@ -261,7 +279,7 @@ fn key(kind: u8, number: u64) -> Vec<u8> {
     key
 }
 
-fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
+pub(super) fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
     let bytes = codec::encode(FORMAT, value).map_err(io::Error::other)?;
     Ok(bytes.to_vec())
 }

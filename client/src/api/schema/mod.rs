@@ -29,6 +29,8 @@ pub fn definitions() -> Map<String, Value> {
         super::evaluation::register,
         super::events::register,
         super::experiments::register,
+        super::preview::register,
+        super::usage::register,
         super::exposures::register,
         super::history::register,
         super::objects::register,

@@ -58,7 +58,7 @@ pub(crate) struct AuditCommand {
     #[arg(long, value_name = "TIME")]
     to: Option<String>,
 
-    /// Approximate number of changes to show; a change set is never split
+    /// Number of changes to show. JSON and YAML output also has the rest of the last change set
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
 }
@@ -89,8 +89,17 @@ impl AuditCommand {
             return asking.terminal.value(&body);
         }
         let header = ["VERSION", "WHEN", "WHO", "WHAT", "OBJECT", "WHY"];
-        let lines: Vec<AuditLine> = decode(&items.into())?;
+        let mut lines: Vec<AuditLine> = decode(&items.into())?;
+        let rest = lines.split_off(lines.len().min(self.limit as usize));
         print_rows(&asking, &header, lines.into_iter().map(row))?;
+        if let Some(version) = rest.first().map(|line| line.version.get()) {
+            asking.terminal.note(format!(
+                "{} more in version {version}: --since {} --before {} --limit 10000",
+                rest.len(),
+                version - 1,
+                version + 1
+            ));
+        }
         if let Some(next) = before {
             asking.terminal.note(format!("Next page: --before {next}"));
         }

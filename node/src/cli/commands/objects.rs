@@ -29,6 +29,8 @@ pub(crate) async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Fa
         }
         ObjectCommand::Experiment(verb) => verb.run(&asking).await,
         ObjectCommand::Metric(verb) => verb.run(&asking).await,
+        ObjectCommand::Segment(verb) => verb.run(&asking).await,
+        ObjectCommand::StaleFlags(args, env) => args.run(&asking, env).await,
         ObjectCommand::Flag(verb) => verb.run(&asking).await,
         ObjectCommand::Environment(EnvironmentVerb::Create { key, why }) => {
             let place = Place::new(ObjectKind::Environment, None, &key);

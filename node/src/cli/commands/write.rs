@@ -79,7 +79,7 @@ pub(crate) struct DeleteCommand {
 pub(crate) struct ReasonArgs {
     /// Reason to record in the audit log
     #[arg(long, value_name = "TEXT")]
-    reason: Option<String>,
+    pub(super) reason: Option<String>,
 
     /// Wait until the write is committed, applied (on every node) or delivered (to every connected
     /// client). Exits with 7 if it is not applied or delivered within --timeout

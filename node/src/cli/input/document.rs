@@ -16,6 +16,12 @@ pub(crate) const EXPORTED_VERSION: &str = "exported_version";
 
 /// Reads a file; `-` is stdin.
 pub(crate) fn read_file(file: &Path) -> Result<Value, Failure> {
+    let (name, text) = read_text(file)?;
+    parse(&name, &text)
+}
+
+/// The display name and the decoded text of a file; `-` is stdin.
+pub(crate) fn read_text(file: &Path) -> Result<(String, String), Failure> {
     let (name, bytes) = match file == Path::new("-") {
         true => ("stdin".to_owned(), read_bytes(std::io::stdin().lock())),
         false => (
@@ -25,7 +31,7 @@ pub(crate) fn read_file(file: &Path) -> Result<Value, Failure> {
     };
     let bytes = bytes.map_err(|why| Failure::usage(format!("{name} cannot be read: {why}")))?;
     let text = decode_text(&bytes).map_err(|why| Failure::usage(format!("{name}: {why}")))?;
-    parse(&name, &text)
+    Ok((name, text.to_string()))
 }
 
 fn read_bytes(from: impl Read) -> std::io::Result<Vec<u8>> {

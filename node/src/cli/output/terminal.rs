@@ -426,6 +426,24 @@ pub(crate) fn agree(question: &str, beforehand: &str) -> Result<(), Failure> {
     }
 }
 
+/// Whether a person can see and answer a prompt.
+pub(crate) fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Asks for the reason of a change, which must not be empty.
+pub(crate) fn ask_reason() -> Result<String, Failure> {
+    let mut reason = String::new();
+    match write!(io::stderr(), "Reason: ").and_then(|()| io::stdin().lock().read_line(&mut reason))
+    {
+        Ok(_) if !reason.trim().is_empty() => Ok(reason.trim().into()),
+        _ => Err(Failure::new(
+            Exit::Failure,
+            "a reason is required; nothing was changed",
+        )),
+    }
+}
+
 /// Says whether the environment allows colours (<https://no-color.org>).
 pub(crate) fn may_colour() -> bool {
     let set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());

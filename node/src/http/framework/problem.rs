@@ -360,6 +360,12 @@ struct Parts {
 }
 
 impl Problem {
+    /// Replaces the message.
+    pub(crate) fn reworded(mut self, detail: String) -> Self {
+        self.0.detail = detail;
+        self
+    }
+
     pub(crate) fn new(slug: Slug, detail: impl Into<String>) -> Self {
         Self(Box::new(Parts {
             slug,

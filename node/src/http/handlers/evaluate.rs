@@ -27,6 +27,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
+use crate::http::framework::route::Permission;
 
 /// Set to `false`, it suppresses the exposure of an evaluation.
 pub(crate) const RECORD: &str = "Pennon-Record";
@@ -161,6 +162,12 @@ pub(super) async fn decided<T: Send + 'static>(
         )));
     }
     let subject = subject.at(core.sharing.time_ms());
+    if records && call.route.permission == Permission::Evaluate {
+        match call.segment("flag") {
+            Some(flag) => core.usage.note(&read.key, [flag]),
+            None => drop(core.usage.note_unreported(&read.key)),
+        }
+    }
     let work = move || {
         let snapshot = core
             .snapshot(&read.view, &read.key)
@@ -219,7 +226,7 @@ fn freshness(call: &Call, read: &EnvironmentRead) -> Result<Freshness, Problem> 
 }
 
 /// Reads `{subject_key, attributes?}`.
-fn subject(body: Value, limits: &Limits) -> Result<Subject, Vec<Fault>> {
+pub(super) fn subject(body: Value, limits: &Limits) -> Result<Subject, Vec<Fault>> {
     let Value::Object(mut fields) = body else {
         return Err(vec![Fault::new(
             "",

@@ -32,7 +32,7 @@ const NAMED_MAX: usize = 1_000;
 
 /// How long who looks waits for evaluators to say what they have. They tell of a change by themselves
 /// only within a heartbeat, so that they do not all do so at once.
-const LOOK_TIME: Duration = Duration::from_millis(500);
+pub(super) const LOOK_TIME: Duration = Duration::from_millis(500);
 
 /// Versions told apart in a status at most.
 const VERSIONS_MAX: usize = 20;

@@ -11,7 +11,9 @@ use std::collections::BTreeSet;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue, VARY};
 use pennon_client::api;
-use pennon_evaluator::wire::{HEADER_CLUSTER, HEADER_STALENESS_BOUND_MS, HEADER_STATE_FORMAT};
+use pennon_evaluator::wire::{
+    HEADER_CLUSTER, HEADER_STALENESS_BOUND_MS, HEADER_STATE_FORMAT, HEADER_USAGE,
+};
 use pennon_evaluator::{ConfigSnapshot, STATE_FORMAT_MAX, StateKey, Version};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Since;
@@ -52,7 +54,16 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     let part = Part::of(&call, &read).await?;
     let is_older = stream::state_format(&call)? < STATE_FORMAT_MAX;
     let bound = read.environment.staleness_bound().as_millis();
+    let reports = call.header(HEADER_USAGE)?.is_some();
+    if !reports && (client.is_some() || have.is_some()) {
+        core.usage.note_unreported(&read.key);
+    }
     let finished = |answer: Answer| {
+        let answer = if reports {
+            answer.named(HEADER_USAGE, 1)
+        } else {
+            answer
+        };
         let answer = answer.etag(version).named(HEADER_CLUSTER, core.cluster());
         answer
             .named(HEADER_STALENESS_BOUND_MS, bound)

@@ -19,8 +19,8 @@ use futures_util::StreamExt;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONNECTION, HeaderName, HeaderValue, UPGRADE};
 use pennon_evaluator::wire::{
-    HEADER_CLIENT_INSTANCE, HEADER_STATE_FORMAT, MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES,
-    PROTOCOL_FRAMES,
+    HEADER_CLIENT_INSTANCE, HEADER_STATE_FORMAT, HEADER_USAGE, MEDIA_TYPE_EVENTS,
+    MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
 };
 use pennon_evaluator::{STATE_FORMAT, STATE_FORMAT_MAX, Version};
 use tokio::time::Instant;
@@ -79,6 +79,10 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         version: core.view().version(),
         fresh_at,
     };
+    let unreported = call
+        .header(HEADER_USAGE)?
+        .is_none()
+        .then(|| core.usage.note_unreported(&environment));
     let subscription = Subscription {
         scope: Scope {
             environment,
@@ -91,9 +95,12 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     };
     let mut streaming = Hub::open(core, subscription, call.started());
     streaming.format = state_format(&call)?;
+    streaming.unreported = unreported;
     if let (Some(switch), Encoding::Frames) = (&call.switch, encoding) {
         switch.to(streaming);
-        let switching = Answer::empty(StatusCode::SWITCHING_PROTOCOLS).decided(decided);
+        let switching = Answer::empty(StatusCode::SWITCHING_PROTOCOLS)
+            .decided(decided)
+            .named(HEADER_USAGE, 1);
         return Ok(switching
             .header(CONNECTION, HeaderValue::from_static("upgrade"))
             .header(UPGRADE, HeaderValue::from_static(PROTOCOL_FRAMES)));
@@ -106,6 +113,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     Ok(
         Answer::new(StatusCode::OK, content_type, Body::from_stream(messages))
             .decided(decided)
+            .named(HEADER_USAGE, 1)
             .header(CACHE_CONTROL, HeaderValue::from_static("no-store"))
             .header(
                 HeaderName::from_static("x-accel-buffering"),

@@ -146,7 +146,7 @@ impl Review {
 }
 
 /// Names the changed flags that clients of state format 1 cannot evaluate.
-fn withheld(
+pub(super) fn withheld(
     view: &pennon_raft_store::machine::Machine,
     environment: &pennon_evaluator::EnvironmentKey,
     version: Version,

@@ -184,6 +184,11 @@ fn parameters(route: &Route) -> Vec<Value> {
         header(RECORD, false, "Set to false to record no exposure.".into());
     }
     if route.permission == Permission::Stream {
+        header(
+            "Pennon-Usage",
+            false,
+            "1 if the client reports which flags it evaluates.".into(),
+        );
         header("Pennon-State-Format", false, "The highest state format that the client reads. Default: 1, which gets substitutes for newer states.".into());
     }
     if route.permission == Permission::Report {

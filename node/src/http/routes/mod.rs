@@ -4,6 +4,7 @@
 //! path that is not here does not exist. Keys in paths may hold `/` (as `%2F`) and `:`; an action
 //! is what follows the last colon. What rows have in common is in `routes/`.
 
+mod editing;
 mod experiments;
 mod kinds;
 mod params;
@@ -29,7 +30,13 @@ use crate::metrics;
 pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let of_kinds = KINDS.iter().flat_map(kinds::routes);
     of_kinds
-        .chain(OTHER_ROUTES.iter().chain(experiments::ROUTES).copied())
+        .chain(
+            OTHER_ROUTES
+                .iter()
+                .chain(experiments::ROUTES)
+                .chain(editing::ROUTES)
+                .copied(),
+        )
         .collect()
 });
 
@@ -390,7 +397,7 @@ static OTHER_ROUTES: &[Route] = &[
         gives: Gives::Page(console::MEDIA_TYPES),
         errors: &[Slug::NotFound],
         ..node(
-            "/console/{part}",
+            "/console/{*part}",
             "consolePart",
             "Get a console asset.",
             |call| Box::pin(console::part(call)),

@@ -163,6 +163,11 @@ fn event(header: &[String], record: &csv::StringRecord, delimiter: u8) -> Result
             "version" => cell
                 .parse::<u64>()
                 .map_or_else(|_| cell.into(), Value::from),
+            "value" if delimiter == b';' && may_be_thousands(cell) => {
+                return Err(format!(
+                    "the point in {cell} may separate thousands or decimals; remove it or write a decimal comma"
+                ));
+            }
             "value" => {
                 // Spreadsheets that separate cells with semicolons write decimal commas.
                 let number = if delimiter == b';' {
@@ -181,6 +186,13 @@ fn event(header: &[String], record: &csv::StringRecord, delimiter: u8) -> Result
         fields.insert(name.into(), value);
     }
     Ok(fields.into())
+}
+
+fn may_be_thousands(number: &str) -> bool {
+    number
+        .trim_start_matches('-')
+        .split_once('.')
+        .is_some_and(|(whole, rest)| rest.len() == 3 && matches!(whole.parse(), Ok(1..=999_u32)))
 }
 
 #[cfg(test)]
@@ -223,6 +235,16 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn an_ambiguous_point_is_refused() {
+        let rows = read("id;subject_key;value\na;s;1.200\nb;s;0.125\nc;s;1.25", None).unwrap();
+        assert_eq!(
+            rows.map(|row| row.1.ok().and_then(|event| event["value"].as_f64()))
+                .collect::<Vec<_>>(),
+            [None, Some(0.125), Some(1.25)]
+        );
     }
 
     #[test]

@@ -13,6 +13,7 @@ use super::metric::MetricVerb;
 use super::past::{DiffCommand, RevertCommand};
 use crate::cli::commands::token::TokenCommand;
 use crate::cli::commands::write::{DeleteCommand, PutCommand, ReasonArgs};
+use crate::cli::commands::{edit::segment::SegmentVerb, usage::StaleArgs};
 use crate::cli::input::values::EnvArgs;
 use crate::kinds::{KINDS, KindSpec};
 
@@ -58,6 +59,8 @@ pub(crate) enum ObjectCommand {
         verb: Verb,
     },
     Flag(FlagVerb),
+    Segment(SegmentVerb),
+    StaleFlags(StaleArgs, Option<String>),
     Experiment(ExperimentVerb),
     Metric(MetricVerb),
     Environment(EnvironmentVerb),
@@ -111,10 +114,12 @@ fn kind_command(spec: &KindSpec) -> Command {
         ObjectKind::Policy => generic.mut_subcommand("put", |put| put.after_help(POLICY_HELP)),
         ObjectKind::Application => generic.after_help(APPLICATION_HELP),
         ObjectKind::Experiment => ExperimentVerb::augment_subcommands(generic),
+        ObjectKind::Segment => SegmentVerb::augment_subcommands(generic),
         ObjectKind::Metric => MetricVerb::augment_subcommands(generic),
         ObjectKind::Retention => generic.after_help(RETENTION_HELP),
         ObjectKind::Setting => generic.after_help(SETTING_HELP),
         ObjectKind::Token => TokenCommand::augment_subcommands(empty()),
+        #[allow(unreachable_patterns, reason = "a new kind needs no arm here")]
         _ => generic,
     };
     command
@@ -146,7 +151,7 @@ fn specialize(verb: Command, spec: &KindSpec) -> Command {
 fn with_optional_env(verb: Command) -> Command {
     let env = Arg::new("env").short('e').long("env").value_name("ENV");
     match verb.get_name() {
-        "list" => verb.arg(
+        "list" => StaleArgs::augment_args(verb).arg(
             env.env("PENNON_ENV")
                 .help("Also show each flag's state in this environment"),
         ),
@@ -195,6 +200,17 @@ impl FromArgMatches for ObjectCommand {
             }
             ObjectKind::Metric if MetricVerb::has_subcommand(verb) => {
                 Self::Metric(MetricVerb::from_arg_matches(matches)?)
+            }
+            ObjectKind::Segment if SegmentVerb::has_subcommand(verb) => {
+                Self::Segment(SegmentVerb::from_arg_matches(matches)?)
+            }
+            ObjectKind::Flag
+                if verb == "list" && StaleArgs::from_arg_matches(args)?.period().is_some() =>
+            {
+                Self::StaleFlags(
+                    StaleArgs::from_arg_matches(args)?,
+                    args.get_one("env").cloned(),
+                )
             }
             kind => Self::Generic {
                 kind,

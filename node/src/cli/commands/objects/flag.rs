@@ -5,6 +5,7 @@ use clap::{Args, Subcommand};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Map, Value, json};
 
+use crate::cli::commands::edit::flag::EditVerb;
 use crate::cli::commands::write::{self, ReasonArgs};
 use crate::cli::failure::Failure;
 use crate::cli::input::document;
@@ -20,6 +21,8 @@ pub(crate) enum FlagVerb {
     Enable(SwitchCommand),
     /// Disable a flag in an environment, so that it serves its off variant
     Disable(SwitchCommand),
+    #[command(flatten)]
+    Edit(EditVerb),
 }
 
 #[derive(Args, Debug)]
@@ -40,8 +43,7 @@ Examples:
   pennon flag create checkout.new-ui --tag checkout
   pennon flag create search.ranking --type string --variant control=bm25 --variant new=hybrid
 
-A new flag is not served until it has a policy: pennon flag enable KEY --env ENV, or
-pennon policy put KEY --env ENV.")]
+Target it with pennon rule add or pennon flag rollout, then run pennon flag enable.")]
 pub(crate) struct CreateCommand {
     /// Key of the flag
     key: String,
@@ -74,6 +76,7 @@ impl FlagVerb {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         let on = matches!(self, Self::Enable(_));
         match self {
+            Self::Edit(verb) => verb.run(asking).await,
             Self::Create(command) => {
                 let place = Place::new(ObjectKind::Flag, None, &command.key);
                 write::create(asking, &place, &command.value()?, &command.why).await

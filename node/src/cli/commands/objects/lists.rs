@@ -356,27 +356,8 @@ pub(crate) fn summary(policy: Option<&Value>) -> String {
             n => parts.push(format!("{n} {many}")),
         }
     }
-    parts.push(serve(&policy["default"]));
+    parts.push(crate::editing::describe::serve(&policy["default"]));
     parts.join(", ")
-}
-
-fn serve(serve: &Value) -> String {
-    if let Some(variant) = serve["variant"].as_str() {
-        return variant.to_owned();
-    }
-    let weights = serve["rollout"]["weights"]
-        .as_array()
-        .map_or(&[][..], Vec::as_slice);
-    let total: u64 = weights
-        .iter()
-        .filter_map(|weight| weight["weight"].as_u64())
-        .sum();
-    let share = |weight: u64| (weight as f64 * 1000.0 / total.max(1) as f64).round() / 10.0;
-    let shares = weights.iter().filter_map(|weight| {
-        let of = weight["weight"].as_u64().filter(|of| *of > 0)?;
-        Some(format!("{}% {}", share(of), weight["variant"].as_str()?))
-    });
-    shares.collect::<Vec<_>>().join(" / ")
 }
 
 #[cfg(test)]

@@ -1,0 +1,134 @@
+//! Edits that a node turns into a change set, and its review.
+
+use pennon_evaluator::lint::Warning;
+use serde_json::Value;
+
+#[cfg(feature = "schema")]
+use super::schema;
+
+api_types! {
+    /// Exactly one edit, and optional test subjects.
+    #[serde(deny_unknown_fields)]
+    struct PreviewRequest {
+        /// Writes or deletes an object.
+        draft?: DraftEdit,
+        /// Changes the subject keys of a segment.
+        members?: MembersEdit,
+        /// Copies a policy to another environment.
+        promote?: PromoteEdit,
+        /// Reverses one change and keeps later ones.
+        undo?: UndoEdit,
+        /// Evaluation requests to run before and after.
+        subjects?: Vec<Value> [length(max = 100)],
+    }
+
+    /// A new value. Clause `values` may be comma-separated text, and a serve may have `percentages` by variant.
+    #[serde(deny_unknown_fields)]
+    struct DraftEdit {
+        /// The object.
+        object: super::ObjectName,
+        /// The value that was edited; omitted for a new object. Concurrent changes to other parts are kept.
+        base?: Value,
+        /// Omitted to delete the object.
+        value?: Value,
+    }
+
+    /// Subject keys to add to or remove from a segment. Adding creates a missing segment.
+    #[serde(deny_unknown_fields)]
+    struct MembersEdit {
+        /// The environment.
+        environment: String,
+        /// The segment.
+        segment: String,
+        /// `remove` also lifts an exclusion.
+        action: String [extend("enum" = ["add", "remove", "exclude"])],
+        /// Keys, taken literally.
+        ids?: Vec<String>,
+        /// Keys as a list or CSV.
+        text?: String,
+        /// The CSV column of the keys.
+        column?: String,
+    }
+
+    /// A policy to copy, with the segments that it needs.
+    #[serde(deny_unknown_fields)]
+    struct PromoteEdit {
+        /// The flag.
+        flag: String,
+        /// The source environment.
+        from: String,
+        /// The target environment.
+        to: String,
+        /// Leaves the flag on or off as it is in the target.
+        keep_state?: bool,
+        /// Required if a segment differs and other objects in the target use it.
+        segments?: String [extend("enum" = ["keep", "overwrite"])],
+    }
+
+    /// A change to reverse.
+    #[serde(deny_unknown_fields)]
+    struct UndoEdit {
+        /// Its version.
+        version: u64,
+        /// Only the objects with this key.
+        key?: String,
+        /// Only the objects in this environment.
+        environment?: String,
+    }
+
+    /// What an edit would do. Nothing is written.
+    struct Preview {
+        /// The conditional change set to post to `/v1/changes`. Empty if nothing would change.
+        changes: Vec<Value>,
+        /// One per change.
+        diffs: Vec<ObjectDiff>,
+        /// Probable mistakes.
+        warnings: Vec<Warning> as "Vec<schema::Warning>",
+        /// The affected environments that are protected.
+        protected: Vec<String>,
+        /// The first 20 affected flags, including dependents.
+        effects: Vec<FlagEffect>,
+        /// The number of affected flags.
+        effects_total: usize,
+    }
+
+    /// A readable diff.
+    struct ObjectDiff {
+        /// The object.
+        object: super::ObjectName,
+        /// Each starts with `+`, `-` or a space.
+        lines: Vec<String>,
+    }
+
+    /// The effect on one flag.
+    struct FlagEffect {
+        /// The environment.
+        environment: String,
+        /// The flag.
+        flag: String,
+        /// The share of 10,000 sample keys without attributes whose result changes.
+        moved_percent: f64,
+        /// The rules and the default whose split changes.
+        audiences: Vec<AudienceEffect>,
+        /// The test subjects.
+        subjects: Vec<SubjectEffect>,
+    }
+
+    /// The effect on the subjects of one rule while the flag is on.
+    struct AudienceEffect {
+        /// The rule's condition, or "the default rule".
+        audience: String,
+        /// The share that changes variant.
+        moved_percent: f64,
+    }
+
+    /// The variants of a test subject. Null is the caller's default.
+    struct SubjectEffect {
+        /// The subject.
+        subject_key: String,
+        /// Now.
+        before: Option<String>,
+        /// After the change.
+        after: Option<String>,
+    }
+}

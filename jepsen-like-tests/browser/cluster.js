@@ -1,0 +1,68 @@
+// Three real nodes on loopback.
+
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { expect } from '@playwright/test';
+
+export const BOOLEAN = { type: 'boolean', variants: { on: true, off: false }, off_variant: 'off' };
+
+export const put = (kind, key, value, environment = ['policy', 'segment'].includes(kind) ? 'staging' : undefined) => (
+  { op: 'put', kind, key, value, environment }
+);
+
+export class Cluster {
+  nodes = [];
+
+  folder = mkdtempSync(`${tmpdir()}/pennon-`);
+
+  async form() {
+    const servers = Array.from({ length: 6 }, () => createServer().listen(0, '127.0.0.1'));
+    await Promise.all(servers.map((server) => once(server, 'listening')));
+    this.addresses = servers.map((server) => `127.0.0.1:${server.address().port}`);
+    await Promise.all(servers.map((server) => once(server.close(), 'close')));
+    this.url = `http://${this.addresses[0]}`;
+    await this.start(0, 1, 2);
+  }
+
+  async start(...numbers) {
+    const peers = this.addresses.slice(3);
+    for (const n of numbers) {
+      const line = `serve --name n${n} --data n${n} --listen ${this.addresses[n]} --peer-listen ${peers[n]} --join ${peers}`;
+      this.nodes[n] = spawn(process.env.PENNON_BIN, line.split(' '), { cwd: this.folder, stdio: 'ignore' });
+    }
+    await expect.poll(() => this.call('cluster').then((found) => found.verdict === 'healthy' && found.feature_level >= 5, String)).toBe(true);
+  }
+
+  kill = (...numbers) => Promise.all(numbers.map((n) => this.nodes[n].kill('SIGKILL') && once(this.nodes[n], 'exit')));
+
+  async remove() {
+    await this.kill(0, 1, 2);
+    rmSync(this.folder, { recursive: true });
+  }
+
+  async call(path, body, more = {}) {
+    const headers = { 'content-type': 'application/json', 'pennon-record': 'false', ...more };
+    const response = await fetch(`${this.url}/v1/${path}`, { method: body ? 'POST' : 'GET', headers, body: JSON.stringify(body) });
+    const text = await response.text();
+    if (!response.ok) throw new Error(text);
+    return text && JSON.parse(text);
+  }
+
+  write = (...changes) => this.call('changes?ack=applied', changes);
+
+  /** Two environments, and the flag `checkout`, enabled in staging. */
+  furnish = () => this.write(
+    put('environment', 'staging', {}), put('environment', 'production', { protected: true }),
+    put('flag', 'checkout', { ...BOOLEAN, description: 'One-page checkout', tags: ['shop'] }),
+    put('policy', 'checkout', { enabled: true, default: { variant: 'off' } }),
+  );
+
+  evaluate = (key, attributes = {}, flag = 'checkout', env = 'staging') => this.call(
+    `environments/${env}/evaluate/${encodeURIComponent(flag)}?consistency=linearizable`, { subject_key: key, attributes },
+  );
+
+  variant = async (...args) => (await this.evaluate(...args)).variant;
+}

@@ -1,0 +1,72 @@
+// A new cluster for each test, and what a user does in the console.
+
+import { existsSync } from 'node:fs';
+import AxeBuilder from '@axe-core/playwright';
+import { test as base, expect } from '@playwright/test';
+import { Cluster } from './cluster.js';
+
+const { SHOTS, LIVE_ASSETS } = process.env;
+
+function user(page, cluster) {
+  const ui = {
+    field: (label) => page.getByLabel(label, { exact: true }).last(),
+    fill: (label, text) => ui.field(label).fill(text),
+    choose: (label, value) => ui.field(label).selectOption(value),
+    click: (name) => page.getByRole('button', { name, exact: true }).last().click(),
+    sees: (text) => expect(page.getByText(text).first()).toBeVisible(),
+    async open(place) {
+      await page.evaluate(() => document.querySelector('main')?.replaceChildren());
+      await page.goto(`${cluster.url}/console/#/staging/${place}`);
+      await page.locator('h1').waitFor();
+    },
+    async confirm(name = 'Save') {
+      await page.getByRole('dialog').getByRole('button', { name, exact: true }).click();
+      await ui.sees('Saved as version');
+      await ui.click('Close');
+      await expect(page.locator('[aria-busy]')).toHaveCount(0);
+    },
+    async save() {
+      await ui.click('Review and save');
+      await ui.confirm();
+    },
+    /** Checks accessibility and overflow: dark at 375 px, then light on a desktop. */
+    async inspect(name) {
+      for (const [colorScheme, width] of [['dark', 375], ['light', 1280]]) {
+        await page.emulateMedia({ colorScheme });
+        await page.setViewportSize({ width, height: 860 });
+        if (SHOTS) await page.screenshot({ path: `${SHOTS}/${colorScheme}-${name}.png`, fullPage: true });
+        const { violations } = await new AxeBuilder({ page }).setLegacyMode().analyze();
+        const serious = violations.filter(({ impact }) => ['serious', 'critical'].includes(impact));
+        expect.soft(serious.map(({ id, nodes }) => `${id}: ${nodes[0].html}`), name).toEqual([]);
+        expect.soft(await page.evaluate(() => document.documentElement.scrollWidth), name).toBeLessThanOrEqual(width);
+      }
+    },
+  };
+  return ui;
+}
+
+export const test = base.extend({
+  async cluster({ page }, use) {
+    const cluster = new Cluster();
+    try {
+      await cluster.form();
+      await use(cluster);
+      await page.close();
+    } finally {
+      await cluster.remove();
+    }
+  },
+  async ui({ page, cluster }, use) {
+    const errors = [];
+    page.on('pageerror', (error) => errors.push(error.stack));
+    page.on('console', (line) => line.text().includes('Content Security Policy') && errors.push(line.text()));
+    if (LIVE_ASSETS) {
+      await page.route(/\.(js|css)$/, (route) => {
+        const path = `.${new URL(route.request().url()).pathname}`;
+        return existsSync(path) ? route.fulfill({ path }) : route.continue();
+      });
+    }
+    await use(user(page, cluster));
+    expect(errors).toEqual([]);
+  },
+});

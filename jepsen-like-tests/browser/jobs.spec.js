@@ -1,0 +1,253 @@
+// The everyday jobs. Each result is checked by evaluation.
+
+import { expect } from '@playwright/test';
+import { BOOLEAN, put } from './cluster.js';
+import { test } from './fixtures.js';
+
+test('create flags, target one while it is off, and roll it out', async ({ page, ui, cluster }) => {
+  await page.goto(cluster.url);
+  await ui.fill('Key', 'staging');
+  await ui.save();
+  await ui.open('flags');
+  await ui.sees('Client::builder');
+  await ui.inspect('empty');
+  for (const [type, value] of [['number', 2.5], ['object', { a: 1 }], ['json', [1]], ['boolean', true], ['string', 'c']]) {
+    await ui.open('flags/+');
+    await ui.fill('Key', `my/${type}`);
+    await ui.choose('Type', type);
+    await ui.click('Add variant');
+    await ui.fill('Name', 'third');
+    await ui.fill('Value', type === 'string' ? value : JSON.stringify(value));
+    if (type === 'string') await ui.inspect('create-flag');
+    await ui.save();
+    await ui.choose('Serve', 'third');
+    await ui.save();
+    expect((await cluster.evaluate('u', {}, `my/${type}`)).reason).toBe('DISABLED');
+    await page.getByRole('switch').click();
+    await ui.confirm('Turn on');
+    expect((await cluster.evaluate('u', {}, `my/${type}`)).value).toEqual(value);
+  }
+  await ui.choose('Serve', 'A percentage rollout');
+  const steps = [];
+  for (const shares of [{ control: 80, treatment: 10, third: 10 }, { control: 40, treatment: 30, third: 30 }]) {
+    for (const [name, share] of Object.entries(shares)) await ui.fill(`${name} %`, String(share));
+    await ui.save();
+    steps.push(await Promise.all(Array.from({ length: 200 }, (_, n) => cluster.variant(`u${n}`, {}, 'my/string'))));
+  }
+  const moved = steps[0].filter((variant, n) => variant !== steps[1][n]);
+  expect(new Set(moved)).toEqual(new Set(['control']));
+  expect(Math.abs(moved.length - 80)).toBeLessThan(20);
+});
+
+test('build rules, review them, and undo one change', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('flag', 'payments', BOOLEAN));
+  const ada = () => cluster.variant('ada', { email: 'ada@example.com', os: '22.04' });
+  await ui.open('flags/checkout');
+  await ui.choose('Serve', 'A percentage rollout');
+  await ui.fill('on %', '10');
+  for (const [attribute, op, values] of [['email', 'ends_with', '@example.com'], ['os', 'semver_lt', '24.04']]) {
+    await ui.click('Add rule');
+    await ui.fill('Attribute', attribute);
+    await ui.choose('Operator', op);
+    await ui.fill('Values', values);
+  }
+  const { components } = await (await fetch(`${cluster.url}/openapi.json`)).json();
+  await expect(ui.field('Operator').locator('option')).toHaveCount(components.schemas.Clause.properties.op.enum.length);
+  await page.getByRole('group', { name: 'Rule 2' }).getByLabel('Serve').selectOption('off');
+  await ui.inspect('targeting');
+  await ui.click('Review and save');
+  await ui.sees('10% move');
+  await ui.fill('Subject key', 'ada');
+  await ui.fill('Attributes', 'email=ada@example.com');
+  await ui.click('Test');
+  await expect(page.locator('dialog td')).toHaveText(['ada', 'checkout in staging', 'off', 'on']);
+  await ui.inspect('review');
+  expect(await ada()).toBe('off');
+  await ui.confirm();
+  expect(await ada()).toBe('on');
+  await ui.click('Move up');
+  await ui.save();
+  expect(await ada()).toBe('off');
+  await ui.click('Add individual targets');
+  await ui.fill('Subject keys', 'bob, eve');
+  await ui.save();
+
+  await ui.open('history');
+  await page.locator('summary').nth(1).click();
+  await cluster.write(put('flag', 'other', BOOLEAN));
+  await ui.sees('Show newer changes');
+  await ui.inspect('history');
+  await ui.click('Undo');
+  await ui.confirm();
+  expect(await ada()).toBe('on');
+  expect((await cluster.evaluate('eve')).reason).toBe('TARGET_MATCH');
+
+  await ui.open('flags/checkout/test');
+  await ui.click('Evaluate');
+  await ui.sees('RULE_MATCH');
+  await ui.inspect('test');
+  await ui.open('flags/checkout');
+  await ui.click('Add prerequisite');
+  await ui.choose('Required flag', 'payments');
+  await ui.save();
+  expect((await cluster.evaluate('eve')).reason).toBe('PREREQUISITE_FAILED');
+});
+
+test('fill a segment, and promote it with its flag to a protected environment', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('segments/+');
+  await ui.fill('Key', 'beta');
+  await ui.fill('Subject keys', 'ada\nbob\n');
+  await ui.save();
+  await ui.choose('Action', 'remove');
+  await ui.fill('Subject keys', 'bob');
+  await ui.save();
+  const buffer = Buffer.from('\ufeffName;Login\r\n"A; B";zoë\r\n', 'utf16le');
+  await page.locator('[type=file]').setInputFiles({ name: 'users.csv', mimeType: 'text/csv', buffer });
+  await ui.fill('CSV column', 'login');
+  await ui.save();
+  await ui.inspect('segment');
+  await ui.open('flags/checkout');
+  await ui.click('Add rule');
+  await ui.choose('Operator', 'in_segment');
+  await ui.save();
+  await ui.open('segments/beta/usage');
+  await ui.sees('checkout');
+  await ui.open('segments');
+  await ui.inspect('segments');
+  await ui.open('flags/checkout/compare');
+  await ui.inspect('compare');
+  await ui.click('Promote to production');
+  await ui.click('Save');
+  await expect(page.locator('[name=reason]:invalid')).toBeFocused();
+  await ui.fill('Reason', 'launch ✓');
+  await ui.fill('Your name', 'Zoë');
+  await ui.confirm();
+  expect(await Promise.all(['ada', 'bob', 'zoë'].map((key) => cluster.variant(key, {}, 'checkout', 'production')))).toEqual(['on', 'off', 'on']);
+  expect((await cluster.call('audit?limit=1')).items[0]).toMatchObject({ reason: 'launch ✓', updated_by: 'Zoë' });
+});
+
+test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('segment', 'holdout', { included: ['held'] }));
+  await ui.open('metrics/+');
+  await ui.fill('Key', 'purchase');
+  await ui.save();
+  await ui.open('experiments/+');
+  for (const [label, text] of [['Key', 'one-page'], ['Traffic %', '60'], ['Layer', 'shop']]) await ui.fill(label, text);
+  await ui.choose('Holdout', 'holdout');
+  await ui.inspect('create-experiment');
+  await ui.click('Start experiment');
+  await ui.confirm('Start');
+  await ui.sees('not enough data');
+  for (const [variant, every, expected] of [['off', 10, 'Sample ratio mismatch.'], ['on', 5, /^better$/]]) {
+    for (let day = 1; day <= 6; day += 1) {
+      const events = Array.from({ length: 400 }, (_, n) => {
+        const event = { id: `${variant}-${day}-${n}`, subject_key: `${variant}-${day}-${n}`, at: `2025-03-0${day}T10:00:00Z` };
+        const outcomes = n % every ? [] : [{ ...event, id: `${event.id}-p`, metric: 'purchase' }];
+        return [{ ...event, flag: 'checkout', variant, experiment: 'one-page' }, ...outcomes];
+      });
+      await cluster.call('environments/staging/events', { events: events.flat() });
+    }
+    await ui.click('Refresh');
+    await ui.sees(expected);
+  }
+  await expect(page.getByRole('img', { name: /Interval from|ending at \+100.0%/ })).toHaveCount(2);
+  await ui.inspect('experiment');
+  await ui.open('flags/checkout');
+  await ui.sees('for 60% of layer shop, except holdout holdout');
+  await ui.open('experiments');
+  await ui.inspect('experiments');
+  await ui.open('experiments/one-page');
+  await ui.click('Ship');
+  await ui.confirm('Ship');
+  expect(await cluster.evaluate('ada')).toMatchObject({ variant: 'on', reason: 'STATIC' });
+});
+
+test('follow a change to clients, and archive a flag that none uses', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('flag', 'search', BOOLEAN));
+  const stream = await fetch(`${cluster.url}/v1/environments/staging/stream?client=shop-1`);
+  await ui.open('flags');
+  await ui.inspect('flags');
+  await ui.field('checkout in staging').click();
+  await ui.click('Turn off');
+  await ui.sees('0 of 1 client up to date');
+  await ui.click('Close');
+  await ui.open('clients');
+  await ui.sees('has reached 0 of 1 client');
+  await cluster.call('environments/staging/receipts', { client: 'shop-1', version: (await cluster.evaluate('u')).snapshot_version });
+  await ui.sees('has reached 1 of 1 client');
+  await ui.inspect('clients');
+  await ui.open('flags/checkout/delivery');
+  await ui.inspect('delivery');
+  await cluster.call('environments/staging/usage', { flags: ['search'] });
+  await ui.open('flags');
+  await ui.choose('Status', 'unused');
+  await ui.sees('a client that does not report usage');
+  await expect(page.locator('tbody tr')).toHaveText([/checkout.*unknown/]);
+  await ui.click('Archive');
+  await ui.confirm();
+  expect((await cluster.evaluate('u')).detail).toBe('ARCHIVED');
+  await stream.body.cancel();
+});
+
+test('manage applications and tokens', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('applications/+');
+  await ui.fill('Key', 'web');
+  await ui.fill('Tags', 'shop');
+  await ui.save();
+  expect((await cluster.call('environments/staging/snapshot?app=web')).states).toHaveLength(1);
+  for (const place of ['applications', 'environments', 'environments/production', 'metrics', 'cluster', 'tokens']) {
+    await ui.open(place);
+    await ui.inspect(place.replace('/', '-'));
+  }
+  const secrets = {};
+  for (const role of ['admin', 'writer', 'browser']) {
+    await ui.choose('Role', role);
+    await ui.click('Create token');
+    secrets[role] = await page.locator('dialog pre').innerText();
+    await ui.confirm('Create');
+  }
+  const as = (role, ...request) => cluster.call(...request, { authorization: `Bearer ${secrets[role]}` });
+  const evaluate = () => as('browser', 'environments/staging/evaluate/checkout', { subject_key: 'u' });
+  expect((await evaluate()).variant).toBe('off');
+  await page.getByRole('row', { name: /browser/ }).getByRole('button').click();
+  await ui.confirm();
+  await expect(evaluate()).rejects.toThrow('revoked');
+  await ui.open('flags');
+  await ui.click('Sign out');
+  await ui.inspect('sign-in');
+  for (const [role, expected] of [['browser', 'invalid token'], ['writer', 'One-page checkout']]) {
+    await ui.fill('Token', secrets[role]);
+    await ui.click('Sign in');
+    await ui.sees(expected);
+  }
+  await as('admin', 'changes', [{ op: 'delete', kind: 'token', key: secrets.writer.split('_')[2] }]);
+  await ui.sees('invalid token');
+  await expect(page.getByText('One-page checkout')).toHaveCount(0);
+});
+
+test('roll out and turn off with the keyboard alone', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('flags');
+  const press = async (target, ...keys) => {
+    for (let n = 0; n < 60 && !await target.evaluate((one) => one === document.activeElement); n += 1) await page.keyboard.press('Tab');
+    await expect(target).toBeFocused();
+    for (const key of keys) await page.keyboard.press(key);
+  };
+  await press(page.getByRole('link', { name: 'checkout' }), 'Enter');
+  await press(ui.field('Serve'), 'End');
+  await press(ui.field('on %'), '9', '9', 'Enter');
+  await press(ui.field('Reason'), 'Enter');
+  await press(page.getByRole('button', { name: 'Close' }), 'Enter');
+  expect(await cluster.evaluate('ada')).toMatchObject({ variant: 'on', reason: 'SPLIT' });
+  await expect(page.locator('[aria-busy]')).toHaveCount(0);
+  await press(page.getByRole('switch'), 'Space');
+  await press(ui.field('Reason'), 'Enter');
+  await press(page.getByRole('button', { name: 'Close' }), 'Escape');
+  await expect(page.getByRole('switch', { checked: false })).toBeFocused();
+  expect(await cluster.variant('ada')).toBe('off');
+});

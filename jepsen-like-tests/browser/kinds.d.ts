@@ -1,0 +1,2 @@
+/** The node generates this module. */
+export const collections: Record<string, string>;

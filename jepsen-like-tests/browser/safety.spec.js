@@ -1,0 +1,103 @@
+// What the console must never lose, repeat or execute.
+
+import { readFileSync, readdirSync } from 'node:fs';
+import { expect } from '@playwright/test';
+import { BOOLEAN, put } from './cluster.js';
+import { test } from './fixtures.js';
+
+test('a draft survives a conflict, navigation and a lost quorum, and keeps a kill switch', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('flags/checkout');
+  await ui.choose('Serve', 'A percentage rollout');
+  await ui.fill('on %', '0.025');
+  await ui.click('Review and save');
+  await ui.sees('0.025% move');
+  await cluster.write(put('policy', 'checkout', { enabled: false, default: { variant: 'on' } }));
+  await ui.click('Save');
+  await ui.sees('saved a conflicting change');
+  await ui.click('Cancel');
+  await ui.open('segments');
+  await cluster.kill(1, 2);
+  await ui.open('flags/checkout');
+  await ui.click('Review and save');
+  await expect(page.locator('.problem')).toBeVisible();
+  await expect(page.locator('.state')).toContainText('stale');
+  await expect(ui.field('on %')).toHaveValue('0.025');
+  await cluster.start(1, 2);
+  await ui.click('Review and save');
+  await ui.click('Review overwriting their change');
+  await ui.confirm();
+  const weights = [{ variant: 'on', weight: 1 }, { variant: 'off', weight: 3999 }];
+  expect((await cluster.call('environments/staging/policies/checkout')).value).toEqual({ enabled: false, default: { rollout: { weights } } });
+  await expect(page.locator('.banner')).toBeEmpty();
+});
+
+test('a write whose response a proxy loses is applied once', async ({ page, ui, cluster }) => {
+  const { version } = await cluster.furnish();
+  const responses = [{ status: 403, body: 'Forbidden' }, { status: 502, body: 'Bad Gateway' }, { status: 503, json: { type: '/problems/no-quorum' } }];
+  await page.route(/\/changes$/, async (route) => {
+    if (responses[0].status === 502) await route.fetch();
+    await route.fulfill(responses.shift());
+  }, { times: 3 });
+  await ui.open('flags/checkout');
+  await ui.choose('Serve', 'on');
+  await ui.click('Review and save');
+  await ui.click('Save');
+  await ui.sees('A proxy responded with status 403');
+  await ui.confirm();
+  expect(responses).toEqual([]);
+  expect((await cluster.call(`audit?since_version=${version}`)).items).toHaveLength(1);
+});
+
+test('10,000 flags arrive live, page, and stay text', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('flags');
+  const [keys, description] = [Array.from({ length: 9999 }, (_, n) => `flag-${n}`), '<img src=x onerror="alert(1)">'];
+  await cluster.write(...keys.map((key) => put('flag', key, { ...BOOLEAN, description })));
+  await cluster.write(...keys.map((key) => put('policy', key, { enabled: true, default: { variant: 'on' } })));
+  await ui.sees('10000 flags');
+  await ui.sees(description);
+  for (let round = 0; round < 3; round += 1) {
+    await page.reload();
+    const shownAt = await page.waitForFunction(() => document.querySelector('td') && performance.now());
+    console.log(`10,000 flags: table after ${Math.round(await shownAt.jsonValue())} ms`);
+  }
+  await ui.click('Next');
+  await ui.sees('51–100 of 10000');
+  await ui.fill('Search', 'flag-9998');
+  await expect(page.locator('tbody tr')).toHaveCount(1);
+  await ui.open('history');
+  await ui.click('Older changes');
+  await expect(page.locator('summary')).toHaveText([/and 9998 more/, /and 9998 more/]);
+});
+
+test('opening and saving any policy of the decision catalogue changes nothing', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('flags');
+  const files = readdirSync(process.env.CATALOGUE).filter((name) => name.endsWith('.json'));
+  expect(files).toContain('format-2.json');
+  for (const file of files) {
+    const outcomes = await page.evaluate(async (text) => {
+      const [{ parse }, { evaluate: post }] = await Promise.all([import('./json.js'), import('./api.js')]);
+      const { flags, segments } = parse(text);
+      const writes = [['flag', flags, 'config'], ['policy', flags, 'policy', 'staging'], ['segment', segments, 'policy', 'staging']].flatMap(
+        ([kind, all, part, environment]) => Object.keys(all).map((key) => ({ op: 'put', kind, environment, key, value: all[key][part] })),
+      );
+      await post('v1/changes', writes);
+      const find = async (selector) => {
+        while (!document.querySelector(selector)) await new Promise((done) => { setTimeout(done, 2); });
+        return document.querySelector(selector);
+      };
+      const found = new Set();
+      for (const { kind, key } of writes.filter((one) => one.environment)) {
+        document.querySelector('main').replaceChildren();
+        location.hash = `#/staging/${kind === 'policy' ? 'flags' : 'segments'}/${encodeURIComponent(key)}/rules/${Math.random()}`;
+        (await find('.savebar .primary')).click();
+        found.add((await find('.problem, dialog, :invalid, [aria-label=JSON]')).textContent);
+      }
+      await post('v1/changes', writes.map((one) => ({ ...one, op: 'delete', value: null })));
+      return [...found];
+    }, readFileSync(`${process.env.CATALOGUE}/${file}`, 'utf8'));
+    expect(outcomes, file).toEqual(['Nothing would change.']);
+  }
+});

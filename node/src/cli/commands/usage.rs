@@ -1,0 +1,163 @@
+//! Stale flags and connected clients.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use pennon_client::api::{ClientList, FlagUsage, UsageList};
+use serde_json::json;
+
+use super::objects::lists::{moment, print_rows};
+use crate::cli::failure::Failure;
+use crate::cli::input::values::EnvArgs;
+use crate::cli::output::terminal::{Cell, Paint, or_dash, shown};
+use crate::cli::remote::connection::Asking;
+use crate::cli::remote::{pages::read_list, place::encoded};
+
+#[derive(Args, Debug)]
+#[group(multiple = false)]
+pub(crate) struct StaleArgs {
+    /// Only flags without a reported evaluation in this period, such as 30d; in any environment, unless --env is given
+    #[arg(long, value_name = "PERIOD", value_parser = humantime::parse_duration)]
+    unused: Option<Duration>,
+    /// Only flags that have served one variant to everyone for this period
+    #[arg(long, value_name = "PERIOD", value_parser = humantime::parse_duration)]
+    single_variant: Option<Duration>,
+}
+
+impl StaleArgs {
+    pub(crate) fn period(&self) -> Option<Duration> {
+        self.unused.or(self.single_variant)
+    }
+
+    pub(crate) async fn run(
+        &self,
+        asking: &Asking,
+        environment: Option<String>,
+    ) -> Result<(), Failure> {
+        let environments = match environment {
+            Some(key) => vec![key],
+            None => read_list(asking, "/v1/environments")
+                .await?
+                .items
+                .into_iter()
+                .map(|one| one.key)
+                .collect(),
+        };
+        let (mut flags, mut unknown_because) = (BTreeMap::<_, FlagUsage>::new(), Vec::new());
+        for key in environments {
+            let found: UsageList = asking
+                .get(&format!(
+                    "/v1/environments/{}/usage?period={}ms",
+                    encoded(&key),
+                    self.period().unwrap_or_default().as_millis()
+                ))
+                .await?;
+            unknown_because.extend(
+                found
+                    .unknown_because
+                    .iter()
+                    .map(|why| format!("{key}: {why}")),
+            );
+            for one in found.items {
+                let all = flags.entry(one.key.clone()).or_insert_with(|| one.clone());
+                if all.status != "used" && matches!(one.status.as_str(), "used" | "unknown") {
+                    all.status = one.status;
+                }
+                all.last_used_at = all.last_used_at.take().max(one.last_used_at);
+                if all.single_variant != one.single_variant {
+                    all.single_variant = None;
+                }
+            }
+        }
+        let items: Vec<_> = flags
+            .into_values()
+            .filter(|one| match self.unused {
+                Some(_) => matches!(one.status.as_str(), "unused" | "unknown"),
+                None => one.single_variant.is_some(),
+            })
+            .collect();
+        if !asking.terminal.is_table() {
+            return asking
+                .terminal
+                .value(&json!({"items": items, "unknown_because": unknown_because}));
+        }
+        let rows = items.into_iter().map(|one| {
+            vec![
+                one.key.into(),
+                one.status.into(),
+                or_dash(one.last_used_at.as_deref().map(moment)).into(),
+                or_dash(one.single_variant).into(),
+            ]
+        });
+        print_rows(
+            asking,
+            &["FLAG", "USAGE", "LAST USED", "SINGLE VARIANT"],
+            rows,
+        )?;
+        for why in unknown_because {
+            asking.terminal.note(shown(&format!("unknown in {why}")));
+        }
+        Ok(())
+    }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ClientsCommand {
+    #[command(flatten)]
+    scope: EnvArgs,
+    /// Keep running, and print the list again whenever a lag or a connection changes
+    #[arg(long)]
+    watch: bool,
+}
+
+impl ClientsCommand {
+    pub(crate) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+        let mut last = None;
+        loop {
+            let found: ClientList = asking
+                .get(&format!(
+                    "/v1/environments/{}/clients",
+                    encoded(&self.scope.env)
+                ))
+                .await?;
+            if last.as_ref() != Some(&found) {
+                print_clients(asking, last.insert(found))?;
+            }
+            if !self.watch {
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+fn print_clients(asking: &Asking, list: &ClientList) -> Result<(), Failure> {
+    if !asking.terminal.is_table() {
+        return asking.terminal.value(&json!(list));
+    }
+    let behind = list.items.iter().filter(|one| one.lag > 0).count();
+    asking.terminal.line(format!(
+        "{} of {} clients have version {}",
+        list.total.saturating_sub(behind),
+        list.total,
+        list.changed_at
+    ))?;
+    let rows = list.items.iter().map(|one| {
+        vec![
+            one.id.as_str().into(),
+            one.node.as_str().into(),
+            one.state.as_str().into(),
+            one.version.to_string().into(),
+            Cell::painted(
+                one.lag.to_string(),
+                if one.lag == 0 {
+                    Paint::Good
+                } else {
+                    Paint::Warn
+                },
+            ),
+        ]
+    });
+    print_rows(asking, &["CLIENT", "NODE", "STATE", "VERSION", "LAG"], rows)
+}

@@ -1,0 +1,63 @@
+// @ts-check
+// The form for a flag definition.
+
+import { parse } from '../json.js';
+import { button, checkbox, field, input, option, select, tagsField } from '../ui/controls.js';
+import { editor } from '../ui/draft.js';
+import { card, hint, row } from '../ui/layout.js';
+import { removeButton } from './rules.js';
+/** @import { Json, Page } from '../store.js' */
+
+/** The variants with which each type starts. @type {Record<string, Json>} */
+const STARTS = {
+  boolean: { on: true, off: false },
+  string: { control: 'a', treatment: 'b' },
+  number: { control: 0, treatment: 1 },
+  object: { control: {}, treatment: {} },
+  json: { control: [], treatment: [] },
+};
+
+/** @param {string} type */
+const start = (type) => ({ type, variants: { ...STARTS[type] }, off_variant: type === 'boolean' ? 'off' : 'control' });
+
+/** @param {Json} flag @param {() => void} redraw */
+function variantFields(flag, redraw) {
+  const entries = Object.entries(flag.variants);
+  const store = () => { flag.variants = Object.fromEntries(entries); };
+  const restructure = () => {
+    store();
+    redraw();
+  };
+  const isTaken = (/** @type {string} */ name) => entries.some(([other]) => other === name);
+  return [entries.map((entry, at) => row(
+    input('Name', entry[0], (name) => {
+      if (name !== entry[0] && isTaken(name)) throw new Error('Another variant has this name');
+      if (flag.off_variant === entry[0]) flag.off_variant = name;
+      entry[0] = name;
+      store();
+    }, { required: true }),
+    input('Value', flag.type === 'string' ? entry[1] : JSON.stringify(entry[1]), (text) => {
+      entry[1] = flag.type === 'string' ? text : parse(text);
+      store();
+    }, { rows: 1 }),
+    checkbox('Serve when off', flag.off_variant === entry[0], () => { [flag.off_variant] = entry; }, { type: 'radio', name: 'off' }),
+    removeButton('Remove variant', entries, at, restructure),
+  )), button('Add variant', () => {
+    let number = entries.length + 1;
+    while (isTaken(`variant-${number}`)) number += 1;
+    entries.push([`variant-${number}`, Object.values(STARTS[flag.type])[0]]);
+    restructure();
+  })];
+}
+
+/** @type {(page: Page, key: string) => Promise<HTMLElement>} */
+export const definition = (page, key) => editor(page, { kind: 'flag', key }, start('boolean'), (flag, redraw) => [
+  card(
+    'Flag definition', hint('Shared by all environments.'),
+    row(field('Description', flag, 'description'), tagsField(flag)), option('Record exposures outside experiments', flag, 'track'),
+  ),
+  card('Variants', key === '+' && row(select('Type', flag.type, Object.keys(STARTS), (type) => {
+    Object.assign(flag, start(type));
+    redraw();
+  })), variantFields(flag, redraw)),
+]);

@@ -1,0 +1,104 @@
+// @ts-check
+// The rule list of a policy or segment. Edited values are sent as text, which the node reads.
+
+import { h } from '../dom.js';
+import { button, field, iconButton, input, option, select } from '../ui/controls.js';
+import { card, hint, row } from '../ui/layout.js';
+import { OPERATORS } from '../words.js';
+/** @import { Json } from '../store.js' */
+
+const NAMES = Object.entries({ ...OPERATORS, exists: 'exists', in_segment: 'is in segment' });
+const TEXT = ['in', 'contains', 'starts_with', 'ends_with', 'matches'];
+const COMPARING = Object.keys(OPERATORS);
+
+/** Each option with its label and operators. @type {[string, string, string[]][]} */
+const OPTIONS = [
+  ['ignore_case', 'Ignore case', TEXT],
+  ['inclusive', 'Include the exact time', ['before', 'after']],
+  ['lenient', 'Accept loose formats', COMPARING],
+  ['if_missing', 'Match if missing', COMPARING],
+  ['whole_items', 'Whole list items', ['contains']],
+];
+
+/** The text that gives these values. An unquoted number stands for the number and its digits. @param {Json} clause */
+function valuesText({ op, values = [] }) {
+  if (!Array.isArray(values)) return values;
+  const typed = new Set(values.filter((one) => typeof one !== 'string').map((one) => JSON.stringify(one)));
+  const needsQuotes = (/** @type {string} */ text) => /^$|^["\s]|\s$|[\r\n]/.test(text)
+    || (op !== 'matches' && text.includes(',')) || (op === 'in' && /^(-?[\d.]+|true|false)$/.test(text));
+  const words = values.filter((one) => !typed.has(one)).map((one) => (typeof one === 'string' && !needsQuotes(one) ? one : JSON.stringify(one)));
+  return words.join(op === 'matches' ? '\n' : ', ');
+}
+
+/** @param {Json} clause @param {string} op */
+function setOperator(clause, op) {
+  clause.values = op === 'exists' || [op, clause.op].includes('in_segment') ? [] : valuesText(clause).replaceAll(/"([\d.]+)"/g, '$1');
+  clause.op = op;
+  if (op === 'in_segment') delete clause.attribute;
+  if (/^(semver|before|after)/.test(op)) clause.lenient = true;
+  for (const [name, , operators] of OPTIONS) if (!operators.includes(op)) delete clause[name];
+}
+
+/** @type {(clause: Json, segments: string[], redraw: () => void, remove: HTMLElement) => HTMLElement} */
+const clauseFields = (clause, segments, redraw, remove) => {
+  const { op } = clause;
+  const options = OPTIONS.filter(([, , operators]) => operators.includes(op));
+  const placeholder = { before: '2030-01-31', after: '2030-01-31', in_cidr: '10.0.0.0/8', matches: 'One per line' }[String(op)];
+  const isChoice = op === 'in_segment' && Array.isArray(clause.values) && clause.values.length <= 1;
+  const values = isChoice
+    ? select('Segment', clause.values[0] ?? '', segments, (key) => { clause.values = [key]; })
+    : input('Values', valuesText(clause), (text) => { clause.values = text; }, { rows: 1, placeholder: placeholder ?? 'Separate with commas' });
+  return h('div', { class: 'clause' }, row(
+    op !== 'in_segment' && field('Attribute', clause, 'attribute', { required: true, placeholder: 'email, subject_key or $now' }),
+    option('Not', clause, 'negate'),
+    select('Operator', op, NAMES, (next) => {
+      setOperator(clause, next);
+      if (next === 'in_segment') clause.values = segments.length > 0 ? [segments[0]] : '';
+      redraw();
+    }),
+    op !== 'exists' && values, remove,
+  ), options.length > 0 && h(
+    'details', { open: options.some(([name]) => clause[name]) },
+    h('summary', null, 'Options'), row(options.map(([name, label]) => option(label, clause, name))),
+  ));
+};
+
+/** @type {(label: string, list: unknown[], at: number, redraw: () => void) => HTMLElement} */
+export const removeButton = (label, list, at, redraw) => iconButton('×', label, () => {
+  list.splice(at, 1);
+  redraw();
+});
+
+/** @type {(label: string, object: Json, name: string, item: Json, redraw: () => void) => HTMLElement} */
+export const addButton = (label, object, name, item, redraw) => button(label, () => {
+  (object[name] ??= []).push(item);
+  redraw();
+});
+
+/**
+ * `outcome` draws what a rule does, and `template` is that part of a new rule.
+ * @type {(value: Json, segments: string[], redraw: () => void, outcome: (rule: Json) => unknown, template: Json) => HTMLElement}
+ */
+export const rulesCard = (value, segments, redraw, outcome, template) => {
+  /** @type {Json[]} */
+  const rules = value.rules ?? [];
+  /** @type {(at: number, step: number) => void} */
+  const move = (at, step) => {
+    rules.splice(at + step, 0, ...rules.splice(at, 1));
+    redraw();
+  };
+  return card('Rules', hint('The first rule whose conditions all match applies.'), rules.map((rule, at) => h(
+    'div', { class: 'rule', role: 'group', 'aria-label': `Rule ${at + 1}` },
+    h(
+      'div', { class: 'heading' }, h('h3', null, `Rule ${at + 1}`),
+      at > 0 && iconButton('↑', 'Move up', () => move(at, -1)),
+      at < rules.length - 1 && iconButton('↓', 'Move down', () => move(at, 1)),
+      removeButton('Remove rule', rules, at, redraw),
+    ),
+    rule.when?.length > 0
+      ? [...rule.when].map((clause, n) => clauseFields(clause, segments, redraw, removeButton('Remove condition', rule.when, n, redraw)))
+      : hint('No conditions.'),
+    addButton('Add condition', rule, 'when', { op: 'in', values: '' }, redraw),
+    outcome(rule),
+  )), addButton('Add rule', value, 'rules', { when: [{ op: 'in', values: '' }], ...template }, redraw));
+};

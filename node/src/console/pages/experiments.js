@@ -1,0 +1,128 @@
+// @ts-check
+// Starting experiments, their results, and shipping a variant.
+
+import { path, read } from '../api.js';
+import { problem } from '../change.js';
+import { fill, h } from '../dom.js';
+import { sorted, withPlainNumbers } from '../store.js';
+import { KEY, button, choices, field, form, numberField, select, submit } from '../ui/controls.js';
+import { badge, card, createLink, heading, hint, linkTo, notice, objectTable, refill, row, table } from '../ui/layout.js';
+import { intervalPlot, signed, timePlot } from '../ui/plots.js';
+import { act } from '../ui/review.js';
+import { served } from '../words.js';
+/** @import { Json, Page } from '../store.js' */
+
+/** @param {Json} value */
+const stateOf = ({ shipped, phases = [] }) => {
+  if (shipped) return `shipped ${shipped}`;
+  return phases.length > 0 && !phases.at(-1).ended_ms ? 'running' : 'ended';
+};
+
+/** @param {Page} page */
+export const experimentsPage = async (page) => [
+  heading('Experiments', createLink(page, 'experiment')), hint('Compare the variants of a flag by their metrics.'),
+  objectTable(page, await page.store.list('experiment', page.env), ['Experiment', 'State', 'Flag', 'Metrics'], ({ key, value }) => [
+    [linkTo(page, 'experiments', key), hint(value.description)], badge(stateOf(value)), linkTo(page, 'flags', value.flag), value.metrics.join(', '),
+  ]),
+];
+
+/** @param {Page} page */
+async function creation(page) {
+  const [flags, metrics, segments] = await Promise.all([page.store.list('flag'), page.store.list('metric'), page.store.list('segment', page.env)]);
+  if (flags.size === 0 || metrics.size === 0) {
+    return [hint('An experiment needs a flag and a metric.'), createLink(page, flags.size === 0 ? 'flag' : 'metric')];
+  }
+  /** @type {Json} */
+  const values = { primary: sorted(metrics)[0].key, metrics: [] };
+  const arms = h('div');
+  const choose = (/** @type {string} */ flag) => {
+    const { variants, off_variant: control } = flags.get(flag)?.value ?? {};
+    const weights = Object.keys(variants).map((variant) => ({ variant, weight: 1 }));
+    Object.assign(values, { flag, control, weights });
+    return fill(arms, row(
+      select('Control', control, Object.keys(variants), (name) => { values.control = name; }),
+      weights.map((one) => numberField(`Weight of ${one.variant}`, one, 'weight', { min: 0, step: 1, required: true })),
+    ));
+  };
+  const start = async () => {
+    const { key, primary, weights, ...body } = values;
+    body.metrics = [...new Set([primary, ...body.metrics])];
+    if ([...weights].some((one) => one.weight !== 1)) body.weights = [...weights].filter((one) => one.weight > 0);
+    const about = `Of the subjects that no earlier rule of ${body.flag} matches, ${body.traffic ?? 100}% get ${served({ rollout: { weights } })}.`;
+    const where = `${path('environments', page.env, 'experiments', key)}:start`;
+    if (await act(page, page.env, where, { title: `Start ${key}?`, about, label: 'Start', body })) location.hash = page.link('experiments', key);
+  };
+  const keys = sorted(flags).map(({ key }) => key);
+  return form(
+    start, row(field('Key', values, 'key', KEY), field('Hypothesis', values, 'description')),
+    card('Variants', row(select('Flag', keys[0], keys, choose)), choose(keys[0])),
+    card(
+      'Metrics', row(select('Primary metric', values.primary, [...metrics.keys()], (key) => { values.primary = key; })),
+      choices('Also measure', [...metrics.keys()], values.metrics),
+    ),
+    card('Audience', row(
+      numberField('Traffic %', values, 'traffic', { min: 0, max: 100, placeholder: 100 }), field('Layer', values, 'layer', { placeholder: 'Optional' }),
+      select('Holdout', '', [['', 'None'], ...segments.keys()], (key) => { values.holdout = key || undefined; }),
+    )),
+    submit('Start experiment'),
+  );
+}
+
+/** @param {Record<string, Json[]>} results */
+function plots({ comparisons, daily }) {
+  const limit = Math.max(0.001, ...comparisons.flatMap((one) => one.relative?.sequential_ci.map(Math.abs) ?? []));
+  const rows = comparisons.map(({ metric, variant, outcome, detail, relative: lift }) => {
+    const tone = { better: 'yes', worse: 'no' }[String(outcome)] ?? '';
+    const figures = lift && [h('b', null, signed(lift.estimate)), hint(lift.sequential_ci.map(signed).join(' to '))];
+    return [metric, variant, figures, lift && intervalPlot(lift, limit, tone), [badge(outcome.replaceAll('_', ' '), tone), hint(detail)]];
+  });
+  const timelines = comparisons.map(({ metric, variant }, at) => {
+    const days = daily.map((day) => ({ date: day.date, lift: day.comparisons[at]?.relative })).filter((day) => day.lift);
+    return days.length > 0 && card(`${metric}: ${variant} over time`, timePlot(days));
+  });
+  return [
+    table(['Metric', 'Variant', 'Lift', '95% interval', 'Result'], rows),
+    hint('Thin bar and figures: sequential, valid whenever you look. Thick bar: valid for one planned look.'),
+    h('div', { class: 'columns' }, timelines),
+  ];
+}
+
+/** @param {Page} page @param {string} where @param {Json} results */
+function decision(page, where, { state, verdict, control, variants, flag }) {
+  const body = { variant: verdict.winner ?? control };
+  return ['running', 'stopped'].includes(state) && row(
+    select('Variant to ship', body.variant, [...variants].map((one) => one.variant), (name) => { body.variant = name; }),
+    button('Ship', () => act(page, page.env, `${where}:ship`, {
+      title: `Ship ${body.variant}?`, about: `The experiment ends, and ${flag} serves ${body.variant} to its audience.`, label: 'Ship', body,
+    }), { class: 'primary' }),
+    state === 'running' && button('Stop', () => act(page, page.env, `${where}:stop`, {
+      title: 'Stop the experiment?', about: `Its rule is removed from ${flag}. The results are kept.`, label: 'Stop',
+    })),
+  );
+}
+
+/** @param {Page} page @param {string} key */
+export async function experimentPage(page, key) {
+  if (key === '+') return [heading('Create experiment'), await creation(page)];
+  const [where, element] = [path('environments', page.env, 'experiments', key), h('div')];
+  const experiments = await page.store.list('experiment', page.env);
+  let shown = experiments.get(key);
+  const draw = (/** @type {Json} */ results) => [
+    hint(badge(results.state), `Phase ${results.phase} on `, linkTo(page, 'flags', results.flag), '. ', results.description),
+    results.srm.mismatch && notice(h('b', null, 'Sample ratio mismatch. '), 'The subject counts do not fit the split, so do not trust these results.'),
+    [...results.warnings].map((text) => notice(text)),
+    card('Verdict', h('p', null, results.verdict.text), decision(page, where, results)),
+    table(['Variant', 'Subjects', ...[...results.variants[0].metrics].map((one) => `Mean of ${one.metric}`)], [...results.variants].map((arm) => [
+      [arm.variant, ' ', arm.variant === results.control && badge('control')], arm.subjects.toLocaleString(),
+      ...[...arm.metrics].map((one) => one.mean?.toPrecision(4) ?? '–'),
+    ])),
+    plots(results),
+  ];
+  const load = async () => {
+    shown = experiments.get(key);
+    refill(element, await read(`${where}/results`).then((found) => draw(withPlainNumbers(found)), problem));
+  };
+  await load();
+  page.onChange(() => shown !== experiments.get(key) && load());
+  return [heading(key, button('Refresh', load)), element];
+}

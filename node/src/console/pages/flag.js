@@ -1,0 +1,77 @@
+// @ts-check
+// One flag, in tabs.
+
+import { ask, path } from '../api.js';
+import { definition } from '../builder/definition.js';
+import { targeting } from '../builder/policy.js';
+import { counted, fill, h } from '../dom.js';
+import { receipts } from '../receipts.js';
+import { button, option, select } from '../ui/controls.js';
+import { badge, card, heading, hint, live, notice, row, snippet, tabs } from '../ui/layout.js';
+import { reviewButton } from '../ui/review.js';
+import { tester } from '../ui/subject.js';
+import { archiveButton, flagSwitch } from '../ui/switch.js';
+import { steps } from '../ui/steps.js';
+import { changeList } from './history.js';
+/** @import { Json, Page } from '../store.js' */
+
+/** @param {Page} page @param {string} key */
+async function comparison(page, key) {
+  const environments = [...new Set([page.env, ...page.environments.keys()])];
+  const lists = await Promise.all(environments.map((env) => page.store.list('policy', env)));
+  /** @type {Json} */
+  const edit = { flag: key, from: page.env };
+  const column = (/** @type {string} */ to, /** @type {number} */ at) => {
+    const [here, there] = [0, at].map((n) => steps(lists[n].get(key)?.value));
+    return card(
+      to, h('ul', null, there.map((line) => h('li', null, here.includes(line) ? line : h('mark', null, line)))),
+      at > 0 && lists[0].has(key) && reviewButton(page, `Promote to ${to}`, () => ({ promote: { ...edit, to } })),
+    );
+  };
+  const segments = [['', 'Overwrite unless other flags use them'], ['keep', 'Keep'], ['overwrite', 'Overwrite']];
+  return [
+    hint(`Differences from ${page.env} are highlighted. Promotion copies its targeting and the segments that it needs.`),
+    live(page, () => h('div', { class: 'columns' }, environments.map(column))),
+    card('Promotion options', row(
+      select('Segments that differ', '', segments, (word) => { edit.segments = word || undefined; }),
+      option('Leave the flag on or off as it is', edit, 'keep_state'),
+    )),
+  ];
+}
+
+/** @param {Page} page @param {string} key */
+async function delivery(page, key) {
+  const element = h('div');
+  const load = () => ask(path('environments', page.env, 'status', key)).then((status) => fill(
+    element, receipts(status), [...status.exposures ?? []].map((one) => hint(`${one.variant}: ${counted(one.count, 'exposure')}`)),
+  ), (why) => fill(element, hint(why.message)));
+  await load();
+  page.onChange(load);
+  return [card('Latest change', element, button('Refresh', load)), snippet(page, key)];
+}
+
+/** @param {Page} page @param {string} key @param {string} [tab] */
+export async function flagPage(page, key, tab) {
+  if (key === '+') return [heading('Create flag'), await definition(page, key)];
+  const [flags, policies] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
+  const flag = flags.get(key);
+  if (!flag) return [heading(key), hint('This flag does not exist.')];
+  const header = live(page, () => {
+    const now = flags.get(key) ?? flag;
+    const { description, type, archived, off_variant: off } = now.value;
+    const policy = policies.get(key)?.value;
+    const idle = archived ? 'This flag is archived.' : `This flag is off in ${page.env}. Targeting applies once you turn it on.`;
+    return [
+      heading(key, flagSwitch(page, page.env, now, policies), archiveButton(page, now)), hint(badge(type), description),
+      (archived || !policy?.enabled) && notice(`${idle} All subjects get ${policy && !archived ? `the variant "${off}"` : 'the default in the code'}.`),
+    ];
+  });
+  return [header, await tabs(page, ['flags', key], {
+    Targeting: () => targeting(page, flag),
+    Variants: () => definition(page, key),
+    Test: () => tester(page, key),
+    Compare: () => comparison(page, key),
+    Delivery: () => delivery(page, key),
+    History: () => changeList(page, { key }, (line) => line.kind === 'flag' || (line.kind === 'policy' && line.environment === page.env)),
+  }, tab)];
+}

@@ -1,0 +1,54 @@
+// @ts-check
+// The kinds that need only a list and a form.
+
+import { moment } from '../dom.js';
+import { field, numberField, option, select, tagsField } from '../ui/controls.js';
+import { deleteButton, editor } from '../ui/draft.js';
+import { badge, card, createLink, heading, hint, linkTo, objectTable, row } from '../ui/layout.js';
+/** @import { Json, Page } from '../store.js' */
+
+/** @type {Record<string, {about: string, initial: Json, cell: (value: Json) => unknown, fields: (value: Json) => unknown}>} */
+const KINDS = {
+  environment: {
+    about: 'Each environment has its own targeting and segments. A protected one asks for a reason with every change.',
+    initial: {},
+    cell: (value) => [value.name, ' ', value.protected && badge('protected', 'warn')],
+    fields: (value) => [
+      field('Name', value, 'name'), numberField('Staleness bound (ms)', value, 'staleness_bound_ms', { placeholder: 10_000 }),
+      option('Protected', value, 'protected'),
+    ],
+  },
+  application: {
+    about: 'An application receives only the flags with its tags.',
+    initial: { tags: [] },
+    cell: (value) => [...value.tags].map((tag) => badge(tag)),
+    fields: tagsField,
+  },
+  metric: {
+    about: 'Outcomes that applications report, and that experiments compare.',
+    initial: { kind: 'conversion' },
+    cell: (value) => `${value.kind}, should ${value.direction ?? 'increase'}`,
+    fields: (value) => [
+      select('Kind', value.kind, ['conversion', 'count', 'sum'], (kind) => { value.kind = kind; }),
+      select('Goal', value.direction ?? 'increase', ['increase', 'decrease'], (direction) => { value.direction = direction; }),
+      numberField('Window (seconds)', value, 'window_seconds'), numberField('Cap per subject', value, 'cap'),
+    ],
+  },
+};
+
+/** @type {(kind: string) => (page: Page, key?: string) => Promise<unknown>} */
+export const objectPage = (kind) => async (page, key) => {
+  const { about, initial, cell, fields } = KINDS[kind];
+  if (key) {
+    return [
+      heading(key === '+' ? `Create ${kind}` : key, await deleteButton(page, { kind, key })), hint(about),
+      await editor(page, { kind, key }, initial, (value) => card('Settings', row(fields(value)), field('Description', value, 'description'))),
+    ];
+  }
+  return [
+    heading(`${kind[0].toUpperCase()}${kind.slice(1)}s`, createLink(page, kind)), hint(about),
+    objectTable(page, await page.store.list(kind), ['Key', 'Settings', 'Updated'], (item) => [
+      [linkTo(page, `${kind}s`, item.key), hint(item.value.description)], cell(item.value), moment(item.updated_at),
+    ]),
+  ];
+};

@@ -1,0 +1,66 @@
+// @ts-check
+// Access tokens. The secret is generated here, and the cluster stores only its hash.
+
+import * as api from '../api.js';
+import { change } from '../change.js';
+import { h, moment } from '../dom.js';
+import { field, form, select, submit } from '../ui/controls.js';
+import { card, heading, hint, notice, objectTable, row } from '../ui/layout.js';
+import { reviewButton } from '../ui/review.js';
+/** @import { Json, Page } from '../store.js' */
+
+const ROLES = [['admin', 'Admin: everything'], ['writer', 'Writer: edit flags'], ['server', 'Server: stream rules'], ['browser', 'Browser: values only']];
+
+/** @param {Uint8Array} bytes */
+const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+
+/** @param {Json} values */
+async function create({ kind, environment, description }) {
+  if (!crypto.subtle) throw new Error('Creating a token needs HTTPS or localhost. Use pennon token create instead.');
+  const [id, random] = [6, 32].map((length) => hex(crypto.getRandomValues(new Uint8Array(length))));
+  const secret = `pn_${kind}_${id}_${random}`;
+  const sha256 = hex(new Uint8Array(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(secret))));
+  const text = JSON.stringify({ kind, sha256, description, environments: kind === 'admin' ? undefined : [environment] });
+  // The first token is needed from the moment it exists, even to retry its own creation.
+  const isFirst = !api.token.get();
+  if (isFirst) api.token.set(secret);
+  const copy = () => [hint('Copy the token now. It cannot be shown again.'), h('pre', null, secret)];
+  const written = await change({
+    title: `Create this ${kind} token?`,
+    about: [isFirst && notice('Creating the first token turns on authentication for all clients.'), copy()],
+    after: copy(),
+    label: 'Create',
+    request: { method: 'PUT', where: api.path('tokens', id), text, at: 0 },
+    environments: [],
+  });
+  if (isFirst && !written) api.token.set(null);
+}
+
+/** @param {Page} page */
+export async function tokensPage(page) {
+  const values = { kind: api.token.get() ? 'server' : 'admin', environment: page.env };
+  const columns = ['Token', 'Role', 'Environments', 'Updated', 'Action'];
+  return [heading('Tokens'), card('New token', form(() => create(values).then(page.refresh), row(
+    select('Role', values.kind, ROLES, (kind) => { values.kind = kind; }),
+    select('Scope (except admins)', page.env, [...page.environments.keys(), ['*', 'All environments']], (env) => { values.environment = env; }),
+    field('Description', values, 'description'), submit('Create token'),
+  ))), objectTable(page, await page.store.list('token'), columns, ({ key, value, updated_at: at }) => [
+    [key, hint(value.description)], value.kind, value.environments?.join(', ') ?? 'All', moment(at),
+    reviewButton(page, 'Revoke', () => ({ draft: { object: { kind: 'token', key }, base: value } })),
+  ])];
+}
+
+/** @param {string | null} error @param {() => unknown} proceed */
+export function signInPage(error, proceed) {
+  const typed = { token: '' };
+  return h('div', { class: 'alone' }, heading('Sign in'), hint('Enter an admin or writer token. It is kept until you close this tab.'), form(
+    () => {
+      api.token.set(typed.token.trim());
+      return proceed();
+    },
+    // Password managers need a user name.
+    h('input', { autocomplete: 'username', value: 'Pennon', hidden: true }),
+    field('Token', typed, 'token', { type: 'password', required: true, autocomplete: 'current-password', pattern: '\\s*[!-~]+\\s*' }),
+    submit('Sign in'), error && notice(error),
+  ));
+}

@@ -1,0 +1,94 @@
+// @ts-check
+// Labelled form controls.
+
+import { problem } from '../change.js';
+import { fill, h } from '../dom.js';
+/** @import { Json } from '../store.js' */
+
+/** Attributes of an input for a key. */
+export const KEY = { required: true, maxlength: 256, pattern: '[A-Za-z0-9._:\\/\\-]+', title: 'Letters, digits and . _ : / -' };
+
+/** @type {(text: string, onclick: () => unknown, more?: Json) => HTMLButtonElement} */
+export const button = (text, onclick, more) => h('button', { type: 'button', 'aria-label': text, onclick: () => onclick(), ...more }, text);
+
+/** @type {(symbol: string, label: string, onclick: () => unknown) => HTMLButtonElement} */
+export const iconButton = (symbol, label, onclick) => button(symbol, onclick, { class: 'icon', 'aria-label': label, title: label });
+
+/**
+ * A text input, or a text area with `rows`. If `set` throws, its message blocks the form.
+ * @type {(label: string, value: unknown, set: (text: string) => unknown, more?: Json) => HTMLElement}
+ */
+export const input = (label, value, set, more = {}) => {
+  const control = h(more.rows ? 'textarea' : 'input', { 'aria-label': label, autocomplete: 'off', ...more, value });
+  control.addEventListener('input', () => {
+    try {
+      set(control.value);
+      control.setCustomValidity('');
+    } catch (why) {
+      control.setCustomValidity(why.message);
+    }
+  });
+  return h('label', null, label, control);
+};
+
+/** An input for an optional text field. @type {(label: string, object: Json, name: string, more?: Json) => HTMLElement} */
+export const field = (label, object, name, more) => input(label, object[name], (text) => { object[name] = text || undefined; }, more);
+
+/** @type {(label: string, object: Json, name: string, more?: Json) => HTMLElement} */
+export const numberField = (label, object, name, more) => input(label, JSON.stringify(object[name]), (text) => {
+  object[name] = text === '' ? undefined : Number(text);
+}, { type: 'number', step: 'any', ...more });
+
+/** @param {Json} object */
+export const tagsField = (object) => input('Tags', object.tags?.join(', '), (text) => {
+  object.tags = text.split(',').map((tag) => tag.trim()).filter(Boolean);
+}, { placeholder: 'checkout, mobile' });
+
+/**
+ * Options are values, or pairs of a value and its text. A current value that is not among them is kept.
+ * @type {(label: string, value: string, options: (string | string[])[], set: (value: string) => unknown) => HTMLElement}
+ */
+export const select = (label, value, options, set) => {
+  const pairs = options.map((one) => (Array.isArray(one) ? one : [one, one]));
+  if (!pairs.some(([key]) => key === value)) pairs.unshift([value, value]);
+  const control = h('select', { 'aria-label': label }, pairs.map(([key, text]) => h('option', { value: key, selected: key === value }, text)));
+  control.addEventListener('change', () => set(control.value));
+  return h('label', null, label, control);
+};
+
+/** @type {(label: string, checked: unknown, set: (checked: boolean) => unknown, more?: Json) => HTMLElement} */
+export const checkbox = (label, checked, set, more) => {
+  const control = h('input', { type: 'checkbox', 'aria-label': label, checked: Boolean(checked), ...more });
+  control.addEventListener('change', () => set(control.checked));
+  return h('label', { class: 'check' }, control, label);
+};
+
+/** A checkbox for a field that defaults to false. @type {(label: string, object: Json, name: string) => HTMLElement} */
+export const option = (label, object, name) => checkbox(label, object[name], (on) => { object[name] = on || undefined; });
+
+/** Checkboxes for the items of a list. @type {(legend: string, names: string[], chosen: string[]) => HTMLElement} */
+export const choices = (legend, names, chosen) => h('fieldset', { class: 'row' }, h('legend', null, legend), names.map(
+  (name) => checkbox(name, chosen.includes(name), (on) => (on ? chosen.push(name) : chosen.splice(chosen.indexOf(name), 1))),
+));
+
+/** A form that shows the errors of its action. @type {(action: () => unknown, ...children: unknown[]) => HTMLFormElement} */
+export const form = (action, ...children) => {
+  const error = h('div');
+  const onsubmit = async (/** @type {Event} */ event) => {
+    event.preventDefault();
+    if (element.ariaBusy) return;
+    element.ariaBusy = 'true';
+    fill(error);
+    try {
+      await action();
+    } catch (why) {
+      fill(error, problem(why)).scrollIntoView({ block: 'nearest' });
+    }
+    element.ariaBusy = null;
+  };
+  const element = h('form', { onsubmit }, children, error);
+  return element;
+};
+
+/** @param {string} text */
+export const submit = (text) => h('button', { class: 'primary', 'aria-label': text }, text);

@@ -1,0 +1,114 @@
+// @ts-check
+// The parts that pages are made of.
+
+import { path } from '../api.js';
+import { fill, h } from '../dom.js';
+import { sorted } from '../store.js';
+import { button, input } from './controls.js';
+/** @import { Item, Page } from '../store.js' */
+
+const PAGE_SIZE = 50;
+
+/** @param {...unknown} children */
+export const row = (...children) => h('div', { class: 'row' }, children);
+
+/** @type {(title: string, ...children: unknown[]) => HTMLElement} */
+export const card = (title, ...children) => h('section', { class: 'card' }, h('h2', null, title), children);
+
+/** @type {(title: string, ...actions: unknown[]) => HTMLElement} */
+export const heading = (title, ...actions) => h('div', { class: 'heading' }, h('h1', { tabindex: -1 }, title), actions);
+
+/** @param {...unknown} text */
+export const hint = (...text) => h('p', { class: 'about' }, text);
+
+/** @param {...unknown} text */
+export const notice = (...text) => h('p', { class: 'notice' }, text);
+
+/** @type {(text: string, tone?: string) => HTMLElement} */
+export const badge = (text, tone = '') => h('span', { class: `tag ${tone}` }, text);
+
+/** @type {(page: Page, collection: string, key: string) => HTMLElement} */
+export const linkTo = (page, collection, key) => h('a', { href: page.link(collection, key) }, key);
+
+/** No key can be `+`, so it names the page that creates one. @type {(page: Page, kind: string) => HTMLElement} */
+export const createLink = (page, kind) => h('a', { class: 'button primary', href: page.link(`${kind}s`, '+') }, `Create ${kind}`);
+
+/** Replaces the content of an element, and keeps the focus. @type {(element: HTMLElement, content: unknown) => HTMLElement} */
+export const refill = (element, content) => {
+  const active = document.activeElement;
+  const name = (/** @type {Element} */ one) => one.getAttribute('aria-label') ?? one.textContent;
+  const alike = () => (active ? [...element.querySelectorAll(active.tagName)].filter((one) => name(one) === name(active)) : []);
+  const at = alike().findIndex((one) => one === active);
+  fill(element, content);
+  if (at >= 0) {
+    element.tabIndex = -1;
+    /** @type {HTMLElement} */ (alike()[at] ?? element).focus({ preventScroll: true });
+  }
+  return element;
+};
+
+/** An element that is drawn again when anything changes. @type {(page: Page, draw: () => unknown) => HTMLElement} */
+export const live = (page, draw) => {
+  const element = h('div', null, draw());
+  page.onChange(() => refill(element, draw()));
+  return element;
+};
+
+/** @type {(columns: string[], rows: unknown[][]) => HTMLElement} */
+export const table = (columns, rows) => h('div', { class: 'table', tabindex: 0 }, h(
+  'table', null,
+  h('thead', null, h('tr', null, columns.map((text) => h('th', { scope: 'col' }, text)))),
+  h('tbody', null, rows.map((cells) => h('tr', null, cells.map((cell, at) => h('td', { 'data-label': columns[at] }, cell))))),
+));
+
+/**
+ * A table that shows one page of its items. `position` outlives the element.
+ * @type {<T>(columns: string[], items: T[], cells: (item: T) => unknown[], position?: {at: number}) => HTMLElement}
+ */
+export const pagedTable = (columns, items, cells, position = { at: 0 }) => {
+  const element = h('div');
+  const last = Math.max(0, Math.ceil(items.length / PAGE_SIZE) - 1);
+  /** @type {(step: number) => HTMLElement} */
+  const turn = (step) => {
+    position.at = Math.min(last, position.at + step);
+    const first = position.at * PAGE_SIZE;
+    const shown = items.slice(first, first + PAGE_SIZE);
+    return refill(element, [table(columns, shown.map(cells)), last > 0 && row(
+      button('Previous', () => turn(-1), { disabled: position.at === 0 }),
+      button('Next', () => turn(1), { disabled: position.at === last }),
+      hint(`${first + 1}–${first + shown.length} of ${items.length}`),
+    )]);
+  };
+  return turn(0);
+};
+
+/** A searchable list of objects. @type {(page: Page, map: Map<string, Item>, columns: string[], cells: (item: Item) => unknown[]) => unknown} */
+export const objectTable = (page, map, columns, cells) => {
+  const state = { at: 0, text: '' };
+  const draw = () => {
+    const found = sorted(map).filter(({ key }) => key.toLowerCase().includes(state.text));
+    return found.length > 0 ? pagedTable(columns, found, cells, state) : h('p', { class: 'nothing' }, map.size > 0 ? 'No matches.' : 'None yet.');
+  };
+  const list = live(page, draw);
+  return [map.size > PAGE_SIZE && row(input('Search', '', (text) => {
+    state.text = text.toLowerCase();
+    refill(list, draw());
+  }, { type: 'search' })), list];
+};
+
+/** @type {(page: Page, base: string[], views: Record<string, () => unknown>, wanted?: string) => Promise<unknown>} */
+export const tabs = async (page, base, views, wanted) => {
+  const names = Object.keys(views);
+  const current = names.find((name) => name.toLowerCase() === wanted) ?? names[0];
+  const links = names.map((name) => h('a', { href: page.link(...base, name.toLowerCase()), 'aria-current': name === current && 'page' }, name));
+  return [h('nav', { class: 'tabs', 'aria-label': 'Tabs' }, links), await views[current]()];
+};
+
+/** How to evaluate a flag from code. @type {(page: Page, key?: string) => HTMLElement} */
+export const snippet = (page, key = 'my-flag') => {
+  const url = new URL('..', document.baseURI).href;
+  return card('Connect an application', hint('Rust, with local evaluation:'), h('pre', null, `let flags = Client::builder(["${url.slice(0, -1)}"])
+    .environment("${page.env}").connect().await?;
+let result = flags.evaluate("${key}", &Subject::new("user-42"));`),
+  hint('Other languages: give an OpenFeature OFREP provider this base URL.'), h('pre', null, `${url}${path('environments', page.env)}/`));
+};

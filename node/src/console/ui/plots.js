@@ -1,0 +1,61 @@
+// @ts-check
+// Small SVG plots. Horizontal positions are percentages, so text keeps its size at any width.
+
+/** @import { Json } from '../store.js' */
+
+/** @type {(tag: string, attributes: Json, ...children: (Node | string)[]) => SVGElement} */
+const svg = (tag, attributes, ...children) => {
+  const element = document.createElementNS('http://www.w3.org/2000/svg', tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  element.append(...children);
+  return element;
+};
+
+/** @param {number} ratio */
+export const signed = (ratio) => `${ratio > 0 ? '+' : ''}${(ratio * 100).toFixed(1)}%`;
+
+/** @param {number[]} shares Percentages. */
+export function splitBar(shares) {
+  let end = 0;
+  return svg('svg', { class: 'split', 'aria-hidden': true }, ...shares.map((share, at) => {
+    end += share;
+    return svg('rect', { class: `series-${at % 6}`, x: `${end - share}%`, width: `${Math.max(0, share)}%`, height: '100%' });
+  }));
+}
+
+/** An estimate with both intervals, on a scale from -limit to limit. @type {(lift: Json, limit: number, tone: string) => SVGElement} */
+export const intervalPlot = (lift, limit, tone) => {
+  const x = (/** @type {number} */ ratio) => `${50 + (47 * ratio) / limit}%`;
+  /** @type {(interval: number[], width: number) => SVGElement} */
+  const bar = ([low, high], width) => svg('line', { x1: x(low), x2: x(high), y1: 14, y2: 14, 'stroke-width': width, opacity: 0.5 });
+  return svg(
+    'svg', { class: `interval ${tone}`, role: 'img', 'aria-label': `Interval from ${lift.sequential_ci.map(signed).join(' to ')}` },
+    svg('line', { class: 'axis', x1: '50%', x2: '50%', y1: 0, y2: 28 }), bar(lift.sequential_ci, 3), bar(lift.ci, 10),
+    svg('circle', { cx: x(lift.estimate), cy: 14, r: 4 }),
+  );
+};
+
+/** The cumulative lift and its sequential interval by day. @param {{date: string, lift: Json}[]} days At least one. */
+export function timePlot(days) {
+  const [first, last] = [days[0], days[days.length - 1]];
+  // Early intervals are very wide and would flatten the rest.
+  const limit = Math.max(0.001, ...last.lift.sequential_ci.map(Math.abs)) * 2;
+  const y = (/** @type {number} */ ratio) => 80 - 70 * Math.max(-1, Math.min(1, ratio / limit));
+  const span = Date.parse(last.date) - Date.parse(first.date) || 1;
+  const x = (/** @type {string} */ date) => `${20 + (77 * (Date.parse(date) - Date.parse(first.date))) / span}%`;
+  const axes = [-limit, 0, limit].flatMap((ratio) => [
+    svg('line', { class: 'axis', x1: '18%', x2: '100%', y1: y(ratio), y2: y(ratio) }), svg('text', { x: 0, y: y(ratio) + 4 }, signed(ratio)),
+  ]);
+  const marks = days.flatMap(({ date, lift }, at) => {
+    const [[low, high], before] = [lift.sequential_ci, days[Math.max(0, at - 1)]];
+    return [
+      svg('line', { x1: x(date), x2: x(date), y1: y(low), y2: y(high), 'stroke-width': 7, opacity: 0.25 }),
+      svg('line', { x1: x(before.date), y1: y(before.lift.estimate), x2: x(date), y2: y(lift.estimate), 'stroke-width': 2 }),
+      svg('circle', { cx: x(date), cy: y(lift.estimate), r: 3 }, svg('title', {}, `${date}: ${signed(lift.estimate)}`)),
+    ];
+  });
+  return svg(
+    'svg', { class: 'timeline series-0', role: 'img', 'aria-label': `Lift over time, ending at ${signed(last.lift.estimate)}` }, ...axes, ...marks,
+    svg('text', { x: '18%', y: 172 }, first.date), svg('text', { x: '100%', y: 172, 'text-anchor': 'end' }, last.date),
+  );
+}

@@ -1,0 +1,77 @@
+// @ts-check
+// The review before saving, from the node's dry run.
+
+import * as api from '../api.js';
+import { change } from '../change.js';
+import { counted, fill, h } from '../dom.js';
+import { form } from './controls.js';
+import { notice, row, table } from './layout.js';
+import { subjectFields, testSubject } from './subject.js';
+import { withPlainNumbers } from '../store.js';
+/** @import { Json, Name, Page } from '../store.js' */
+
+/** @param {Json} edit */
+const dryRun = (edit) => api.evaluate('v1/changes:preview', edit);
+
+/** @param {{object: Name, lines: string[]}} diff */
+const diffView = ({ object, lines }) => [
+  h('h3', null, `${object.kind} ${object.key}`, object.environment && ` in ${object.environment}`),
+  h('div', { class: 'diff' }, lines.map((line) => h({ '+': 'ins', '-': 'del' }[line[0]] ?? 'span', null, line))),
+];
+
+/** @param {Json} effect */
+const effectView = ({ flag, environment, moved_percent: moved, audiences }) => h(
+  'li', null, `${flag} in ${environment}: about ${Math.round(moved)}% of subjects without attributes get another result.`,
+  audiences.map((/** @type {Json} */ one) => h('div', null, h('b', null, `${one.moved_percent}% move`), ` within ${one.audience}.`)),
+);
+
+/** @param {Json} edit */
+function beforeAndAfter(edit) {
+  const results = h('div', { role: 'status' });
+  /** @type {unknown[][]} */
+  const rows = [];
+  return form(async () => {
+    const { effects } = await dryRun({ ...edit, subjects: [testSubject()] });
+    for (const { flag, environment, subjects: [one] } of effects) {
+      rows.push([one.subject_key, `${flag} in ${environment}`, one.before ?? 'default in code', one.after ?? 'default in code']);
+    }
+    fill(results, table(['Subject', 'Flag', 'Before', 'After'], rows));
+  }, row(subjectFields(), h('button', null, 'Test')), results);
+}
+
+/**
+ * Previews an edit and saves it once the user agrees. Throws if the node refuses the preview.
+ * @type {(page: Page, title: string, edit: Json) => Promise<boolean>}
+ */
+export const review = async (page, title, edit) => {
+  const { changes, diffs, warnings, effects, effects_total: total, protected: guarded } = await dryRun(edit);
+  if (changes.length === 0) throw new api.Problem('unchanged', 'Nothing would change.');
+  const scopes = changes.flatMap((/** @type {Name} */ one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
+  const written = await change({
+    title,
+    about: [
+      diffs.map(diffView),
+      warnings.map((/** @type {Json} */ one) => notice(one.pointer && `${one.pointer}: `, one.message)),
+      total > 0 && [h('h3', null, `Effect on ${counted(total, 'flag')}`), h('ul', null, withPlainNumbers(effects).map(effectView)), beforeAndAfter(edit)],
+    ],
+    label: 'Save',
+    guarded,
+    request: { method: 'POST', where: api.path('changes'), text: JSON.stringify(changes) },
+    environments: total > 0 ? [...new Set(scopes)] : [],
+  });
+  await page.refresh();
+  return Boolean(written);
+};
+
+/** A button that reviews an edit. @type {(page: Page, title: string, edit: () => Json, next?: string) => HTMLElement} */
+export const reviewButton = (page, title, edit, next) => form(async () => {
+  if (await review(page, title, edit()) && next) location.hash = next;
+}, h('button', null, title));
+
+/** Confirms and posts an action in an environment. @type {(page: Page, env: string, where: string, plan: Json) => Promise<boolean>} */
+export const act = async (page, env, where, { body, ...plan }) => {
+  const guarded = page.environments.get(env)?.value.protected ? [env] : [];
+  const written = await change({ ...plan, guarded, environments: [env], request: { method: 'POST', where, text: JSON.stringify(body) } });
+  await page.refresh();
+  return Boolean(written);
+};

@@ -1,0 +1,44 @@
+// @ts-check
+// The test subject, which is remembered across pages.
+
+import { evaluate, path } from '../api.js';
+import { fill, h } from '../dom.js';
+import { parse, short } from '../json.js';
+import { tree } from '../trace.js';
+import { field, form, submit } from './controls.js';
+import { badge, card, notice, row } from './layout.js';
+/** @import { Page } from '../store.js' */
+
+const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?$/;
+
+/** `country=DE orders=3 name="Anna B"`: true, false and numbers are taken as such, all else as text. @param {string} text */
+function attributes(text) {
+  const pairs = [...text.matchAll(/([^\s=]+)=("(?:[^"\\]|\\.)*"|\S*)/g)];
+  const left = text.replace(/([^\s=]+)=("(?:[^"\\]|\\.)*"|\S*)/g, '').trim();
+  if (left) throw new Error(`${left}: an attribute is written NAME=VALUE`);
+  return Object.fromEntries(pairs.map(([, name, value]) => {
+    const isJson = NUMBER.test(value) || value === 'true' || value === 'false' || /^".*"$/s.test(value);
+    return [name, isJson ? parse(value) : value];
+  }));
+}
+
+const typed = { key: '', attributes: '' };
+
+export const subjectFields = () => [
+  field('Subject key', typed, 'key', { placeholder: 'user-42' }),
+  field('Attributes', typed, 'attributes', { placeholder: 'email=ada@example.com seats=3' }),
+];
+
+export const testSubject = () => ({ subject_key: typed.key ?? '', attributes: attributes(typed.attributes ?? '') });
+
+/** Explains the saved policy. @param {Page} page @param {string} key */
+export function tester(page, key) {
+  const result = h('div', { role: 'status' });
+  return card('Test targeting', form(async () => {
+    const found = await evaluate(path('environments', page.env, 'explain', key), testSubject());
+    const notes = [...(typed.attributes ?? '').matchAll(/([^\s=]+)=(\d+\.\d*0)(?!\S)/g)]
+      .map(([, name, text]) => notice(`${name} was read as the number ${Number(text)}. For text, write ${name}="${text}".`));
+    const variant = found.variant === null ? 'the default in the code' : `${found.variant} (${short(found.value)})`;
+    fill(result, h('p', null, 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), notes, tree(found));
+  }, row(subjectFields(), submit('Evaluate')), result));
+}

@@ -1,0 +1,117 @@
+//! Three-way merges of objects: by field, and within lists by item.
+
+use foldhash::HashSet;
+use serde_json::Value;
+
+use super::list;
+
+/// Longer ordered lists are not merged, because the cost is more than linear.
+const ITEMS_MAX: usize = 1_000;
+
+/// Applies the change from `base` to `edited` onto `current`. Null is an absent object. `None` on a conflict.
+pub(crate) fn merge(base: &Value, edited: &Value, current: &Value) -> Option<Value> {
+    one_sided(base, edited, current).or_else(|| {
+        let mut merged = current.as_object()?.clone();
+        for name in base.as_object()?.keys().chain(
+            edited
+                .as_object()?
+                .keys()
+                .filter(|name| base.get(name).is_none()),
+        ) {
+            let [base, edited, current] = [base, edited, current].map(|one| &one[name]);
+            match one_sided(base, edited, current).or_else(|| merge_lists(base, edited, current))? {
+                Value::Null => merged.shift_remove(name),
+                value => merged.insert(name.clone(), value),
+            };
+        }
+        Some(merged.into())
+    })
+}
+
+fn one_sided(base: &Value, edited: &Value, current: &Value) -> Option<Value> {
+    if base == current || edited == current {
+        Some(edited.clone())
+    } else {
+        (base == edited).then(|| current.clone())
+    }
+}
+
+fn merge_lists(base: &Value, edited: &Value, current: &Value) -> Option<Value> {
+    let all = Some([base, edited, current])
+        .filter(|all| all.iter().all(|one| one.is_array() || one.is_null()))?
+        .map(list);
+    let ([base, edited, current], [in_base, in_edited, in_current]) =
+        (all, all.map(HashSet::from_iter));
+    let mut merged: Vec<_> = current
+        .iter()
+        .filter(|item| in_edited.contains(item) || !in_base.contains(item))
+        .collect();
+    let is_new = |item: &&Value| !in_base.contains(item) && !in_current.contains(item);
+    if base.iter().chain(edited).all(Value::is_string) {
+        return Some(
+            merged
+                .into_iter()
+                .chain(edited.iter().filter(is_new))
+                .cloned()
+                .collect(),
+        );
+    }
+    let is_reordered = base
+        .iter()
+        .filter(|item| in_edited.contains(item))
+        .ne(edited.iter().filter(|item| in_base.contains(item)));
+    let both_changed = base
+        .iter()
+        .any(|item| !in_edited.contains(item) && !in_current.contains(item));
+    if is_reordered || both_changed || edited.len() > ITEMS_MAX {
+        return None;
+    }
+    for (at, item) in edited.iter().enumerate().filter(|(_, item)| is_new(item)) {
+        // A new item follows its predecessor; a changed one keeps its place.
+        let place = match at {
+            0 => 0,
+            _ => merged.iter().position(|one| **one == edited[at - 1])? + 1,
+        };
+        let replaces = base
+            .get(at)
+            .filter(|old| base.len() == edited.len() && !in_edited.contains(old));
+        let kept_before = |old: &Value| {
+            current
+                .iter()
+                .rev()
+                .skip_while(|one| *one != old)
+                .find_map(|one| merged.iter().position(|kept| *kept == one))
+                .map_or(0, |last| last + 1)
+        };
+        merged.insert(
+            replaces.map_or(place, |old| kept_before(old).max(place)),
+            item,
+        );
+    }
+    Some(merged.into_iter().cloned().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn separate_changes_merge_and_overlapping_ones_conflict() {
+        for case in [
+            json!([[1], [1, 2], [3, 1], [3, 1, 2]]),
+            json!([[1, 2], [1], [1, 2, 3], [1, 3]]),
+            json!([[1], [2], [3, 1], [3, 2]]),
+            json!([[1], [2], [3], null]),
+            json!([[1, 2], [2, 1], [1, 2, 3], null]),
+            json!([["a", "b"], ["c"], ["b", "d"], ["d", "c"]]),
+            json!([1, 2, 3, null]),
+        ] {
+            let side = |at: usize| json!({"enabled": at < 2, "field": case[at]});
+            assert_eq!(
+                super::merge(&side(0), &side(1), &side(2)),
+                (!case[3].is_null()).then(|| side(3)),
+                "{case}"
+            );
+        }
+    }
+}

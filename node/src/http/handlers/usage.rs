@@ -1,0 +1,171 @@
+//! Which flags are in use, and by which clients. A flag is called unused only if nothing can have hidden its use.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use http::StatusCode;
+use pennon_client::api;
+use pennon_evaluator::{EnvironmentKey, StateKey, Version};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::machine::Machine;
+
+use super::{objects::time, preview::invalid, receipts::LOOK_TIME};
+use crate::editing::{single_variant, stored};
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::{Call, LIMIT_MAX};
+use crate::http::framework::json;
+use crate::http::framework::problem::Problem;
+use crate::http::framework::read::{self, Consistency};
+
+const PERIOD_DEFAULT: Duration = Duration::from_hours(30 * 24);
+pub(crate) const PERIOD_MAX: Duration = Duration::from_hours(3_650 * 24);
+
+pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
+    let report: api::UsageReport =
+        serde_json::from_value(json::parse(&call.body)?).map_err(invalid)?;
+    let read = read::environment(&call, Consistency::Stale, None).await?;
+    call.core()?
+        .usage
+        .note(&read.key, report.flags.iter().map(String::as_str));
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}
+
+pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
+    let (core, period) = (
+        call.core()?,
+        call.duration("period", PERIOD_DEFAULT, PERIOD_MAX)?,
+    );
+    let read = read::environment(&call, Consistency::Linearizable, None).await?;
+    let from = core
+        .sharing
+        .time_ms()
+        .saturating_sub(period.as_millis() as u64);
+    let (used, missing) = core.usage.gather(&read.key).await;
+    let mut unknown_because: Vec<_> = missing
+        .iter()
+        .map(|name| format!("node {name} is unreachable or records no usage"))
+        .collect();
+    unknown_because.extend(
+        used.since_ms
+            .filter(|since| *since > from)
+            .map(|since| format!("usage is recorded only since {}", time(since))),
+    );
+    if used.unreported_ms >= from {
+        unknown_because.push(format!(
+            "a client that does not report usage, or evaluates in bulk, was active at {}",
+            time(used.unreported_ms)
+        ));
+    }
+    let text = core.compute(move || {
+        let items = items(
+            &read.view,
+            &read.key,
+            used.flags,
+            from,
+            unknown_because.is_empty(),
+        );
+        json::text(&build!(api::UsageList {
+            items,
+            unknown_because
+        }))
+    });
+    Ok(Answer::json(
+        read.decided,
+        text.await.map_err(|why| Problem::internal(&why))?,
+    ))
+}
+
+fn items(
+    view: &Machine,
+    environment: &EnvironmentKey,
+    mut used: BTreeMap<String, u64>,
+    from: u64,
+    is_certain: bool,
+) -> Vec<api::FlagUsage> {
+    // A prerequisite is in use whenever a flag that needs it is.
+    let mut pending = Vec::from_iter(used.clone());
+    while let Some((flag, at)) = pending.pop() {
+        let state = flag
+            .parse()
+            .ok()
+            .and_then(|flag| view.compiled(environment)?.state(&StateKey::flag(&flag)));
+        for needed in state
+            .iter()
+            .flat_map(|state| state.uses.iter())
+            .filter_map(StateKey::as_flag)
+        {
+            if used.get(needed.as_str()) < Some(&at) {
+                used.insert(needed.to_string(), at);
+                pending.push((needed.to_string(), at));
+            }
+        }
+    }
+    let items = view
+        .objects(ObjectKind::Flag, None, None)
+        .filter_map(|(id, object)| {
+            let flag = Some(stored(view, id)).filter(|flag| flag["archived"] != true)?;
+            let (policy, last) = (
+                ObjectId::policy(environment.clone(), id.key()),
+                used.get(id.key()).copied(),
+            );
+            let status = if last >= Some(from) {
+                "used"
+            } else if !is_certain {
+                "unknown"
+            } else if object.updated_ms > from {
+                "new"
+            } else {
+                "unused"
+            };
+            let settled = view
+                .object(&policy)
+                .filter(|found| found.updated_ms.max(object.updated_ms) <= from);
+            let single_variant =
+                settled.and_then(|_| single_variant(&flag, &stored(view, &policy)).map(Into::into));
+            Some(build!(api::FlagUsage {
+                key: id.key().into(),
+                status: status.into(),
+                last_used_at: last.map(time),
+                single_variant
+            }))
+        });
+    items.collect()
+}
+
+pub(crate) async fn clients(call: Call) -> Result<Answer, Problem> {
+    let (core, read) = (
+        call.core()?,
+        read::environment(&call, Consistency::Stale, None).await?,
+    );
+    let (scope, changed_at) = (
+        std::slice::from_ref(&read.key),
+        read.view
+            .compiled(&read.key)
+            .map_or(Version::ZERO, |here| here.changed_at()),
+    );
+    // The first call asks for current receipts. The second names every client, since all lag behind that version.
+    core.delivery(scope, changed_at, LOOK_TIME).await;
+    let mut all = core
+        .delivery(scope, Version::MAX, Duration::ZERO)
+        .await
+        .laggards;
+    all.sort_by_key(|one| one.version.min(changed_at));
+    let (total, changed_at) = (all.len(), changed_at.get());
+    let items = all.into_iter().take(LIMIT_MAX).map(|one| {
+        build!(api::ClientStatus {
+            id: one.id,
+            node: one.node,
+            state: one.lag.as_str().into(),
+            version: one.version.get(),
+            lag: changed_at.saturating_sub(one.version.get())
+        })
+    });
+    Ok(Answer::json(
+        read.decided,
+        json::text(&build!(api::ClientList {
+            items: items.collect(),
+            total,
+            changed_at
+        })),
+    ))
+}

@@ -1,0 +1,189 @@
+//! Everyday edits, checked by evaluation.
+
+use pennon_client::{Client, Subject};
+use serde_json::{Value, json};
+
+use crate::support::{Single, eventually};
+
+fn node() -> Single {
+    let node = crate::import::node();
+    for line in [
+        "env create a",
+        r#"env put b --value {"protected":true}"#,
+        "flag create f",
+        "flag create g",
+    ] {
+        node.run(line).exits(0);
+    }
+    node
+}
+
+fn variant(node: &Single, options: &str) -> Value {
+    node.run(&format!("eval f -o json {options}")).json()["variant"].take()
+}
+
+fn rule(node: &Single, options: &str, when: &str) -> Value {
+    node.run_with(&format!("rule add {options} -o json --when"), &[when])
+        .exits(0)
+        .json()["version"]
+        .take()
+}
+
+#[test]
+fn a_flag_is_targeted_before_it_is_enabled_and_one_change_is_undone() {
+    let node = node();
+    let served = || {
+        variant(
+            &node,
+            "-e a --subject u -a email=u@example.com --attr-str os=24.10",
+        )
+    };
+    rule(&node, "f -e a --serve on", "email ends_with @example.com");
+    assert_eq!(served(), "off");
+    node.run("flag enable f -e a").exits(0);
+    assert_eq!(served(), "on");
+    assert_eq!(variant(&node, "-e a --subject u"), "off");
+    let bad = rule(
+        &node,
+        "f -e a --serve off --id new-os",
+        "os semver_gte 24.04",
+    );
+    node.run("rule move f new-os --to 1 -e a").exits(0);
+    assert_eq!(served(), "off");
+    node.run("flag rollout f -e a on=10")
+        .exits(0)
+        .prints("10% move within the default rule");
+    node.run(&format!("undo {bad}")).exits(0);
+    assert_eq!(served(), "on");
+    node.run("flag rollout f -e a on=90 --dry-run")
+        .exits(0)
+        .prints("80% move");
+    node.run("rule list f -e a").prints("10% on / 90% off");
+    for (line, expected) in [
+        ("target f u --serve off", "off"),
+        ("target f u --remove", "on"),
+        ("require f g", "off"),
+        ("require f g --remove", "on"),
+    ] {
+        node.run(&format!("flag {line} -e a")).exits(0);
+        assert_eq!(served(), expected, "{line}");
+    }
+    node.run("flag rollout f -e a onn=10")
+        .complains("unknown variant");
+    node.run("rule remove f 2 -e a").exits(3);
+    node.run_with("rule add f -e a --serve on --when", &["a in 1 and b in 2"])
+        .exits(2);
+    node.run("flag archive f").exits(0);
+    assert_eq!(served(), Value::Null);
+}
+
+#[test]
+fn promotion_brings_segments_but_spares_those_of_other_flags() {
+    let node = node();
+    node.run("segment add s -e a u").exits(0);
+    rule(&node, "f -e a --serve on", "in_segment s");
+    node.run("flag enable f -e a").exits(0);
+    node.run("flag promote f --from a --to b")
+        .exits(2)
+        .prints("+ Included (1): u");
+    node.run("flag promote f --from a --to b --yes").exits(0);
+    assert_eq!(variant(&node, "-e b --subject u"), "on");
+    rule(&node, "g -e b --serve on", "not in_segment s");
+    node.run("segment usage s -e b").prints("flag  g");
+    node.run("segment remove s -e a u").exits(0);
+    node.run("flag promote f --from a --to b --yes")
+        .complains("--segments");
+    assert_eq!(variant(&node, "-e b --subject u"), "on");
+    node.run("flag promote f --from a --to b --yes --segments overwrite")
+        .exits(0);
+    assert_eq!(variant(&node, "-e b --subject u"), "off");
+}
+
+#[test]
+fn a_preview_shows_nothing_of_an_environment_that_the_token_does_not_cover() {
+    let node = node();
+    let version = rule(&node, "f -e a --serve on", "email = secret");
+    let admin = node.run("token create --kind admin").exits(0).out;
+    let writer = node
+        .run(&format!(
+            "token create --kind writer --env b --token {admin}"
+        ))
+        .exits(0)
+        .out;
+    for line in [
+        "flag promote f --from a --to b",
+        "segment add s -e a u",
+        "flag archive f",
+    ] {
+        node.run(&format!("{line} --dry-run --token {writer}"))
+            .exits(6);
+    }
+    node.run(&format!("undo {version} --dry-run --token {writer}"))
+        .complains("no such change");
+}
+
+#[test]
+fn concurrent_additions_are_all_kept() {
+    let node = &node();
+    std::thread::scope(|scope| {
+        for n in 0..6 {
+            scope.spawn(move || node.run(&format!("segment add s -e a {n}")).exits(0));
+        }
+    });
+    assert_eq!(
+        node.run("segment get s -e a -o json").json()["value"]["included"]
+            .as_array()
+            .unwrap()
+            .len(),
+        6
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reported_usage_survives_a_restart_and_a_silent_client_makes_it_unknown() {
+    let node = node();
+    for line in [
+        "flag create idle",
+        "flag enable idle -e a",
+        "flag require f g -e a",
+    ] {
+        node.run(line).exits(0);
+    }
+    let stale = |node: &Single, filter: &str, field: &str| -> Value {
+        node.run(&format!("flag list -e a {filter} -o json")).json()["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|one| one[field].clone())
+            .collect()
+    };
+    let client = Client::builder([&node.url])
+        .environment("a")
+        .client_id("shop")
+        .connect()
+        .await
+        .unwrap();
+    assert!(!client.is_enabled("f", &Subject::new("u")));
+    node.run("eval idle -e a --subject u").exits(0);
+    eventually("the report", || {
+        (stale(&node, "--unused 30d", "key") == json!(["idle"])).then_some(())
+    });
+    node.run("clients -e a").prints("shop");
+    drop(client);
+    let node = node.restart();
+    assert_eq!(stale(&node, "--unused 30d", "status"), json!(["unknown"]));
+    assert_eq!(stale(&node, "--unused 1ms", "status")[2], "unused");
+    assert_eq!(
+        stale(&node, "--single-variant 1ms", "single_variant"),
+        json!(["off", "on"])
+    );
+    let mut silent = std::net::TcpStream::connect(node.url.trim_start_matches("http://")).unwrap();
+    std::io::Write::write_all(
+        &mut silent,
+        b"GET /v1/environments/a/stream HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    )
+    .unwrap();
+    eventually("unknown usage", || {
+        (stale(&node, "--unused 1ms", "status")[2] == "unknown").then_some(())
+    });
+}

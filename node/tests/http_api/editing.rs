@@ -1,0 +1,78 @@
+//! Previews and usage over HTTP. The CLI and console tests cover each kind of edit.
+
+use serde_json::json;
+
+use crate::support::{Api, flag, furnished};
+
+/// Calls every route of previews and usage.
+pub(crate) async fn exercise(api: &Api) {
+    api.create("/v1/flags/previewed", flag()).await;
+    let object = json!({"kind": "policy", "environment": "prod", "key": "previewed"});
+    let draft = json!({"object": object, "value": {"enabled": true, "default": {"percentages": {"on": 100}}}});
+    let preview = api
+        .post(
+            "/v1/changes:preview",
+            json!({"draft": draft, "subjects": [{"subject_key": "u"}]}),
+        )
+        .await
+        .ok()
+        .json;
+    assert_eq!(
+        preview["effects"][0]["subjects"],
+        json!([{"subject_key": "u", "before": null, "after": "on"}])
+    );
+    api.get("/v1/environments/prod/policies/previewed")
+        .await
+        .problem(404, "not-found");
+    assert_eq!(
+        api.post(
+            "/v1/environments/prod/usage",
+            json!({"flags": ["previewed", "no such flag"]})
+        )
+        .await
+        .status,
+        204
+    );
+    assert!(
+        api.get("/v1/environments/prod/usage")
+            .await
+            .ok()
+            .text
+            .contains(r#""previewed","status":"used""#)
+    );
+    api.get("/v1/environments/prod/clients").await.ok();
+    api.send("DELETE", "/v1/flags/previewed", &[("if-match", "*")], None)
+        .await
+        .ok();
+}
+
+#[tokio::test]
+async fn malformed_drafts_are_refused() {
+    let (node, api) = furnished().await;
+    api.create("/v1/flags/f", flag()).await;
+    let object = json!({"kind": "policy", "environment": "prod", "key": "f"});
+    for odd in [
+        json!(1),
+        json!("x"),
+        json!([1]),
+        json!({"percentages": 1}),
+        json!({"rollout": 1, "percentages": {"on": 1}}),
+    ] {
+        for value in [
+            json!({"default": odd}),
+            json!({"rules": [odd, {"when": [odd], "serve": odd}]}),
+            odd,
+        ] {
+            api.post(
+                "/v1/changes:preview",
+                json!({"draft": {"object": object, "value": value}}),
+            )
+            .await
+            .problem(400, "validation");
+        }
+    }
+    api.post("/v1/changes:preview", json!({}))
+        .await
+        .problem(400, "validation");
+    node.shutdown().await;
+}

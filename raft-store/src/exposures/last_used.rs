@@ -1,0 +1,77 @@
+//! When flags were last evaluated. Nodes merge what they know, so this needs no consensus.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Exposures, lock, records};
+
+/// One environment's usage, in Unix milliseconds. The layout is stored, and part of the peer protocol.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastUsed {
+    /// When recording began.
+    pub since_ms: Option<u64>,
+    /// The last time that flags were served without learning which ones are used.
+    pub unreported_ms: u64,
+    /// By flag.
+    pub flags: BTreeMap<String, u64>,
+}
+
+impl LastUsed {
+    /// Adds what another record knows.
+    pub fn merge(&mut self, other: Self) {
+        self.since_ms = self.since_ms.into_iter().chain(other.since_ms).min();
+        self.unreported_ms = self.unreported_ms.max(other.unreported_ms);
+        for (flag, at) in other.flags {
+            let known = self.flags.entry(flag).or_default();
+            *known = at.max(*known);
+        }
+    }
+}
+
+impl Exposures {
+    /// The saved usage of every environment.
+    ///
+    /// # Errors
+    /// The files are damaged or unreadable.
+    pub fn last_used(&self) -> io::Result<Vec<(String, LastUsed)>> {
+        records::all_last_used(&self.shelf)
+    }
+
+    /// Replaces the saved usage of an environment. The store must be isolated.
+    ///
+    /// # Errors
+    /// As [`Exposures::store`].
+    pub fn save_last_used(
+        &self,
+        environment: &str,
+        used: &LastUsed,
+        now: Duration,
+    ) -> io::Result<()> {
+        let (change, mut writing) = (records::last_used(environment, used)?, lock(&self.writing));
+        writing.check()?;
+        self.check_space()?;
+        self.finish(&mut writing, lock(&self.book), vec![change], now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_record_is_frozen() {
+        let used = super::LastUsed {
+            since_ms: Some(1),
+            unreported_ms: 2,
+            flags: [("f".into(), 3)].into(),
+        };
+        let (key, value) = super::records::last_used("e", &used).unwrap();
+        let [one, two, three] = [1_u64, 2, 3].map(u64::to_le_bytes);
+        assert_eq!(key, b"ue");
+        assert_eq!(
+            value.unwrap()[9..],
+            [&one[..], b"e\x01", &one, &two, &one, &one, b"f", &three].concat()
+        );
+    }
+}
