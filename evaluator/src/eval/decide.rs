@@ -96,6 +96,7 @@ impl Snapshot {
     }
 
     /// As [`Snapshot::decide`]. `clock` gives Unix milliseconds; it is called at most once, and only for `$now`.
+    #[inline]
     pub fn decide_with_clock(
         &self,
         flag: &str,

@@ -13,7 +13,6 @@ use std::sync::OnceLock;
 use arrayvec::ArrayString;
 use serde_json::Map;
 use smallvec::SmallVec;
-use smol_str::SmolStr;
 
 use crate::model::fault::{At, Fault, Faults, wrong};
 use crate::model::ids::KEY_LEN_MAX;
@@ -50,10 +49,34 @@ enum Stored {
     Owned(Attribute),
 }
 
+#[derive(Clone)]
+enum Name {
+    Inline(ArrayString<24>),
+    Long(Box<str>),
+}
+
+impl std::ops::Deref for Name {
+    type Target = str;
+
+    #[inline(always)]
+    fn deref(&self) -> &str {
+        match self {
+            Name::Inline(name) => name,
+            Name::Long(name) => name,
+        }
+    }
+}
+
 impl Stored {
-    #[inline]
-    fn copy_of(text: &str) -> Stored {
-        ArrayString::from(text).map_or_else(|_| Stored::Owned(text.into()), Stored::Inline)
+    /// Writes in place, because moving bytes that were just copied stalls the CPU.
+    #[inline(always)]
+    fn copy_from(&mut self, text: &str) {
+        match self {
+            Stored::Inline(inline) if inline.is_empty() && text.len() <= inline.capacity() => {
+                inline.push_str(text)
+            }
+            _ => *self = Stored::Owned(text.into()),
+        }
     }
 
     #[inline]
@@ -79,7 +102,7 @@ pub enum AttributeValue<'a> {
 /// An attribute under its name.
 #[derive(Clone)]
 pub(crate) struct Entry {
-    name: SmolStr,
+    name: Name,
     name_hash: u64,
     value: Stored,
     /// The hash of a text, the magnitude of an integer beyond 2^53, or 0.
@@ -134,7 +157,7 @@ impl Subject {
         Subject::keyed(Stored::Owned(key.into().into()))
     }
 
-    #[inline]
+    #[inline(always)]
     fn keyed(key: Stored) -> Subject {
         Subject {
             key_hash: text_hash(key.text().unwrap_or_default()),
@@ -145,7 +168,7 @@ impl Subject {
         }
     }
 
-    /// Builds a subject from borrowed data. It does not allocate for up to 8 attributes with names of up to 23 bytes,
+    /// Builds a subject from borrowed data. It does not allocate for up to 8 attributes with names of up to 24 bytes,
     /// if the key and the texts have up to 64.
     ///
     /// ```
@@ -153,17 +176,17 @@ impl Subject {
     /// let user = Subject::borrowed("user-42", [("country", "DE".into()), ("seats", 12.into())]);
     /// assert_eq!(user, Subject::new("user-42").with("seats", 12).with("country", "DE"));
     /// ```
-    #[inline]
+    #[inline(always)]
     pub fn borrowed<'a>(
         key: &str,
         attributes: impl IntoIterator<Item = (&'a str, AttributeValue<'a>)>,
     ) -> Subject {
-        let mut subject = Subject::keyed(Stored::copy_of(key));
+        let mut subject = Subject::keyed(Stored::Inline(ArrayString::new()));
+        subject.key.copy_from(key);
+        subject.key_hash = text_hash(key);
         for (name, value) in attributes {
             match value {
-                AttributeValue::Text(text) => {
-                    subject.put(name, Stored::copy_of(text), text_hash(text))
-                }
+                AttributeValue::Text(text) => subject.slot(name, text_hash(text)).copy_from(text),
                 AttributeValue::Owned(value) => subject.set_converted(name, value),
             }
         }
@@ -247,7 +270,7 @@ impl Subject {
     pub fn attributes(&self) -> impl Iterator<Item = (&str, &Attribute)> {
         let entries = self.entries.iter().enumerate();
         let mut sorted: SmallVec<[_; 8]> = entries
-            .map(|(place, entry)| (entry.name.as_str(), self.value(place)))
+            .map(|(place, entry)| (&*entry.name, self.value(place)))
             .collect();
         sorted.sort_unstable_by_key(|(name, _)| *name);
         sorted.into_iter()
@@ -368,7 +391,7 @@ impl Subject {
         self.entry(self.find(name, text_hash(name))?)
     }
 
-    #[inline]
+    #[inline(always)]
     fn set_converted(&mut self, name: &str, value: Attribute) {
         match value.large_integer() {
             Some(exact) => self.set(name, (exact as f64).into(), Some(exact)),
@@ -376,27 +399,35 @@ impl Subject {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn set(&mut self, name: &str, value: Attribute, exact: Option<i128>) {
         let hash = match &value {
             Attribute::One(Scalar::String(text)) => text_hash(text),
             _ => exact.map_or(0, |exact| exact.unsigned_abs() as u64),
         };
-        self.put(name, Stored::Owned(value), hash);
+        *self.slot(name, hash) = Stored::Owned(value);
     }
 
+    /// Where the value of an attribute goes, given its hash.
     #[inline(always)]
-    fn put(&mut self, name: &str, value: Stored, hash: u64) {
-        let entry = Entry {
-            name: name.into(),
-            name_hash: text_hash(name),
-            value,
-            hash,
-        };
-        match self.find(name, entry.name_hash) {
-            Some(place) => self.entries[place] = entry,
-            None => self.entries.push(entry),
+    fn slot(&mut self, name: &str, hash: u64) -> &mut Stored {
+        let name_hash = text_hash(name);
+        let place = self.find(name, name_hash).unwrap_or(self.entries.len());
+        if place == self.entries.len() {
+            self.entries.push(Entry {
+                name: Name::Inline(ArrayString::new()),
+                name_hash,
+                value: Stored::Inline(ArrayString::new()),
+                hash,
+            });
+            match &mut self.entries[place].name {
+                Name::Inline(inline) if name.len() <= inline.capacity() => inline.push_str(name),
+                long => *long = Name::Long(name.into()),
+            }
         }
+        let entry = &mut self.entries[place];
+        entry.hash = hash;
+        &mut entry.value
     }
 }
 

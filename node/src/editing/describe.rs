@@ -68,6 +68,10 @@ pub(crate) fn condition(when: &Value) -> String {
 }
 
 pub(crate) fn serve(serve: &Value) -> String {
+    serve_rounded(serve, rounded)
+}
+
+pub(crate) fn serve_rounded(serve: &Value, rounded: fn(f64) -> f64) -> String {
     let Some(split) = serve.get("rollout") else {
         return plain(&serve["variant"]);
     };

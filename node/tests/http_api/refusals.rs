@@ -479,7 +479,7 @@ async fn experiments_of_one_layer_do_not_overlap() {
 }
 
 /// A value that no parameter of such a schema may have.
-fn wrong_values(schema: &Value) -> Vec<String> {
+fn wrong_values(name: &str, schema: &Value) -> Vec<String> {
     let mut wrong = vec![String::new()];
     if schema.get("enum").is_some() {
         wrong.extend(["perhaps", "TRUE", "Stale"].map(str::to_owned));
@@ -490,7 +490,8 @@ fn wrong_values(schema: &Value) -> Vec<String> {
     } else if let Some(max) = schema["maxLength"].as_u64() {
         wrong.push("k".repeat(max as usize + 1));
     } else if schema.get("pattern").is_some() {
-        wrong.extend(["5", "-1s", "1.5s", "soon", "2h"].map(str::to_owned));
+        wrong.extend(["5", "-1s", "1.5s", "soon"].map(str::to_owned));
+        wrong.push(if name == "period" { "87601h" } else { "2h" }.into());
     } else {
         // A version.
         wrong.extend(["-1", "+1", "x", "9007199254740992"].map(str::to_owned));
@@ -513,7 +514,7 @@ async fn every_query_parameter_is_held_to_the_document() {
             let query = parameters.into_iter().flatten();
             for parameter in query.filter(|parameter| parameter["in"] == "query") {
                 let name = parameter["name"].as_str().unwrap();
-                for value in wrong_values(&parameter["schema"]) {
+                for value in wrong_values(name, &parameter["schema"]) {
                     let asked = format!("{path}?{name}={}", value.replace('+', "%2B"));
                     let shown: String = format!("{method} {asked}").chars().take(120).collect();
                     let headers = [("content-type", "application/json")];

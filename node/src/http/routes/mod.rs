@@ -441,7 +441,11 @@ mod tests {
 
     #[test]
     fn writes_take_what_a_write_takes() {
-        for route in ROUTES.iter() {
+        // A preview needs the permission of a write, but changes nothing.
+        for route in ROUTES
+            .iter()
+            .filter(|route| route.operation != "previewChanges")
+        {
             let writes = matches!(
                 route.permission,
                 Permission::Write { .. } | Permission::WriteEach

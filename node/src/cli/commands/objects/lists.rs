@@ -356,7 +356,10 @@ pub(crate) fn summary(policy: Option<&Value>) -> String {
             n => parts.push(format!("{n} {many}")),
         }
     }
-    parts.push(crate::editing::describe::serve(&policy["default"]));
+    parts.push(crate::editing::describe::serve_rounded(
+        &policy["default"],
+        |percent| (percent * 10.0).round() / 10.0,
+    ));
     parts.join(", ")
 }
 
