@@ -66,7 +66,7 @@ pub(crate) struct Flood {
     /// Writers
     #[arg(long, value_name = "N", default_value = "16", value_parser = number::<usize>(1..=WORKERS_MAX))]
     pub(crate) workers: usize,
-    /// Exposures sent to each node a second; as set, a node takes a tenth of the default
+    /// Exposures sent to each node per second
     #[arg(long, value_name = "N", default_value = "30000", value_parser = number::<u32>(1..=1_000_000))]
     pub(crate) offered: u32,
     #[command(flatten)]
