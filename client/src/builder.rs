@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderValue;
-use pennon_evaluator::{Environment, EnvironmentKey, FlagKey, Snapshot, Version};
+use pennon_evaluator::{EnvironmentKey, FlagKey, Version};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::runtime::Handle;
@@ -28,8 +28,7 @@ use crate::net::http1;
 use crate::platform::clock::{BootClock, Clock};
 use crate::platform::process::{Instance, host_name};
 use crate::session::{Counters, Polling, Session, Settings};
-use crate::snapshot::held::{Restored, Source};
-use crate::snapshot::readable;
+use crate::snapshot::held::Source;
 use crate::transport::bare::Offers;
 use crate::transport::receipts::Receipts;
 use crate::transport::{Driver, Link, OnVersion};
@@ -364,7 +363,7 @@ impl ClientBuilder {
             application,
         };
         let bootstrap = self.bootstrap.as_deref();
-        let bootstrap = bootstrap.map(|bytes| bootstrap_of(bytes, &identity));
+        let bootstrap = bootstrap.map(|bytes| cache::bootstrap_of(bytes, &identity));
         let bootstrap = bootstrap.transpose()?;
         let runtime = Handle::try_current()
             .map_err(|_| Error::settings("a client must be started inside a tokio runtime"))?;
@@ -401,8 +400,8 @@ impl ClientBuilder {
         let application = identity.application.clone();
         let cache = self.cache_file.map(|path| Cache::new(path, identity));
         let session = Session::new(Settings {
-            environment,
-            endpoints: Arc::clone(&endpoints),
+            environment: environment.clone(),
+            endpoints: endpoints.iter().map(ToString::to_string).collect(),
             staleness_max: self.staleness_max,
             polling: self.polling,
             broken: self.broken,
@@ -411,7 +410,7 @@ impl ClientBuilder {
         let destination = exposures::Destination {
             endpoints: Arc::clone(&endpoints),
             connector: Arc::clone(&self.connector),
-            environment: name.clone(),
+            environment: name,
             token: token.clone(),
         };
         let exposures = exposures::Sender::new(
@@ -439,7 +438,7 @@ impl ClientBuilder {
             session,
             shared: Arc::new(shared),
             connector: self.connector,
-            environment: name,
+            environment,
             application,
             client_id,
             token,
@@ -461,43 +460,6 @@ impl ClientBuilder {
 /// less.
 fn dice(seed: Option<u64>) -> StdRng {
     seed.map_or_else(rand::make_rng, StdRng::seed_from_u64) // I10
-}
-
-/// Reads the bytes given to begin with, of either form.
-fn bootstrap_of(bytes: &[u8], identity: &Identity) -> Result<Restored, Error> {
-    let refused =
-        |why: &dyn std::fmt::Display| Error::settings(format!("invalid bootstrap bytes: {why}"));
-    if cache::is_cache(bytes) {
-        let read = cache::decode(bytes, identity).map_err(|e| refused(&e))?;
-        let source = Source::Bootstrap;
-        return Ok(Restored { source, ..read });
-    }
-    let text = pennon_evaluator::decode_text(bytes).map_err(|e| refused(&e))?;
-    let answer =
-        readable::answer(text.as_bytes(), &identity.environment).map_err(|e| refused(&e))?;
-    let config = match answer {
-        readable::Answer::Full(config) => config,
-        readable::Answer::Changes(delta) => {
-            let why = format!(
-                "expected a full snapshot, found changes after version {}",
-                delta.from
-            );
-            return Err(refused(&why));
-        }
-        readable::Answer::Nothing { version } => {
-            return Err(refused(&format!(
-                "expected a full snapshot, found a not-modified response for version {version}"
-            )));
-        }
-    };
-    Ok(Restored {
-        snapshot: Snapshot::load(&config).map_err(|e| refused(&e))?,
-        // Nothing in it says so; until a node has replaced it, nothing is added to it.
-        cluster_id: None,
-        bound: Duration::from_millis(Environment::STALENESS_BOUND_MS_DEFAULT),
-        source: Source::Bootstrap,
-        written: None,
-    })
 }
 
 /// Names a client that was not given a name. A seeded one gets the same name on every host.

@@ -46,23 +46,19 @@
 //! [`testing`] is for application tests and [`admin`] for writes. The feature `openfeature` adds an
 //! OpenFeature provider.
 //!
-//! Source layers, lowest first: `platform`, `net`, `snapshot`, `session` (stream logic without IO),
-//! `cache` and `exposures`, `eval` (what applications call), `transport` (the background task), `builder`.
+//! Source layers, lowest first: `platform`, `net`, `snapshot`, `cache` and `exposures`, `eval` (what applications
+//! call), `transport` (the background task), `builder`. The logic without IO is in `pennon-client-core`.
 
 pub mod admin;
 pub mod api;
-#[doc(hidden)]
-pub mod broken;
 mod builder;
 mod cache;
-mod error;
 mod eval;
 mod exposures;
 mod net;
 #[cfg(feature = "openfeature")]
 pub mod openfeature;
 mod platform;
-mod session;
 mod snapshot;
 #[cfg(test)]
 #[path = "../tests/client/common/states.rs"]
@@ -78,6 +74,9 @@ pub use eval::flags::{Client, Pinned};
 pub use eval::status::{Status, StatusWatch};
 pub use exposures::{EXPOSURE_WINDOW, ExposureCounters, ExposureEvent, Exposures, OutcomeEvent};
 pub use net::endpoint::{Connecting, Connector, ENDPOINTS_MAX, Endpoint, Io, TcpConnector};
+#[doc(hidden)]
+pub use pennon_client_core::broken;
+use pennon_client_core::{error, session};
 pub use pennon_evaluator::{
     Attribute, AttributeValue, Detail, FlagKey, Freshness, Reason as DecidedReason, Scalar,
     Subject, TokenKind, ValueRef, ValueType, Version,

@@ -268,7 +268,7 @@ fn why_default(flag: &str, evaluation: &Evaluation<'_>) -> EvaluationError {
             EvaluationErrorCode::General("DEFAULT".to_owned()),
             format!("flag {flag} serves the caller's default"),
         ),
-        (Reason::Decided(_), _) => refusal(
+        _ => refusal(
             EvaluationErrorCode::FlagNotFound,
             format!("flag {flag} was not found"),
         ),

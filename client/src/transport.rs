@@ -27,15 +27,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, UPGRADE};
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http::header::{CONNECTION, UPGRADE};
+use http::{HeaderValue, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
-use pennon_evaluator::Version;
-use pennon_evaluator::wire::{
-    FrameDecoder, HEADER_CLIENT_INSTANCE, HEADER_NODE, HEADER_STATE_FORMAT, HEADER_USAGE,
-    MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
-};
+use pennon_client_core::request::Requests;
+use pennon_client_core::response::{expect_frames, pull};
+use pennon_evaluator::wire::{FrameDecoder, HEADER_NODE, PROTOCOL_FRAMES};
+use pennon_evaluator::{EnvironmentKey, Version};
 use tokio::sync::oneshot;
 
 use crate::cache::Cache;
@@ -43,7 +42,7 @@ use crate::error::Error;
 use crate::eval::flags::{Shared, TaskGuard};
 use crate::exposures;
 use crate::net::endpoint::{Connector, Endpoint};
-use crate::net::http1::{self, Connection, Outgoing};
+use crate::net::http1::{Connection, Outgoing};
 use crate::net::refusal::{Refusal, refusal};
 use crate::platform::process::Instance;
 use crate::session::{Attempt, Effect, Event, Polled, ReceiptId, Session};
@@ -66,7 +65,7 @@ pub(crate) struct Driver {
     pub(crate) session: Session,
     pub(crate) shared: Arc<Shared>,
     pub(crate) connector: Arc<dyn Connector>,
-    pub(crate) environment: String,
+    pub(crate) environment: EnvironmentKey,
     pub(crate) application: Option<String>,
     pub(crate) client_id: String,
     pub(crate) instance: Instance,
@@ -173,7 +172,7 @@ impl Driver {
                     since,
                     cluster_id,
                 } => {
-                    let mut wanted = self.stream_request(since, cluster_id.as_deref());
+                    let mut wanted = self.requests().stream(since, cluster_id.as_deref());
                     let offered = self.offers.offer(endpoint);
                     if offered.is_some() {
                         let switch = HeaderValue::from_static("upgrade");
@@ -192,11 +191,7 @@ impl Driver {
                     self.receipts.rest();
                     let poll = Poll {
                         environment: self.environment.clone(),
-                        application: self.application.clone(),
-                        client_id: self.client_id.clone(),
-                        headers: self.headers(),
-                        since,
-                        cluster_id,
+                        outgoing: self.requests().poll(since, cluster_id.as_deref()),
                     };
                     self.connect(attempt, endpoint, Wanted::Poll(poll));
                 }
@@ -232,7 +227,7 @@ impl Driver {
         }
         let times = self.failing.1.entry(error.to_string());
         let times = times.and_modify(|times| *times += 1).or_insert(1_u64);
-        let environment = &self.environment;
+        let environment = self.environment.as_str();
         if times.is_power_of_two() {
             tracing::warn!(environment, times, "reconnecting: {error}");
         }
@@ -252,6 +247,7 @@ impl Driver {
         }
         if let Some(held) = held {
             self.usage
+                .flags
                 .follow(&held.snapshot, self.session.counters().snapshots);
         }
     }
@@ -299,52 +295,18 @@ impl Driver {
         let Some(endpoint) = self.shared.endpoints.get(endpoint).cloned() else {
             return;
         };
-        let environment = http1::segment(&self.environment);
-        let body = serde_json::json!({ "client": self.client_id, "version": version });
-        let mut headers = self.headers();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        let outgoing = Outgoing {
-            method: Method::POST,
-            path: format!("/v1/environments/{environment}/receipts"),
-            headers,
-            body: Bytes::from(body.to_string()),
-        };
+        let outgoing = self.requests().receipt(version);
         let connector = Arc::clone(&self.connector);
         self.receipts.send(receipt, connector, endpoint, outgoing);
     }
 
-    /// The headers of every request.
-    fn headers(&self) -> HeaderMap {
-        let mut headers = http1::headers(self.token.as_ref());
-        headers.insert(HEADER_CLIENT_INSTANCE, self.instance.header());
-        headers.insert(HEADER_USAGE, HeaderValue::from_static("1"));
-        headers.insert(
-            HEADER_STATE_FORMAT,
-            u16::from(pennon_evaluator::STATE_FORMAT_MAX).into(),
-        );
-        headers
-    }
-
-    fn stream_request(&self, since: Option<Version>, cluster_id: Option<&str>) -> Outgoing {
-        let environment = http1::segment(&self.environment);
-        let client = http1::segment(&self.client_id);
-        let mut path = format!("/v1/environments/{environment}/stream?client={client}");
-        if let Some(application) = &self.application {
-            path.push_str(&format!("&app={}", http1::segment(application)));
-        }
-        if let Some(since) = since {
-            path.push_str(&format!("&since={since}"));
-        }
-        if let Some(cluster_id) = cluster_id {
-            path.push_str(&format!("&cluster={}", http1::segment(cluster_id)));
-        }
-        let mut headers = self.headers();
-        headers.insert(ACCEPT, HeaderValue::from_static(MEDIA_TYPE_FRAMES));
-        Outgoing {
-            method: Method::GET,
-            path,
-            headers,
-            body: Bytes::new(),
+    fn requests(&self) -> Requests<'_> {
+        Requests {
+            environment: self.environment.as_str(),
+            application: self.application.as_deref(),
+            client_id: &self.client_id,
+            instance: self.instance.id(),
+            token: self.token.as_ref(),
         }
     }
 }
@@ -383,16 +345,6 @@ pub(crate) enum Source {
     Body(Connection, Incoming),
     /// The connection itself.
     Bare(Bare),
-}
-
-impl Refusal {
-    fn of(self, attempt: Attempt) -> Event {
-        Event::Failed {
-            attempt,
-            error: self.error,
-            retry_after: self.retry_after,
-        }
-    }
 }
 
 /// The one connection of a client, wherever it stands. Replacing it closes it.
@@ -469,7 +421,7 @@ impl Link {
                     source,
                     decoder,
                 } => {
-                    let event = match (pull(*attempt, endpoint, decoder), &mut *source) {
+                    let event = match (pull(*attempt, decoder), &mut *source) {
                         (Some(event), _) => event,
                         (None, Source::Body(connection, body)) => {
                             let frame = connection.drive(body.frame()).await;
@@ -570,22 +522,6 @@ impl Link {
     }
 }
 
-/// Takes the next whole message out of what came; nothing when there is none yet.
-fn pull(attempt: Attempt, endpoint: &Endpoint, decoder: &mut FrameDecoder) -> Option<Event> {
-    match decoder.pull() {
-        Ok(Some((ages, message))) => Some(Event::Message {
-            attempt,
-            ages,
-            message,
-        }),
-        Ok(None) => None,
-        Err(error) => {
-            let error = Error::protocol(format!("the stream is damaged: {error}"));
-            Some(failed(attempt, error.at(endpoint)))
-        }
-    }
-}
-
 /// Takes in what came next: bytes, or the end of the stream.
 fn read(
     attempt: Attempt,
@@ -599,7 +535,7 @@ fn read(
                 decoder.push(bytes);
             }
             // Most messages come in one piece: then that they came is no event of its own.
-            pull(attempt, endpoint, decoder).unwrap_or(Event::Bytes { attempt })
+            pull(attempt, decoder).unwrap_or(Event::Bytes { attempt })
         }
         Some(Err(error)) => {
             let error = Error::unreachable(format!("the stream was cut off: {error}"));
@@ -617,7 +553,7 @@ fn read_bare(
     decoder: &mut FrameDecoder,
 ) -> Event {
     match news {
-        Ok(News::Bytes) => pull(attempt, endpoint, decoder).unwrap_or(Event::Bytes { attempt }),
+        Ok(News::Bytes) => pull(attempt, decoder).unwrap_or(Event::Bytes { attempt }),
         Ok(News::Sent(receipt)) => Event::ReceiptSent { receipt },
         Ok(News::End) => ended(attempt, endpoint),
         Err(error) => {
@@ -678,13 +614,7 @@ async fn ask(
         let refusal = refusal(response, &outgoing, &endpoint);
         return Err(connection.drive(refusal).await);
     }
-    let media_type = response.headers().get(CONTENT_TYPE);
-    let media_type = media_type.and_then(|value| value.to_str().ok());
-    if media_type.is_none_or(|found| !found.starts_with(MEDIA_TYPE_FRAMES)) {
-        let found = media_type.unwrap_or("nothing");
-        let why = format!("the response is {found:?}, not a stream of frames");
-        return Err(no_answer(Error::protocol(why).at(&endpoint)));
-    }
+    expect_frames(response.headers()).map_err(|e| no_answer(e.at(&endpoint)))?;
     let source = Source::Body(connection, response.into_body());
     Ok((source, FrameDecoder::default()))
 }

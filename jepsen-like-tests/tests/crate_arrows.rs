@@ -23,10 +23,11 @@ use serde_json::Value;
 const CLIENT_TREE_MAX: usize = 75;
 
 /// Each crate of the workspace with those it may depend on.
-const ARROWS: [(&str, &[&str]); 7] = [
+const ARROWS: [(&str, &[&str]); 8] = [
     ("pennon-evaluator", &[]),
     ("pennon-raft-store", &["pennon-evaluator"]),
-    ("pennon-client", &["pennon-evaluator"]),
+    ("pennon-client-core", &["pennon-evaluator"]),
+    ("pennon-client", &["pennon-client-core", "pennon-evaluator"]),
     (
         "pennon-node",
         &["pennon-raft-store", "pennon-evaluator", "pennon-client"],
@@ -65,7 +66,7 @@ const OWNED: [(&str, &[&str]); 3] = [
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
 /// rest on it; above all not how old a state is (I5).
 const TIME_OF_DAY: [(&str, &str); 12] = [
-    ("client/src/eval/evaluation.rs", "supplies $now"),
+    ("client/core/src/evaluation.rs", "supplies $now"),
     (
         "client/src/platform/clock.rs",
         "supplies the times of events",
@@ -251,6 +252,10 @@ fn what_applications_link_stays_small() {
     }
     let evaluator = tree("pennon-evaluator");
     assert!(!has(&evaluator, "tokio"), "the evaluator links tokio");
+    let core = tree("pennon-client-core");
+    for library in ["mio", "hyper", "getrandom"] {
+        assert!(!has(&core, library), "the client core links {library}");
+    }
     // The same look finds what is there.
     assert!(has(&client, "tokio") && has(&tree("pennon-node"), "openraft"));
 }
@@ -331,7 +336,7 @@ fn the_time_of_day_is_read_in_few_places_and_never_for_ages() {
         ".unix_ms()",
     ];
     let mut read_in = BTreeSet::new();
-    for crate_ in ["evaluator", "raft-store", "client", "node"] {
+    for crate_ in ["evaluator", "raft-store", "client/core", "client", "node"] {
         let mut found = Vec::new();
         files(&root().join(crate_).join("src"), &mut found);
         for file in found {

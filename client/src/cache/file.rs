@@ -17,12 +17,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use pennon_client_core::cache::{
+    CACHE_LEN_MAX, CacheFault, CacheWarning, Identity, decode, encode,
+};
 use pennon_evaluator::Version;
 use tokio::task::JoinHandle;
 
-use super::{CACHE_LEN_MAX, CacheFault, CacheWarning, Identity, Restored, decode, encode};
 use crate::session::Event;
-use crate::snapshot::held::Held;
+use crate::snapshot::held::{Held, Restored};
 
 /// How long reading the file may hold up the first connection.
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
@@ -75,7 +77,9 @@ impl CacheFile {
             Ok(restored) => (restored, None),
             Err(fault) => (None, Some(fault)),
         };
-        let replaced = fault.as_ref().is_none_or(|fault| fault.fault.is_replaced());
+        let replaced = fault
+            .as_ref()
+            .is_none_or(|fault| fault.fault().is_replaced());
         let (lock, refused) = match lock {
             Ok(lock) => (Some(lock), None),
             Err(refused) => (None, Some(refused)),
@@ -84,7 +88,7 @@ impl CacheFile {
             // Set once: a file is loaded once.
             let _ = self.lock.set(lock);
         } else if replaced {
-            let in_use = |refused: &CacheWarning| refused.fault == CacheFault::InUse;
+            let in_use = |refused: &CacheWarning| refused.fault() == CacheFault::InUse;
             let in_use = refused.as_ref().is_some_and(in_use);
             self.in_use.store(in_use, Ordering::Relaxed);
         }
@@ -96,7 +100,7 @@ impl CacheFile {
         let lock = self.try_lock()?;
         let left = match self.read() {
             Ok(left) => left.map(|left| left.snapshot.version()),
-            Err(fault) if fault.fault.is_replaced() => None,
+            Err(fault) if fault.fault().is_replaced() => None,
             Err(fault) => return Err(fault),
         };
         if let Some(left) = left.filter(|left| *left > held.snapshot.version()) {
@@ -146,10 +150,7 @@ impl CacheFile {
         if bytes.len() as u64 > CACHE_LEN_MAX {
             return Err(unreadable(&"the file exceeds the maximum cache size"));
         }
-        let named = |warning: CacheWarning| CacheWarning {
-            message: format!("{}: {}", self.path.display(), warning.message),
-            ..warning
-        };
+        let named = |warning: CacheWarning| warning.in_file(self.path.display());
         decode(&bytes, &self.identity).map(Some).map_err(named)
     }
 

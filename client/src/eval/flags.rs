@@ -444,8 +444,11 @@ impl Client {
     /// # Ok::<(), pennon_client::Error>(()) }).unwrap();
     /// ```
     pub async fn flush_exposures(&self, timeout: Duration) -> Result<(), Error> {
-        let flushed = self.shared.exposures.flush(timeout).await;
-        flushed.map_err(|left| {
+        let exposures = &self.shared.exposures;
+        let recorded = exposures.counters().recorded;
+        let flushed = tokio::time::timeout(timeout, exposures.flush()).await;
+        flushed.map_err(|_| {
+            let left = recorded.saturating_sub(exposures.settled());
             let why = format!("{left} exposures were not sent within {timeout:?}");
             Error::timed_out(why)
         })

@@ -1,5 +1,6 @@
 //! What applications call: flag evaluation and client status.
 
-pub(crate) mod evaluation;
 pub(crate) mod flags;
 pub(crate) mod status;
+
+pub(crate) use pennon_client_core::evaluation;

@@ -10,14 +10,11 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::header::CONTENT_TYPE;
-use http::{HeaderName, HeaderValue, Method};
+use http::HeaderValue;
+use pennon_client_core::{request, response};
 use rand::rngs::StdRng;
-use serde::Deserialize;
 use tokio::sync::mpsc;
 
 use super::uploads::{Answer, Outcome, Upload, UploadId, Uploads};
@@ -38,9 +35,6 @@ const LOOK_TIME: Duration = Duration::from_millis(50);
 const REST_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long a client that is closed goes on sending.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(5);
-
-/// For how long the same events have been sent.
-const TRIED_FOR: HeaderName = HeaderName::from_static("pennon-tried-for");
 
 /// Where exposures go.
 pub(crate) struct Destination {
@@ -142,7 +136,7 @@ impl Sender {
         let (kept, answer) = tokio::select! {
             biased;
             sent = sending => sent,
-            () = self.recorder.flush.notified() => return self.uploads.hurry(),
+            () = self.recorder.flush_requested() => return self.uploads.hurry(),
         };
         self.kept = kept;
         let upload = self.sending.take().map(|(upload, _)| upload);
@@ -189,7 +183,7 @@ impl Sender {
         if now > self.sent.saturating_add(REST_TIME_MAX) {
             self.kept = None;
         }
-        self.tell();
+        self.recorder.follow(&self.uploads);
         let look = match self.waiting.len() > self.waiting.max_capacity() / 2 {
             true => LOOK_TIME,
             false => LOOK_TIME_MAX,
@@ -207,17 +201,6 @@ impl Sender {
         }
     }
 
-    /// Lets evaluations and the status know how things are.
-    fn tell(&self) {
-        let (taken, settled) = (!self.uploads.are_off(), self.uploads.settled());
-        self.recorder.taken.store(taken, Ordering::Relaxed);
-        self.recorder.settled.send_if_modified(|before| {
-            let moved = *before != settled;
-            *before = settled;
-            moved
-        });
-    }
-
     fn send(&mut self, upload: Upload, now: Duration) {
         self.sent = now;
         let Destination {
@@ -229,22 +212,11 @@ impl Sender {
         let Some(endpoint) = endpoints.get(upload.endpoint).cloned() else {
             return;
         };
-        let mut headers = http1::headers(token.as_ref());
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        let tried = upload.tried.map(|tried| format!("{}ms", tried.as_millis()));
-        if let Some(tried) = tried.and_then(|tried| HeaderValue::from_str(&tried).ok()) {
-            headers.insert(TRIED_FOR, tried);
-        }
-        let environment = http1::segment(environment);
-        let outgoing = Outgoing {
-            method: Method::POST,
-            path: format!("/v1/environments/{environment}/{}", upload.collection),
-            headers,
-            body: Bytes::from(upload.body),
-        };
+        let id = upload.id;
+        let outgoing = request::upload(environment, token.as_ref(), upload);
         let kept = self.kept.take().filter(|kept| kept.endpoint == endpoint);
         let sending = deliver(kept, Arc::clone(connector), endpoint, outgoing);
-        self.sending = Some((upload.id, Box::pin(sending)));
+        self.sending = Some((id, Box::pin(sending)));
     }
 
     /// Sends what is left, after the last client is gone, for a few seconds at most.
@@ -298,10 +270,6 @@ async fn ask(
     endpoint: &Endpoint,
     outgoing: &Outgoing,
 ) -> Result<Vec<Outcome>, Unsettled> {
-    #[derive(Deserialize)]
-    struct Outcomes {
-        results: Vec<Outcome>,
-    }
     let answer = connection.send(outgoing, endpoint).await;
     let answer = answer.map_err(|why| match why {
         NoAnswer::NotSent(error) => Unsettled::unsent(error),
@@ -309,33 +277,26 @@ async fn ask(
     })?;
     if !answer.status().is_success() {
         let refusal = refusal(answer, outgoing, endpoint).await;
-        // Who takes no more has not taken these.
-        let unsent = refusal.error.status() == Some(429);
+        let unsent = refusal.is_unsent();
         return Err(Unsettled { refusal, unsent });
     }
     let body = http1::read_body(answer.into_body(), ANSWER_LEN_MAX).await;
     let body = body.map_err(Unsettled::lost)?;
-    let outcomes: Outcomes = serde_json::from_slice(&body).map_err(|e| {
-        let why = format!("invalid response to an exposure upload: {e}");
-        Unsettled::lost(Error::protocol(why).at(endpoint))
-    })?;
-    if let Some(why) = outcomes.results.iter().find_map(|one| one.detail.as_ref()) {
+    let outcomes = response::outcomes(&body).map_err(|e| Unsettled::lost(e.at(endpoint)))?;
+    if let Some(why) = outcomes.iter().find_map(|one| one.detail.as_ref()) {
         tracing::warn!("a node rejected an event: {why}");
     }
-    Ok(outcomes.results)
+    Ok(outcomes)
 }
 
 /// What it means that exposures were not taken.
 fn meaning(unsettled: Unsettled) -> Result<Answer, Unsettled> {
-    match unsettled.refusal.error.status() {
-        Some(404 | 405) => Ok(Answer::Unknown),
-        Some(400 | 413 | 422) => {
-            let why = &unsettled.refusal.error;
-            tracing::warn!("exposures were rejected and dropped: {why}");
-            Ok(Answer::Refused)
-        }
-        _ => Err(unsettled),
+    let answer = unsettled.refusal.final_upload_answer();
+    if answer == Some(Answer::Refused) {
+        let why = &unsettled.refusal.error;
+        tracing::warn!("exposures were rejected and dropped: {why}");
     }
+    answer.ok_or(unsettled)
 }
 
 #[cfg(test)]
@@ -362,18 +323,8 @@ mod tests {
         );
         let ms = Duration::from_millis;
         sender.turn(None, ms(0));
-        let event = crate::ExposureEvent {
-            flag: "f".to_owned(),
-            variant: "on".to_owned(),
-            subject_key: "user-1".to_owned(),
-            version: pennon_evaluator::Version::ZERO,
-            experiment: None,
-        };
-        sender
-            .recorder
-            .queue
-            .try_send((crate::exposures::Event::Exposure(event), None))
-            .unwrap();
+        let subject = crate::Subject::new("user-1");
+        sender.recorder.track("purchase", &subject, None);
         for now in (100..1_000).step_by(100) {
             assert_eq!(sender.turn_if_due(None, ms(now)), ms(1_000));
         }

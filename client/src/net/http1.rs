@@ -14,14 +14,14 @@ use std::task::Context;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, HOST, HeaderName, USER_AGENT};
-use http::{HeaderMap, HeaderValue, Method, Request, Response};
+use http::header::{HOST, HeaderName, USER_AGENT};
+use http::{HeaderValue, Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use pennon_evaluator::Version;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+pub(crate) use pennon_client_core::request::{Outgoing, bearer, segment};
+pub(crate) use pennon_client_core::response::version_of;
 use tokio::task::AbortHandle;
 
 use crate::error::Error;
@@ -33,19 +33,6 @@ const READ_AHEAD_LEN_MAX: usize = 256 << 10;
 pub(crate) const PROBLEM_LEN_MAX: usize = 64 << 10;
 
 const AGENT: &str = concat!("pennon-client/", env!("CARGO_PKG_VERSION"));
-
-/// What stays as it is in a path segment: a key may hold `/` and `:`, which mean something else
-/// there.
-const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
-
-/// Encodes a key for use as one segment of a path or one value of a query.
-pub(crate) fn segment(key: &str) -> impl fmt::Display + '_ {
-    utf8_percent_encode(key, SEGMENT)
-}
 
 /// A connection that is free for a request. Dropping it closes it.
 pub(crate) struct Connection {
@@ -95,32 +82,20 @@ impl NoAnswer {
 /// How long whoever asks waits for the answer.
 const TIMEOUT: HeaderName = HeaderName::from_static("pennon-timeout");
 
-/// What is sent, to whichever endpoint.
-#[derive(Clone, Debug)]
-pub(crate) struct Outgoing {
-    pub(crate) method: Method,
-    /// Path and query, beginning with a slash.
-    pub(crate) path: String,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: Bytes,
-}
-
-impl Outgoing {
-    fn build(&self, endpoint: &Endpoint) -> Result<Request<Full<Bytes>>, Error> {
-        let mut request = Request::new(Full::new(self.body.clone()));
-        *request.method_mut() = self.method.clone();
-        *request.headers_mut() = self.headers.clone();
-        let uri = format!("{}{}", endpoint.prefix(), self.path);
-        *request.uri_mut() = uri
-            .parse()
-            .map_err(|e| Error::settings(format!("invalid path {uri:?}: {e}")))?;
-        let host = HeaderValue::from_str(endpoint.authority())
-            .map_err(|e| Error::settings(format!("{endpoint}: {e}")))?;
-        request.headers_mut().insert(HOST, host);
-        let agent = HeaderValue::from_static(AGENT);
-        request.headers_mut().insert(USER_AGENT, agent);
-        Ok(request)
-    }
+fn build(outgoing: &Outgoing, endpoint: &Endpoint) -> Result<Request<Full<Bytes>>, Error> {
+    let mut request = Request::new(Full::new(outgoing.body.clone()));
+    *request.method_mut() = outgoing.method.clone();
+    *request.headers_mut() = outgoing.headers.clone();
+    let uri = format!("{}{}", endpoint.prefix(), outgoing.path);
+    *request.uri_mut() = uri
+        .parse()
+        .map_err(|e| Error::settings(format!("invalid path {uri:?}: {e}")))?;
+    let host = HeaderValue::from_str(endpoint.authority())
+        .map_err(|e| Error::settings(format!("{endpoint}: {e}")))?;
+    request.headers_mut().insert(HOST, host);
+    let agent = HeaderValue::from_static(AGENT);
+    request.headers_mut().insert(USER_AGENT, agent);
+    Ok(request)
 }
 
 impl Connection {
@@ -229,7 +204,7 @@ impl Connection {
         endpoint: &Endpoint,
         within: Option<Duration>,
     ) -> Result<Response<Incoming>, NoAnswer> {
-        let mut request = outgoing.build(endpoint).map_err(NoAnswer::NotSent)?;
+        let mut request = build(outgoing, endpoint).map_err(NoAnswer::NotSent)?;
         if let Some(within) = within {
             let within = HeaderValue::from_str(&format!("{}ms", within.as_millis().max(1)));
             let within = within.map_err(|e| NoAnswer::NotSent(Error::settings(e.to_string())))?;
@@ -300,29 +275,6 @@ pub(crate) async fn read_body(mut body: Incoming, len_max: usize) -> Result<Byte
     Ok(whole.into())
 }
 
-/// Reads the version that an answer was decided at.
-pub(crate) fn version_of(headers: &HeaderMap) -> Option<Version> {
-    let text = headers.get(pennon_evaluator::wire::HEADER_VERSION)?;
-    text.to_str().ok()?.parse().ok()
-}
-
-/// Makes the value of an `Authorization` header.
-pub(crate) fn bearer(token: &str) -> Result<HeaderValue, Error> {
-    let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
-        .map_err(|_| Error::settings("the token contains an invalid character"))?;
-    value.set_sensitive(true);
-    Ok(value)
-}
-
-/// Makes the headers of every request.
-pub(crate) fn headers(token: Option<&HeaderValue>) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    if let Some(token) = token {
-        headers.insert(AUTHORIZATION, token.clone());
-    }
-    headers
-}
-
 /// Shows an error with what caused it; hyper's own text stops at the first.
 fn causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
@@ -337,6 +289,8 @@ fn causes(error: &dyn std::error::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use http::{HeaderMap, Method};
+
     use std::sync::Arc;
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};

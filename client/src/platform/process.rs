@@ -3,7 +3,7 @@
 //! A forked child inherits its parent's snapshot but not its stream. Nodes count the parent's
 //! receipts only, so the child must not report FRESH on the parent's proof (I5).
 
-use http::HeaderValue;
+pub(crate) use pennon_client_core::platform::process::Process;
 
 #[cfg(unix)]
 pub(crate) fn host_name() -> String {
@@ -16,18 +16,6 @@ pub(crate) fn host_name() -> String {
 #[cfg(not(unix))]
 pub(crate) fn host_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_else(|_| "unknown".to_owned())
-}
-
-/// The process in which this value was created.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Process(forkguard::Guard);
-
-impl Process {
-    /// Whether the caller runs in a fork of that process. Costs one atomic load.
-    #[inline]
-    pub(crate) fn has_forked(&self) -> bool {
-        self.0.clone().detected_fork()
-    }
 }
 
 /// One client in one process. Nodes keep receipts per instance, so a client id can be reused.
@@ -44,8 +32,8 @@ impl Instance {
         }
     }
 
-    pub(crate) fn header(&self) -> HeaderValue {
-        self.id.into()
+    pub(crate) fn id(&self) -> u64 {
+        self.id
     }
 
     /// Becomes a new instance if the process has forked, and says so.

@@ -2,5 +2,5 @@
 
 pub(crate) mod changes;
 pub(crate) mod current;
-pub(crate) mod held;
-pub(crate) mod readable;
+
+pub(crate) use pennon_client_core::snapshot::{held, readable};

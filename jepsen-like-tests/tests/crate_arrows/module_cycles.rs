@@ -217,6 +217,7 @@ fn top_level_modules_form_no_cycle() {
     for name in [
         "evaluator",
         "raft-store",
+        "client/core",
         "client",
         "node",
         "jepsen-like-tests",

@@ -13,12 +13,6 @@ use pennon_evaluator::Version;
 use serde_json::{Map, Value};
 
 /// What went wrong, where, and what that means for the caller.
-///
-/// ```
-/// # use pennon_client::Client;
-/// let refusal = Client::builder(["ftp://127.0.0.1"]).start().err().map(|e| e.to_string());
-/// assert_eq!(refusal.as_deref(), Some("\"ftp://127.0.0.1\" does not start with http://"));
-/// ```
 #[derive(Clone)]
 pub struct Error {
     inner: Box<Inner>,
@@ -59,7 +53,8 @@ pub struct Problem {
 
 impl Problem {
     /// Reads a problem document; anything that is not a JSON object is none.
-    pub(crate) fn parse(body: &[u8]) -> Option<Problem> {
+    #[doc(hidden)]
+    pub fn parse(body: &[u8]) -> Option<Problem> {
         let fields: Map<String, Value> = serde_json::from_slice(body).ok()?;
         let text = |name: &str| {
             fields
@@ -234,6 +229,7 @@ impl Error {
 }
 
 /// How the crate makes errors.
+#[doc(hidden)]
 impl Error {
     fn version_in(&self, field: &str) -> Option<Version> {
         Version::new(self.problem()?.field(field)?.as_u64()?)
@@ -254,47 +250,47 @@ impl Error {
         }
     }
 
-    pub(crate) fn settings(message: impl Into<String>) -> Error {
+    pub fn settings(message: impl Into<String>) -> Error {
         Error::new(Kind::Settings, message.into())
     }
 
-    pub(crate) fn unreachable(message: impl Into<String>) -> Error {
+    pub fn unreachable(message: impl Into<String>) -> Error {
         Error::new(Kind::Unreachable, message.into())
     }
 
-    pub(crate) fn untrusted(message: impl Into<String>) -> Error {
+    pub fn untrusted(message: impl Into<String>) -> Error {
         Error::new(Kind::Untrusted, message.into())
     }
 
     /// Whether nobody answered: who answered with something wrong or with a refusal is there.
-    pub(crate) fn is_unanswered(&self) -> bool {
+    pub fn is_unanswered(&self) -> bool {
         self.inner.kind == Kind::Unreachable
     }
 
-    pub(crate) fn timed_out(message: impl Into<String>) -> Error {
+    pub fn timed_out(message: impl Into<String>) -> Error {
         Error::new(Kind::TimedOut, message.into())
     }
 
-    pub(crate) fn protocol(message: impl Into<String>) -> Error {
+    pub fn protocol(message: impl Into<String>) -> Error {
         Error::new(Kind::Protocol, message.into())
     }
 
-    pub(crate) fn stopped() -> Error {
+    pub fn stopped() -> Error {
         Error::new(Kind::Stopped, "the client is stopped".to_owned())
     }
 
-    pub(crate) fn task_ended() -> Error {
+    pub fn task_ended() -> Error {
         let why = "the client's background task ended; keep its tokio runtime alive, or create a new client";
         Error::new(Kind::Stopped, why.to_owned())
     }
 
-    pub(crate) fn forked() -> Error {
+    pub fn forked() -> Error {
         let why = "this client was inherited through fork and gets no updates; create a new client in the child process";
         Error::new(Kind::Stopped, why.to_owned())
     }
 
     /// Makes the error for an answer that is no success.
-    pub(crate) fn refused(status: StatusCode, version: Option<Version>, body: &[u8]) -> Error {
+    pub fn refused(status: StatusCode, version: Option<Version>, body: &[u8]) -> Error {
         let problem = Problem::parse(body);
         let said = match &problem {
             Some(problem) if !problem.detail.is_empty() => problem.detail.as_str(),
@@ -309,23 +305,23 @@ impl Error {
     }
 
     /// Turns the last failure of a write that may have happened into one that says so.
-    pub(crate) fn into_outcome_unknown(mut self) -> Error {
+    pub fn into_outcome_unknown(mut self) -> Error {
         self.inner.kind = Kind::OutcomeUnknown; // I9
         self
     }
 
-    pub(crate) fn at(mut self, endpoint: impl fmt::Display) -> Error {
+    pub fn at(mut self, endpoint: impl fmt::Display) -> Error {
         self.inner.endpoint = Some(endpoint.to_string());
         self
     }
 
-    pub(crate) fn for_write(mut self, idempotency_key: &str) -> Error {
+    pub fn for_write(mut self, idempotency_key: &str) -> Error {
         self.inner.idempotency_key = Some(idempotency_key.to_owned());
         self
     }
 
     /// Says before what happened what it was that failed.
-    pub(crate) fn during(mut self, what: &str) -> Error {
+    pub fn during(mut self, what: &str) -> Error {
         self.inner.message = format!("{what}: {}", self.inner.message);
         self
     }

@@ -98,7 +98,8 @@ impl HeldRef<'_> {
 }
 
 impl Evaluation<'static> {
-    pub(crate) fn guarded(
+    #[doc(hidden)]
+    pub fn guarded(
         held: Guard<Option<Arc<Held>>>,
         terms: Terms<'_>,
         flag: &str,
@@ -167,7 +168,8 @@ impl Evaluation<'_> {
     }
 
     /// The state and what was decided on it, if that is what is served.
-    pub(crate) fn seen(&self) -> Option<(&Snapshot, Decision)> {
+    #[doc(hidden)]
+    pub fn seen(&self) -> Option<(&Snapshot, Decision)> {
         Some((self.served_by()?, self.decision))
     }
 
@@ -206,7 +208,7 @@ impl Evaluation<'_> {
 
     /// Returns how old that state could at most be when it was decided; none before the first
     /// snapshot, and when nothing is known about its age (from a cache). Up to
-    /// [`CLOCK_ERROR_MAX`](crate::CLOCK_ERROR_MAX) of it is for the clock.
+    /// [`CLOCK_ERROR_MAX`](crate::platform::clock::CLOCK_ERROR_MAX) of it is for the clock.
     pub fn age(&self) -> Option<Duration> {
         self.held.get()?.age_max(self.at)
     }
@@ -220,10 +222,10 @@ impl Evaluation<'_> {
 
 /// What evaluations go by, whatever the state is.
 #[derive(Clone, Copy)]
-pub(crate) struct Terms<'a> {
-    pub(crate) clock: &'a dyn Clock,
-    pub(crate) policy: StalePolicy,
-    pub(crate) exposures: &'a Recorder,
+pub struct Terms<'a> {
+    pub clock: &'a dyn Clock,
+    pub policy: StalePolicy,
+    pub exposures: &'a Recorder,
 }
 
 impl Terms<'_> {
@@ -238,7 +240,7 @@ impl Terms<'_> {
     }
 }
 
-/// A look at one state: all flags at one version. See [`Client::read`](crate::Client::read).
+/// A look at one state: all flags at one version. See `Client::read`.
 #[derive(Clone, Copy)]
 pub struct Page<'a> {
     held: Option<&'a Held>,
@@ -246,11 +248,12 @@ pub struct Page<'a> {
 }
 
 impl<'a> Page<'a> {
-    pub(crate) fn new(held: Option<&'a Held>, terms: Terms<'a>) -> Page<'a> {
+    #[doc(hidden)]
+    pub fn new(held: Option<&'a Held>, terms: Terms<'a>) -> Page<'a> {
         Page { held, terms }
     }
 
-    /// As [`Client::evaluate`](crate::Client::evaluate), borrowing the state.
+    /// As `Client::evaluate`, borrowing the state.
     #[inline(always)]
     pub fn evaluate(&self, flag: &str, subject: &Subject) -> Evaluation<'a> {
         let Some(held) = self.held else {
@@ -282,39 +285,39 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// As [`Client::is_enabled`](crate::Client::is_enabled).
+    /// As `Client::is_enabled`.
     #[inline]
     pub fn is_enabled(&self, flag: &str, subject: &Subject) -> bool {
         self.bool(flag, subject, false)
     }
 
-    /// As [`Client::bool`](crate::Client::bool).
+    /// As `Client::bool`.
     #[inline]
     pub fn bool(&self, flag: &str, subject: &Subject, default: bool) -> bool {
         let value = self.served(flag, subject).and_then(ValueRef::as_bool);
         value.unwrap_or(default)
     }
 
-    /// As [`Client::number`](crate::Client::number).
+    /// As `Client::number`.
     pub fn number(&self, flag: &str, subject: &Subject, default: f64) -> f64 {
         let value = self.served(flag, subject).and_then(ValueRef::as_f64);
         value.unwrap_or(default)
     }
 
-    /// As [`Client::integer`](crate::Client::integer).
+    /// As `Client::integer`.
     pub fn integer(&self, flag: &str, subject: &Subject, default: i64) -> i64 {
         let value = self.served(flag, subject).and_then(ValueRef::as_i64);
         value.unwrap_or(default)
     }
 
     /// Returns the value of a string flag, or the default when there is none. Allocates nothing,
-    /// unlike [`Client::string`](crate::Client::string).
+    /// unlike `Client::string`.
     pub fn str(&self, flag: &str, subject: &Subject, default: &'a str) -> &'a str {
         let value = self.served(flag, subject).and_then(ValueRef::as_str);
         value.unwrap_or(default)
     }
 
-    /// As [`Client::value`](crate::Client::value).
+    /// As `Client::value`.
     pub fn value<T: DeserializeOwned>(&self, flag: &str, subject: &Subject, default: T) -> T {
         let value = self.served(flag, subject);
         let read = value.and_then(|value| serde_json::from_str(value.as_json()).ok());

@@ -76,10 +76,10 @@ impl Script {
 
     /// Not started yet.
     fn idle(endpoints: usize) -> Script {
-        let urls = (0..endpoints).map(|n| format!("http://n{n}"));
+        let urls = (0..endpoints).map(|n| format!("http://n{n}:7400"));
         let settings = Settings {
             environment: environment(),
-            endpoints: Endpoint::parse_all(urls).unwrap(),
+            endpoints: urls.collect(),
             staleness_max: None,
             polling: Polling::Auto,
             broken: None,

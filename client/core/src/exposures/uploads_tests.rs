@@ -3,8 +3,8 @@
 use rand::SeedableRng;
 
 use super::*;
+use crate::exposures::{ExposureEvent, OutcomeEvent};
 use crate::states::version;
-use crate::{ExposureEvent, OutcomeEvent};
 
 const fn ms(n: u64) -> Duration {
     Duration::from_millis(n)

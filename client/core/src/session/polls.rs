@@ -38,9 +38,9 @@ pub enum Polling {
 
 /// What the answer to a poll says of where it is from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Meta {
-    pub(crate) cluster_id: Arc<str>,
-    pub(crate) bound_ms: u64,
+pub struct Meta {
+    pub cluster_id: Arc<str>,
+    pub bound_ms: u64,
 }
 
 #[derive(Debug, Default)]

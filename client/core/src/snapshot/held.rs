@@ -24,29 +24,29 @@ pub enum Source {
     Cache,
     /// The bytes given to the builder. It is STALE until a node replaces it.
     Bootstrap,
-    /// Code: a [`TestClient`](crate::testing::TestClient).
+    /// Code: a `TestClient`.
     Code,
 }
 
 /// A state that comes from somewhere else than a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Restored {
-    pub(crate) snapshot: Snapshot,
+pub struct Restored {
+    pub snapshot: Snapshot,
     /// None when that is not known.
-    pub(crate) cluster_id: Option<Arc<str>>,
-    pub(crate) bound: Duration,
-    pub(crate) source: Source,
+    pub cluster_id: Option<Arc<str>>,
+    pub bound: Duration,
+    pub source: Source,
     /// For people: no clock of the wall decides anything here.
-    pub(crate) written: Option<SystemTime>,
+    pub written: Option<SystemTime>,
 }
 
 /// A state, where it comes from, and how old it can be.
 #[derive(Clone, Debug)]
-pub(crate) struct Held {
-    pub(crate) snapshot: Snapshot,
+pub struct Held {
+    pub snapshot: Snapshot,
     /// None when it is not known which cluster this is a state of.
-    pub(crate) cluster_id: Option<Arc<str>>,
-    pub(crate) source: Source,
+    pub cluster_id: Option<Arc<str>>,
+    pub source: Source,
     /// The process that received the proof.
     process: Process,
     proof: AgeBound,
@@ -59,7 +59,7 @@ pub(crate) struct Held {
 
 impl Held {
     /// Holds what a node sent. `bound_max` is the caller's staleness bound, if there is one.
-    pub(crate) fn new(
+    pub fn new(
         snapshot: Snapshot,
         cluster_id: Arc<str>,
         proof: AgeBound,
@@ -81,7 +81,7 @@ impl Held {
     }
 
     /// Holds what comes from elsewhere: of unknown age, never fresh.
-    pub(crate) fn restored(restored: Restored, bound_max: Option<Duration>) -> Held {
+    pub fn restored(restored: Restored, bound_max: Option<Duration>) -> Held {
         let mut held = Held {
             snapshot: restored.snapshot,
             cluster_id: restored.cluster_id,
@@ -97,7 +97,7 @@ impl Held {
     }
 
     /// Whether it is the same version with the same content.
-    pub(crate) fn has_content_of(&self, other: &Held) -> bool {
+    pub fn has_content_of(&self, other: &Held) -> bool {
         let (ours, theirs) = (&self.snapshot, &other.snapshot);
         ours.version() == theirs.version()
             && ours.digest() == theirs.digest()
@@ -105,17 +105,17 @@ impl Held {
     }
 
     /// The staleness bound of the environment.
-    pub(crate) fn environment_bound(&self) -> Duration {
+    pub fn environment_bound(&self) -> Duration {
         self.environment_bound
     }
 
     /// How old the state can at most be; none when nothing is known about that.
-    pub(crate) fn age_max(&self, now: Duration) -> Option<Duration> {
+    pub fn age_max(&self, now: Duration) -> Option<Duration> {
         Some(self.proof().age_max(now)).filter(|age| *age != AGE_UNKNOWN)
     }
 
     /// What is proved about the age of the state.
-    pub(crate) fn proof(&self) -> AgeBound {
+    pub fn proof(&self) -> AgeBound {
         match self.is_inherited() {
             true => AgeBound::new(Duration::ZERO, Duration::ZERO, AGE_UNKNOWN), // I5
             false => self.proof,
@@ -124,29 +124,29 @@ impl Held {
 
     /// Whether a node proved this state fresh to the process that the caller was forked from.
     #[inline]
-    pub(crate) fn is_inherited(&self) -> bool {
+    pub fn is_inherited(&self) -> bool {
         self.process.has_forked() && self.source == Source::Node
     }
 
     /// The staleness bound: that of the environment, or the caller's if it is stricter.
-    pub(crate) fn bound(&self) -> Duration {
+    pub fn bound(&self) -> Duration {
         self.bound
     }
 
-    pub(crate) fn set_proof(&mut self, proof: AgeBound) {
+    pub fn set_proof(&mut self, proof: AgeBound) {
         self.proof = proof;
         self.process = Process::default();
         self.fresh_until = proof.fresh_until(self.bound);
     }
 
     /// Sets the bound of the environment; the caller's counts if it is stricter.
-    pub(crate) fn set_bound(&mut self, environment: Duration, bound_max: Option<Duration>) {
+    pub fn set_bound(&mut self, environment: Duration, bound_max: Option<Duration>) {
         self.environment_bound = environment;
         self.bound = bound_max.map_or(environment, |max| max.min(environment)); // I5
         self.fresh_until = self.proof.fresh_until(self.bound);
     }
 
-    pub(crate) fn freshness(&self, now: Duration) -> (Duration, Freshness) {
+    pub fn freshness(&self, now: Duration) -> (Duration, Freshness) {
         let age = self.proof().age_max(now);
         (age, judge(age, self.bound)) // I5
     }
@@ -154,7 +154,7 @@ impl Held {
     /// Judges the state now, and says by which instant: one that is certainly not too early. The
     /// precise clock is read only when the quick reading does not settle it.
     #[inline]
-    pub(crate) fn judge_by(&self, clock: &dyn Clock) -> (Duration, Freshness) {
+    pub fn judge_by(&self, clock: &dyn Clock) -> (Duration, Freshness) {
         let at_latest = clock.now_at_latest();
         if self.fresh_until.is_some_and(|until| at_latest <= until) && !self.is_inherited() {
             return (at_latest, Freshness::Fresh); // I5

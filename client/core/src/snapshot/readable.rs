@@ -21,7 +21,7 @@ use crate::error::Error;
 
 /// What the answer to `…/snapshot?since=V` says.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub enum Answer {
     /// Nothing changed up to this version.
     Nothing { version: Version },
     /// What changed.
@@ -31,7 +31,7 @@ pub(crate) enum Answer {
 }
 
 /// Reads the answer to `GET …/snapshot`, with or without `?since=`.
-pub(crate) fn answer(text: &[u8], environment: &EnvironmentKey) -> Result<Answer, Error> {
+pub fn answer(text: &[u8], environment: &EnvironmentKey) -> Result<Answer, Error> {
     let shown: Map<String, Value> =
         serde_json::from_slice(text).map_err(|e| wrong(&format!("no JSON object: {e}")))?;
     let found: EnvironmentKey = field(&shown, "environment")?;

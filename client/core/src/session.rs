@@ -39,16 +39,15 @@ use rand::{RngExt, SeedableRng};
 pub use self::counters::Counters;
 use self::endpoints::{Endpoints, Failure};
 use self::messages::Trouble;
-pub(crate) use self::polls::Meta;
+pub use self::polls::Meta;
 pub use self::polls::Polling;
 use self::polls::Polls;
-pub(crate) use self::receipts::ReceiptId;
+pub use self::receipts::ReceiptId;
 use self::receipts::Receipts;
 use self::saves::Saves;
 use self::stream::{HELLO_TIME_MAX, Hello, Late, Stream};
 use crate::broken::Broken;
 use crate::error::Error;
-use crate::net::endpoint::Endpoint;
 use crate::snapshot::held::{Held, Restored};
 
 /// The longest time to reach an endpoint.
@@ -60,11 +59,11 @@ const MOVE_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// Names one connection, so that late news of an earlier one are known for what they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Attempt(u64);
+pub struct Attempt(u64);
 
 /// What the session is told. Instants are those of the client's clock.
 #[derive(Debug)]
-pub(crate) enum Event {
+pub enum Event {
     /// A state was found elsewhere than at a node. Only before the start.
     Restored(Restored),
     /// The disk cache may be written.
@@ -106,17 +105,17 @@ pub(crate) enum Event {
 
 /// The answer to a poll.
 #[derive(Debug)]
-pub(crate) struct Polled {
-    pub(crate) meta: Meta,
+pub struct Polled {
+    pub meta: Meta,
     /// How old the node's own proof was when it answered, at most.
-    pub(crate) fresh_age_ms: u64,
+    pub fresh_age_ms: u64,
     /// A snapshot, a delta or a heartbeat.
-    pub(crate) message: StreamMessage,
+    pub message: StreamMessage,
 }
 
 /// What is to be done, in this order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub enum Effect {
     /// Close the connection.
     Disconnect,
     /// Open one.
@@ -148,15 +147,15 @@ pub(crate) enum Effect {
 
 /// What does not change while a session lives.
 #[derive(Clone, Debug)]
-pub(crate) struct Settings {
-    pub(crate) environment: EnvironmentKey,
-    /// At least one.
-    pub(crate) endpoints: Arc<[Endpoint]>,
-    pub(crate) staleness_max: Option<Duration>,
-    pub(crate) polling: Polling,
+pub struct Settings {
+    pub environment: EnvironmentKey,
+    /// Their URLs, for errors. At least one.
+    pub endpoints: Vec<String>,
+    pub staleness_max: Option<Duration>,
+    pub polling: Polling,
     /// What it breaks on purpose.
-    pub(crate) broken: Option<Broken>,
-    pub(crate) seed: u64,
+    pub broken: Option<Broken>,
+    pub seed: u64,
 }
 
 /// Where a session is.
@@ -179,7 +178,7 @@ enum Phase {
 
 /// The state machine of one client.
 #[derive(Debug)]
-pub(crate) struct Session {
+pub struct Session {
     settings: Settings,
     rng: StdRng,
     phase: Phase,
@@ -201,7 +200,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(settings: Settings) -> Session {
+    pub fn new(settings: Settings) -> Session {
         let mut rng = StdRng::seed_from_u64(settings.seed);
         let endpoints = Endpoints::new(settings.endpoints.len(), &mut rng);
         Session {
@@ -224,42 +223,42 @@ impl Session {
     }
 
     /// Returns what evaluations may read.
-    pub(crate) fn held(&self) -> Option<&Arc<Held>> {
+    pub fn held(&self) -> Option<&Arc<Held>> {
         self.held.as_ref()
     }
 
     /// Returns the endpoint that is, or will be, talked to.
-    pub(crate) fn endpoint(&self) -> usize {
+    pub fn endpoint(&self) -> usize {
         self.endpoints.current()
     }
 
     /// Returns since when the stream brings messages, if it does.
-    pub(crate) fn connected_since(&self) -> Option<Duration> {
+    pub fn connected_since(&self) -> Option<Duration> {
         self.connected_since
     }
 
     /// Returns the newest version that a node was told.
-    pub(crate) fn acknowledged(&self) -> Option<Version> {
+    pub fn acknowledged(&self) -> Option<Version> {
         self.acknowledged
     }
 
     /// Whether polls stand in for a stream.
-    pub(crate) fn is_polling(&self) -> bool {
+    pub fn is_polling(&self) -> bool {
         self.polls.are_on()
     }
 
     /// Returns what went wrong last.
-    pub(crate) fn last_error(&self) -> Option<&Error> {
+    pub fn last_error(&self) -> Option<&Error> {
         self.last_error.as_ref()
     }
 
     /// Returns what has happened so far.
-    pub(crate) fn counters(&self) -> &Counters {
+    pub fn counters(&self) -> &Counters {
         &self.counters
     }
 
     /// Returns when to tick at the latest.
-    pub(crate) fn wake_at(&self, now: Duration) -> Option<Duration> {
+    pub fn wake_at(&self, now: Duration) -> Option<Duration> {
         let phase = match &self.phase {
             Phase::Idle => None,
             Phase::Waiting { until } | Phase::Dialing { until, .. } => Some(*until),
@@ -278,7 +277,7 @@ impl Session {
     }
 
     /// Takes an event at an instant and answers with what is to be done.
-    pub(crate) fn on_event(&mut self, event: Event, now: Duration) -> Vec<Effect> {
+    pub fn on_event(&mut self, event: Event, now: Duration) -> Vec<Effect> {
         let mut effects = self.on_stream_event(event, now);
         effects.extend(self.acknowledge(now)); // Behind `Publish`.
         if self.held.is_some() && self.saves.next(now) {

@@ -42,24 +42,24 @@ const HOLD_TIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Names one upload, so that the late answer to an earlier one is known for what it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct UploadId(u64);
+pub struct UploadId(u64);
 
 /// A batch to be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Upload {
-    pub(crate) id: UploadId,
-    pub(crate) endpoint: usize,
+pub struct Upload {
+    pub id: UploadId,
+    pub endpoint: usize,
     /// For how long it has been tried, if it may have arrived before.
-    pub(crate) tried: Option<Duration>,
+    pub tried: Option<Duration>,
     /// JSON, as nodes take it.
-    pub(crate) body: String,
+    pub body: String,
     /// `exposures`, which every release accepts, or `events` if the batch has outcomes.
-    pub(crate) collection: &'static str,
+    pub collection: &'static str,
 }
 
 /// How an upload went.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub enum Answer {
     /// A node says what became of events.
     Outcomes(Vec<Outcome>),
     /// There was no answer, or one that says "later". Unless it was `unsent` the events may have been stored.
@@ -75,16 +75,16 @@ pub(crate) enum Answer {
 
 /// What became of one event.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub(crate) struct Outcome {
-    pub(crate) id: String,
-    pub(crate) outcome: Fate,
-    pub(crate) detail: Option<String>,
+pub struct Outcome {
+    pub id: String,
+    pub outcome: Fate,
+    pub detail: Option<String>,
 }
 
 /// What can become of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Fate {
+pub enum Fate {
     Accepted,
     /// It was accepted before: as good as accepted.
     Duplicate,
@@ -97,14 +97,14 @@ pub(crate) enum Fate {
 
 /// What became of the events taken from the queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Settled {
-    pub(crate) sent: u64,
-    pub(crate) rejected: u64,
-    pub(crate) dropped: u64,
+pub struct Settled {
+    pub sent: u64,
+    pub rejected: u64,
+    pub dropped: u64,
 }
 
 impl Settled {
-    pub(crate) fn count(&self) -> u64 {
+    pub fn count(&self) -> u64 {
         self.sent + self.rejected + self.dropped
     }
 }
@@ -126,7 +126,7 @@ struct Numbered {
 
 /// The batch of a client, and how sending it goes.
 #[derive(Debug)]
-pub(crate) struct Uploads {
+pub struct Uploads {
     rng: StdRng,
     /// What all ids of this client begin with.
     prefix: String,
@@ -155,7 +155,7 @@ pub(crate) struct Uploads {
 
 impl Uploads {
     /// Begins without events. There is at least one endpoint.
-    pub(crate) fn new(endpoints: usize, mut rng: StdRng) -> Uploads {
+    pub fn new(endpoints: usize, mut rng: StdRng) -> Uploads {
         Uploads {
             prefix: format!("{:032x}", rng.random::<u128>()), // I10
             numbered: 0,
@@ -177,33 +177,33 @@ impl Uploads {
     }
 
     /// What became of everything so far.
-    pub(crate) fn settled(&self) -> Settled {
+    pub fn settled(&self) -> Settled {
         self.settled
     }
 
     /// Whether no node takes exposures.
-    pub(crate) fn are_off(&self) -> bool {
+    pub fn are_off(&self) -> bool {
         self.off
     }
 
     /// Whether the next event of the queue may come.
-    pub(crate) fn have_room(&self) -> bool {
+    pub fn have_room(&self) -> bool {
         let grows = self.tried.is_none();
         self.off || grows && self.batch.len() < BATCH_LEN_MAX && self.size < BATCH_SIZE_MAX
     }
 
     /// Whether a batch is on its way.
-    pub(crate) fn are_sending(&self) -> bool {
+    pub fn are_sending(&self) -> bool {
         matches!(self.phase, Phase::Sending { .. })
     }
 
     /// Whether there is nothing to be sent.
-    pub(crate) fn are_empty(&self) -> bool {
+    pub fn are_empty(&self) -> bool {
         self.batch.is_empty()
     }
 
     /// Takes an event from the queue. Only while there is room.
-    pub(crate) fn add(&mut self, (event, time): &Queued, now: Duration) {
+    pub fn add(&mut self, (event, time): &Queued, now: Duration) {
         #[derive(Serialize)]
         struct Sent<'a> {
             id: &'a str,
@@ -236,12 +236,12 @@ impl Uploads {
     }
 
     /// A stream was opened: its node, or the cluster, may be another one than before.
-    pub(crate) fn connected(&mut self) {
+    pub fn connected(&mut self) {
         (self.off, self.unknown) = (false, 0);
     }
 
     /// Has everything sent at once that is there.
-    pub(crate) fn hurry(&mut self) {
+    pub fn hurry(&mut self) {
         (self.hurry, self.failures) = (true, 0);
         if let Phase::Pausing { .. } = self.phase {
             self.phase = Phase::Resting;
@@ -249,7 +249,7 @@ impl Uploads {
     }
 
     /// Returns when something is to be done, if nothing happens until then.
-    pub(crate) fn wake_at(&self) -> Option<Duration> {
+    pub fn wake_at(&self) -> Option<Duration> {
         match self.phase {
             Phase::Sending { since, .. } => Some(since.saturating_add(SEND_TIME_MAX)),
             Phase::Pausing { until } => Some(until),
@@ -267,7 +267,7 @@ impl Uploads {
     }
 
     /// Returns what to send now, if anything. The queue was looked at before.
-    pub(crate) fn next(&mut self, now: Duration) -> Option<Upload> {
+    pub fn next(&mut self, now: Duration) -> Option<Upload> {
         match self.phase {
             Phase::Sending { id, since } if now >= since.saturating_add(SEND_TIME_MAX) => {
                 let no_answer = Answer::Later {
@@ -311,7 +311,7 @@ impl Uploads {
     }
 
     /// Takes the answer to an upload. That of one that was given up changes nothing.
-    pub(crate) fn landed(&mut self, upload: UploadId, answer: Answer, now: Duration) {
+    pub fn landed(&mut self, upload: UploadId, answer: Answer, now: Duration) {
         let since = match self.phase {
             Phase::Sending { id, since } if id == upload => since,
             _ => return,

@@ -1,0 +1,263 @@
+//! Exposures: who saw which variant of which flag (D8), from the evaluation to the queue.
+//!
+//! ```text
+//!  evaluation ──due?──► lately.rs ──first time──► queue ──► uploads.rs ──batch──► sender.rs ──► any node
+//!  (any thread)         (a table)                 (bounded)  (decides)            (the background task)
+//! ```
+//!
+//! What must hold: an evaluation that asks for no exposure pays for one bit; one whose exposure was
+//! recorded lately takes no lock and allocates nothing either; no evaluation ever waits or does IO, not
+//! even to wake somebody up. Only the first of its kind copies names and subject key into the queue. What
+//! finds the queue full is dropped and counted, and the next evaluation of the kind tries again.
+//!
+//! Outcomes share the queue, so that they never overtake the exposure that preceded them.
+
+mod lately;
+pub mod uploads;
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, SystemTime};
+
+use pennon_evaluator::{Decision, Snapshot, Subject, Version};
+use serde::Serialize;
+use tokio::sync::{Notify, mpsc, watch};
+
+use self::lately::Lately;
+use self::uploads::{Settled, Uploads};
+use crate::platform::clock::Clock;
+
+/// For how long the same exposure is not recorded again: subject, flag, variant and the version at which
+/// the flag, or what it uses, last changed. It is shorter where there are more than some
+/// 20,000 exposures within that time.
+pub const EXPOSURE_WINDOW: Duration = Duration::from_secs(600);
+
+/// Exposures that wait to be sent. Each takes as much memory as its names and the subject key.
+const QUEUE_LEN_MAX: usize = 8_192;
+/// The longest subject key, in bytes, that is recorded.
+const SUBJECT_KEY_LEN_MAX: usize = 1_024;
+
+/// Which evaluations a client records as exposures. See
+/// `ClientBuilder::exposures`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Exposures {
+    /// Those that ask for it: an experiment decided, or the flag says `"track": true`.
+    #[default]
+    Automatic,
+    /// Only what `Client::record_exposure` is told.
+    Explicit,
+    /// None.
+    Off,
+}
+
+/// "This subject saw this variant of this flag at this version": what experiments are judged by.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct ExposureEvent {
+    /// The key of the flag.
+    pub flag: String,
+    /// The name of the variant.
+    pub variant: String,
+    /// The subject key. No attribute of the subject leaves the process.
+    pub subject_key: String,
+    /// The version of the state that it was decided on.
+    pub version: Version,
+    /// The experiment that decided, if one did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub experiment: Option<String>,
+}
+
+/// What `Client::track` records.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct OutcomeEvent {
+    /// The key of the metric.
+    pub metric: String,
+    /// The subject key.
+    pub subject_key: String,
+    /// The value, for a sum metric.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<f64>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub enum Event {
+    Exposure(ExposureEvent),
+    Outcome(OutcomeEvent),
+}
+
+/// An event and its time of day.
+pub type Queued = (Event, Option<SystemTime>);
+
+/// What became of the exposures and outcomes of a client since it started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExposureCounters {
+    /// Recorded: they were put on the queue.
+    pub recorded: u64,
+    /// Stored by the nodes, once each.
+    pub sent: u64,
+    /// Refused by a node for what is in them, or because they may have been counted already: they were sent first so
+    /// long ago that the nodes have forgotten since.
+    pub rejected: u64,
+    /// Lost: the queue was full, the subject key was too long, or no node took them, be it because the
+    /// cluster is of a release that has no exposures.
+    pub dropped: u64,
+}
+
+/// What evaluations tell of exposures.
+pub struct Recorder {
+    mode: Exposures,
+    /// Whether nodes take exposures, as far as is known.
+    taken: AtomicBool,
+    /// Made for the first exposure, because most clients have none.
+    lately: OnceLock<Lately>,
+    queue: mpsc::Sender<Queued>,
+    clock: Arc<dyn Clock>,
+    recorded: AtomicU64,
+    /// What never got onto the queue.
+    refused: AtomicU64,
+    /// What became of those on the queue.
+    settled: watch::Sender<Settled>,
+    flush: Notify,
+}
+
+impl Recorder {
+    /// Makes a recorder, and where its exposures come out.
+    pub fn new(mode: Exposures, clock: Arc<dyn Clock>) -> (Recorder, mpsc::Receiver<Queued>) {
+        let (queue, waiting) = mpsc::channel(QUEUE_LEN_MAX);
+        let recorder = Recorder {
+            mode,
+            taken: AtomicBool::new(true),
+            lately: OnceLock::new(),
+            clock,
+            queue,
+            recorded: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+            settled: watch::Sender::new(Settled::default()),
+            flush: Notify::new(),
+        };
+        (recorder, waiting)
+    }
+
+    /// Records what an evaluation asks for. `now` may be a quick reading.
+    #[inline(never)]
+    pub fn due(&self, on: &Snapshot, decision: Decision, subject: &Subject, now: Duration) {
+        if self.mode == Exposures::Automatic {
+            self.record(on, decision, subject, now);
+        }
+    }
+
+    /// Records what a subject saw, if that was not recorded lately.
+    pub fn record(&self, on: &Snapshot, decision: Decision, subject: &Subject, now: Duration) {
+        let taken = self.taken.load(Ordering::Relaxed);
+        if self.mode == Exposures::Off || !taken || subject.key().is_empty() {
+            return;
+        }
+        let hash = on.exposure_hash(decision, subject);
+        let lately = match self.lately.get() {
+            Some(lately) => lately,
+            // Made out here, so that nobody waits for longer than a pointer takes to be stored.
+            None => {
+                let made = Lately::new(EXPOSURE_WINDOW);
+                self.lately.get_or_init(|| made)
+            }
+        };
+        if lately.knows(hash, now) {
+            return;
+        }
+        // Room first: what is dropped was not recorded, and the next evaluation tries again.
+        let room = match self.queue.try_reserve() {
+            Ok(room) if subject.key().len() <= SUBJECT_KEY_LEN_MAX => room,
+            _ => {
+                self.refused.fetch_add(1, Ordering::Relaxed);
+                return;
+            }
+        };
+        if lately.note(hash, now)
+            && let Some(event) = event(on, decision, subject)
+        {
+            self.recorded.fetch_add(1, Ordering::Relaxed);
+            room.send((Event::Exposure(event), self.clock.time_of_day()));
+        }
+    }
+
+    /// Queues an outcome, or counts it as dropped.
+    pub fn track(&self, metric: &str, subject: &Subject, value: Option<f64>) {
+        let is_valid = (1..=SUBJECT_KEY_LEN_MAX).contains(&subject.key().len())
+            && metric.len() <= pennon_evaluator::KEY_LEN_MAX
+            && value.is_none_or(f64::is_finite);
+        let Some(room) = self.queue.try_reserve().ok().filter(|_| is_valid) else {
+            self.refused.fetch_add(1, Ordering::Relaxed);
+            return;
+        };
+        self.recorded.fetch_add(1, Ordering::Relaxed);
+        let event = OutcomeEvent {
+            metric: metric.to_owned(),
+            subject_key: subject.key().to_owned(),
+            value,
+        };
+        room.send((Event::Outcome(event), self.clock.time_of_day()));
+    }
+
+    /// Returns what became of everything so far.
+    pub fn counters(&self) -> ExposureCounters {
+        let settled = *self.settled.borrow();
+        ExposureCounters {
+            recorded: self.recorded.load(Ordering::Relaxed),
+            sent: settled.sent,
+            rejected: settled.rejected,
+            dropped: settled.dropped + self.refused.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Has everything recorded so far sent now, and waits until it is settled.
+    pub async fn flush(&self) {
+        let recorded = self.recorded.load(Ordering::Relaxed);
+        let mut settled = self.settled.subscribe();
+        self.flush.notify_one();
+        // The queue is first in, first out, and one batch is sent after the other.
+        let _ = settled.wait_for(|all| all.count() >= recorded).await;
+    }
+
+    /// Waits until somebody calls `flush`.
+    pub async fn flush_requested(&self) {
+        self.flush.notified().await;
+    }
+
+    /// How many recorded events have left the queue for good.
+    pub fn settled(&self) -> u64 {
+        self.settled.borrow().count()
+    }
+
+    /// Lets evaluations and the status know how uploads are going.
+    pub fn follow(&self, uploads: &Uploads) {
+        let settled = uploads.settled();
+        self.taken.store(!uploads.are_off(), Ordering::Relaxed);
+        self.settled
+            .send_if_modified(|before| std::mem::replace(before, settled) != settled);
+    }
+}
+
+/// Copies what there is to say; none when there is no such variant.
+fn event(on: &Snapshot, decision: Decision, subject: &Subject) -> Option<ExposureEvent> {
+    let answer = on.answer(decision);
+    Some(ExposureEvent {
+        flag: answer.flag?.to_owned(),
+        variant: answer.variant?.to_owned(),
+        subject_key: subject.key().to_owned(),
+        version: on.version(),
+        experiment: answer.experiment.map(ToOwned::to_owned),
+    })
+}
+
+impl fmt::Debug for Recorder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Recorder")
+            .field("mode", &self.mode)
+            .field("counters", &self.counters())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,4 @@
+//! What the core needs to know about its host.
+
+pub mod clock;
+pub mod process;
