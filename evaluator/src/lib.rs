@@ -135,6 +135,8 @@ pub use protocol::wire;
 pub use snapshot::encoding::{
     DecodeError, EncodedState, STATE_FORMAT, STATE_FORMAT_MAX, STATE_LEN_MAX,
 };
+pub use snapshot::members::{ListEdit, MemberAction, MemberEdit};
+pub use snapshot::patch::Patch;
 pub use snapshot::state;
 pub use snapshot::state::EvaluationState;
 pub use snapshot::value::ValueRef;

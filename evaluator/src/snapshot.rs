@@ -9,6 +9,8 @@
 //! Left out: the form that is ready for evaluation (`eval/loaded.rs`), and how these travel (`protocol/wire.rs`).
 
 pub(crate) mod encoding;
+pub(crate) mod members;
+pub(crate) mod patch;
 pub(crate) mod readable;
 pub mod state;
 mod substitute;

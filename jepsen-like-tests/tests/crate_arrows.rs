@@ -65,7 +65,7 @@ const OWNED: [(&str, &[&str]); 3] = [
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
 /// rest on it; above all not how old a state is (I5).
-const TIME_OF_DAY: [(&str, &str); 12] = [
+const TIME_OF_DAY: [(&str, &str); 14] = [
     ("client/core/src/evaluation.rs", "supplies $now"),
     (
         "client/src/platform/clock.rs",
@@ -76,10 +76,15 @@ const TIME_OF_DAY: [(&str, &str); 12] = [
         "timestamps events that have no time",
     ),
     ("node/src/clock.rs", "hands it in"),
+    ("node/src/auth.rs", "expires tokens"),
+    (
+        "node/src/cli/commands/token.rs",
+        "turns --expires into a time",
+    ),
     ("node/src/store/writer.rs", "stamps entries, for people"),
     (
         "node/src/streams/hub.rs",
-        "a number that differs from one start to the next",
+        "a number that differs from one start to the next; the propagation metric",
     ),
     ("node/src/cli/commands/watch.rs", "shows it"),
     (

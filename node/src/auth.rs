@@ -21,6 +21,7 @@ use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Ask, AskedWrite};
 use tokio::time::Instant;
 
+use crate::clock::Clock;
 use crate::kinds::KindSpec;
 
 /// The fewest characters of a text in the file: as many as 128 random bits take as hex digits.
@@ -228,6 +229,30 @@ impl Caller {
                 None => token.covers_all(),
             },
         }
+    }
+
+    pub(crate) fn token(&self) -> Option<&Token> {
+        match self {
+            Self::Holder(token) => Some(token),
+            Self::Anybody | Self::Operator => None,
+        }
+    }
+
+    pub(crate) fn is_admin(&self) -> bool {
+        self.token()
+            .is_none_or(|token| token.kind == TokenKind::Admin)
+    }
+
+    /// The application to whose flags they are restricted.
+    pub(crate) fn application(&self) -> Option<&str> {
+        self.token()?.application().map(|key| key.as_str())
+    }
+
+    /// Whether their token has expired, by this node's wall clock or the leader's, whichever is later.
+    pub(crate) fn is_expired(&self, clock: &dyn Clock, view: &Machine) -> bool {
+        self.token().is_some_and(|token| {
+            token.expires() && token.is_expired(clock.unix_ms().max(view.time_ms()))
+        })
     }
 
     /// Whether they may see rules, and not only what comes of them.

@@ -4,7 +4,7 @@
 //! export folder. Its name, scope and validation belong to [`ObjectKind`] in the store.
 
 use pennon_raft_store::command::ObjectKind;
-use pennon_raft_store::values::{EventRetention, ExperimentConfig, Metric};
+use pennon_raft_store::values::{AutopilotConfig, EventRetention, ExperimentConfig, Metric};
 use schemars::{Schema, SchemaGenerator};
 
 const KIB: usize = 1 << 10;
@@ -88,7 +88,7 @@ pub(crate) static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         key_parameter: "segment",
         schema: "SegmentPolicy",
         generate: None,
-        value_len_max: 16 * MIB,
+        value_len_max: 64 * MIB,
         access: Access::Writer,
         exported: true,
         command: "segment",
@@ -168,6 +168,18 @@ pub(crate) static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         command: "token",
         about: "Manage access tokens",
     },
+    KindSpec {
+        kind: ObjectKind::Autopilot,
+        plural: "autopilots",
+        key_parameter: "autopilot",
+        schema: "AutopilotConfig",
+        generate: Some(SchemaGenerator::subschema_for::<AutopilotConfig>),
+        value_len_max: 64 * KIB,
+        access: Access::Admin,
+        exported: false,
+        command: "autopilot",
+        about: "Manage the voter target and the removal of unreachable members",
+    },
 ];
 
 impl KindSpec {
@@ -211,7 +223,7 @@ impl KindSpec {
         format!("{}/{{{}}}", self.collection_path(), self.key_parameter)
     }
 
-    /// Whether both reading and writing require an admin token.
+    /// Whether both reading and writing require an admin token. Such objects belong to one cluster, so `restore` keeps them.
     pub(crate) fn is_admin_only(&self) -> bool {
         self.access == Access::Admin
     }

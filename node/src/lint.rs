@@ -77,12 +77,19 @@ impl Scope<'_> {
 
 impl Lookup for Scope<'_> {
     fn segment(&self, key: &SegmentKey) -> Option<SegmentPolicy> {
-        Extended::<SegmentPolicy>::parse(
+        /// Lints look only at the rules of other segments, and skipping a million keys is much faster than reading them.
+        #[derive(serde::Deserialize, serde::Serialize)]
+        struct Rules {
+            rules: Option<serde_json::Value>,
+        }
+        let rules: Rules = serde_json::from_str(
             self.0
                 .text(&ObjectId::segment(self.1.clone(), key.shared()))?,
         )
-        .ok()
-        .map(|segment| segment.lintable())
+        .ok()?;
+        Extended::<SegmentPolicy>::parse(&serde_json::json!(rules).to_string())
+            .ok()
+            .map(|segment| segment.lintable())
     }
 
     fn flag(&self, key: &FlagKey) -> Option<(FlagConfig, TargetingPolicy)> {

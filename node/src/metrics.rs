@@ -2,9 +2,6 @@
 //!
 //! What happens is counted as it happens; how things stand is looked up when somebody asks. A node has
 //! numbers of its own, also where several are in one process.
-//!
-//! Left out: what others can tell as well (a member that does not answer says nothing of itself, which
-//! is what its scrape shows).
 
 use std::fmt;
 use std::sync::atomic::AtomicU64;
@@ -13,7 +10,7 @@ use std::time::Duration;
 use http::StatusCode;
 use pennon_client::api::EventStatus;
 use pennon_raft_store::command::ObjectKind;
-use pennon_raft_store::raft::Role;
+use pennon_raft_store::raft::{MemberStatus, Role};
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -42,6 +39,9 @@ pub(crate) const WRITE_MAX: Duration = Duration::from_millis(100);
 /// About so many of the latest writes count when a node says how many are slow.
 const LATEST: f64 = 1_000.0;
 
+/// How recently a leader must have been confirmed to count. A follower that is cut off still remembers one.
+const LEADER_AGE_MAX: Duration = Duration::from_secs(5);
+
 /// Names with their values.
 type Labels<const N: usize> = [(&'static str, String); N];
 
@@ -63,6 +63,10 @@ pub(crate) struct Sample {
 pub(crate) struct MemberSample {
     pub(crate) replica: Replica,
     pub(crate) space: SpaceReport,
+    /// The probed members, each with its lag in versions if it is reachable.
+    pub(crate) members: Vec<(MemberStatus, Option<u64>)>,
+    pub(crate) failure_tolerance: i64,
+    pub(crate) voter_target: Option<u32>,
     pub(crate) streams: u64,
     pub(crate) has_health_error: bool,
     /// By environment.
@@ -78,6 +82,7 @@ pub(crate) struct Metrics {
     /// By operation.
     request_times: Family<Labels<1>, Histogram, fn() -> Histogram>,
     log_writes: Histogram,
+    pub(crate) propagation: Histogram,
     /// The part of the latest ones that was slow: each write takes a thousandth of the way to what it was.
     slow_writes: Value,
     /// By what they are for.
@@ -90,6 +95,7 @@ impl Default for Metrics {
             requests: Family::default(),
             request_times: Family::new_with_constructor(times),
             log_writes: times(),
+            propagation: times(),
             slow_writes: Value::default(),
             certificates: Family::default(),
         }
@@ -146,6 +152,7 @@ impl Metrics {
             "Raft log write latency, including fsync",
             self.log_writes.clone(),
         );
+        page.0.register("pennon_propagation_seconds", "Time from the leader's timestamp of a change until it is handed to a stream; includes clock skew", self.propagation.clone());
         page.0.register(
             "pennon_log_slow_writes_ratio",
             "Fraction of roughly the last 1,000 log writes that took more than 0.1 s",
@@ -175,6 +182,7 @@ impl Metrics {
         );
         if let Some(member) = &sample.member {
             page.member(member);
+            page.peers(member);
             page.events(member);
         }
         page.process();
@@ -199,6 +207,60 @@ struct Page(Registry);
 type Value = Gauge<f64, AtomicU64>;
 
 impl Page {
+    fn peers(&mut self, sample: &MemberSample) {
+        if let Some(target) = sample.voter_target {
+            self.one(
+                "pennon_autopilot_voter_target",
+                "Number of voters that autopilot aims for",
+                whole(target),
+            );
+        }
+        if sample.members.is_empty() {
+            return; // Not probed yet.
+        }
+        let [reachable, lag] = [(); 2].map(|()| Family::<Labels<2>, Value>::default());
+        for (member, behind) in &sample.members {
+            let role = if member.vote.counts() {
+                "voter"
+            } else {
+                "learner"
+            };
+            // The encoder does not escape label values.
+            let name = member
+                .member
+                .name
+                .replace('\\', r"\\")
+                .replace('"', r#"\""#);
+            let labels = [("member", name), ("role", role.to_owned())];
+            reachable
+                .get_or_create(&labels)
+                .set(truth(behind.is_some()));
+            if let Some(behind) = behind {
+                lag.get_or_create(&labels).set(whole(*behind));
+            }
+        }
+        self.0.register(
+            "pennon_member_reachable",
+            "Whether a member responds to this node",
+            reachable,
+        );
+        self.0.register(
+            "pennon_member_lag_versions",
+            "Versions by which a reachable member is behind this node",
+            lag,
+        );
+        let voters = sample
+            .members
+            .iter()
+            .filter(|(member, _)| member.vote.counts());
+        self.one(
+            "pennon_voters",
+            "Number of voters",
+            whole(voters.count() as u64),
+        );
+        self.one("pennon_failure_tolerance", "Voters that can still fail without loss of quorum, as this node sees it; negative without quorum", sample.failure_tolerance as f64);
+    }
+
     fn events(&mut self, member: &MemberSample) {
         let [retained, limit] = [(); 2].map(|()| Family::<Labels<1>, Value>::default());
         let [lag, stalled, gap] = [(); 3].map(|()| Family::<Labels<2>, Value>::default());
@@ -284,8 +346,11 @@ impl Page {
             ("pennon_is_leader", "Whether this node is the leader", role),
             (
                 "pennon_has_leader",
-                "Whether this node has a known leader",
-                truth(status.leader.is_some()),
+                "Whether this node has confirmed a leader within the last 5 seconds",
+                truth(
+                    status.leader.is_some()
+                        && replica.staleness().is_some_and(|age| age <= LEADER_AGE_MAX),
+                ),
             ),
             ("pennon_term", "Current Raft term", whole(status.term)),
             (

@@ -174,6 +174,24 @@ pub(crate) struct Additional {
     /// TOML file of the ClickHouse, Kafka and file sinks that receive events. Use the same one on every node
     #[arg(long, env = "PENNON_SINKS_FILE", value_name = "FILE")]
     pub(crate) sinks_file: Option<PathBuf>,
+
+    /// Join and repair the cluster automatically: replace voters that lost their data, keep the voter
+    /// target of pennon autopilot, and remove learners that are gone. Use it on every node
+    #[arg(long, env = "PENNON_AUTOPILOT", num_args = 0..=1, default_missing_value = "true", require_equals = true,
+        value_name = "BOOL", hide_possible_values = true)]
+    pub(crate) autopilot: Option<bool>,
+
+    /// Log format [default: text]
+    #[arg(long, env = "PENNON_LOG_FORMAT", value_name = "FORMAT")]
+    pub(crate) log_format: Option<LogFormat>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum LogFormat {
+    #[default]
+    Text,
+    Json,
 }
 
 impl Additional {
@@ -205,6 +223,8 @@ fn parse_file(text: &str) -> Result<(Given, Additional), SettingsError> {
     let parsed = toml::de::DeTable::parse(text).and_then(|mut table| {
         table.get_mut().remove("allowed-host");
         table.get_mut().remove("sinks-file");
+        table.get_mut().remove("autopilot");
+        table.get_mut().remove("log-format");
         Ok((
             Given::deserialize(toml::de::Deserializer::from(table))?,
             toml::from_str(text)?,

@@ -144,12 +144,12 @@ impl Difference {
 
 /// What has to be written to make `now` hold exactly these objects, in the order of objects. Values
 /// are compared as text without spaces. Tokens stay as they are now: one that was revoked since must not
-/// come back to life (I12).
+/// come back to life (I12). So does autopilot, whose voter target is about the current machines.
 pub fn differences(now: &Machine, then: &BTreeMap<ObjectId, Arc<str>>) -> Vec<Difference> {
     let ids = now.all_objects().map(|(id, _)| id);
     let ids: BTreeSet<&ObjectId> = ids.chain(then.keys()).collect();
     let ids = ids.into_iter();
-    let ids = ids.filter(|id| id.kind() != ObjectKind::Token);
+    let ids = ids.filter(|id| !matches!(id.kind(), ObjectKind::Token | ObjectKind::Autopilot));
     let both = ids.map(|id| Difference {
         object: id.clone(),
         now: (now.object(id)).map(|object| (object.version, object.value.clone())),

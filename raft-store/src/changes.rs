@@ -6,16 +6,28 @@
 //! Left out: at which version a reader may look (the caller has a view), and filters.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use pennon_evaluator::Version;
+use pennon_evaluator::{Patch, Version};
+use tokio::sync::watch;
 
 use crate::history::{Extent, History, HistoryRecord};
-use crate::model::command::{Change, ObjectId, parse_change};
+use crate::machine::View;
+use crate::model::command::{Change, ObjectId};
+pub use crate::model::line::Line;
+
+/// Lines read at a time on the way back to a large value.
+const WALK_LEN: usize = 32;
 
 /// Reads the history of a node. All calls may block.
 #[derive(Clone)]
-pub struct Changes(Arc<dyn History>);
+pub struct Changes {
+    history: Arc<dyn History>,
+    /// The machine has the newest version of each large value.
+    views: watch::Receiver<View>,
+    /// The last large value that was resolved. Readers go from newer to older, so the next walk is short.
+    resolved: Arc<Mutex<Option<Change>>>,
+}
 
 impl std::fmt::Debug for Changes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -24,8 +36,103 @@ impl std::fmt::Debug for Changes {
 }
 
 impl Changes {
-    pub(crate) fn new(history: Arc<dyn History>) -> Self {
-        Self(history)
+    pub(crate) fn new(history: Arc<dyn History>, views: watch::Receiver<View>) -> Self {
+        Self {
+            history,
+            views,
+            resolved: Arc::default(),
+        }
+    }
+
+    /// As [`Changes::of`] for an object, otherwise as [`Changes::latest`], but large values may be omitted.
+    ///
+    /// # Errors
+    /// When `state/` cannot be read.
+    pub fn lines(
+        &self,
+        object: Option<&ObjectId>,
+        before: Option<Version>,
+        limit: usize,
+    ) -> io::Result<Vec<Line>> {
+        // A line is recorded before its view is published, and cannot be resolved until then.
+        let end = self.views.borrow().version().get() + 1;
+        let before = Some(before.map_or(end, |before| before.get().min(end)));
+        let records = match object {
+            Some(object) => self
+                .history
+                .of_object(&object.history_key(), before, limit)?,
+            None => self.history.latest(before, limit)?,
+        };
+        records.iter().map(read).collect()
+    }
+
+    /// The change of a line, with its value.
+    ///
+    /// # Errors
+    /// When `state/` cannot be read.
+    pub fn resolve(&self, line: Line) -> io::Result<Change> {
+        let Line {
+            mut change,
+            omits_value,
+            ..
+        } = line;
+        if omits_value {
+            let mut resolved = self.resolved.lock().unwrap_or_else(PoisonError::into_inner);
+            let start = match resolved
+                .take()
+                .filter(|last| last.object == change.object && last.version >= change.version)
+            {
+                Some(last) => (last.version, last.value),
+                None => {
+                    let view = self.views.borrow().clone();
+                    (
+                        view.version(),
+                        view.object(&change.object)
+                            .map(|object| object.value.clone()),
+                    )
+                }
+            };
+            change.value = Some(self.walk_back(&change, start)?);
+            *resolved = Some(change.clone());
+        }
+        Ok(change)
+    }
+
+    /// Undoes the changes between `wanted` and a later version, at which the object had the value `base`.
+    fn walk_back(
+        &self,
+        wanted: &Change,
+        (version, mut base): (Version, Option<Arc<str>>),
+    ) -> io::Result<Arc<str>> {
+        let (mut before, mut patches) = (version.checked_add(1), Vec::new());
+        let broken = || {
+            io::Error::other(format!(
+                "the history of {} lacks a change after version {}",
+                wanted.object, wanted.version
+            ))
+        };
+        loop {
+            let lines = self.lines(Some(&wanted.object), before, WALK_LEN)?;
+            before = Some(lines.last().ok_or_else(broken)?.change.version);
+            for line in lines {
+                if line.change.version <= wanted.version {
+                    if patches.is_empty() {
+                        return base.ok_or_else(broken);
+                    }
+                    let base = base.as_deref().unwrap_or_default().as_bytes();
+                    let value =
+                        Patch::chain(&Vec::from_iter(&patches)).and_then(|patch| patch.apply(base));
+                    return value
+                        .and_then(|value| String::from_utf8(value).ok())
+                        .map(Arc::from)
+                        .ok_or_else(broken);
+                }
+                if !line.omits_value {
+                    (base, patches) = (line.change.value, Vec::new());
+                }
+                patches.extend(line.undo);
+            }
+        }
     }
 
     /// The newest changes of one object with a version below `before`, newest first, at most
@@ -39,10 +146,10 @@ impl Changes {
         before: Option<Version>,
         limit: usize,
     ) -> io::Result<Vec<Change>> {
-        let lines = self
-            .0
-            .of_object(&object.history_key(), before.map(Version::get), limit)?;
-        lines.iter().map(read).collect()
+        self.lines(Some(object), before, limit)?
+            .into_iter()
+            .map(|line| self.resolve(line))
+            .collect()
     }
 
     /// The newest changes of all objects with a version below `before`, newest first; some `limit`
@@ -51,8 +158,10 @@ impl Changes {
     /// # Errors
     /// When `state/` cannot be read.
     pub fn latest(&self, before: Option<Version>, limit: usize) -> io::Result<Vec<Change>> {
-        let lines = self.0.latest(before.map(Version::get), limit)?;
-        lines.iter().map(read).collect()
+        self.lines(None, before, limit)?
+            .into_iter()
+            .map(|line| self.resolve(line))
+            .collect()
     }
 
     /// What a change replaced: the change that made the previous version of its object, if it made
@@ -74,7 +183,7 @@ impl Changes {
     /// # Errors
     /// When `state/` cannot be written.
     pub fn settle(&self) -> io::Result<()> {
-        self.0.drain().map(drop)
+        self.history.drain().map(drop)
     }
 
     /// How much is kept, of one object and of all.
@@ -82,10 +191,10 @@ impl Changes {
     /// # Errors
     /// When `state/` cannot be read.
     pub fn extent(&self, object: &ObjectId) -> io::Result<Extent> {
-        self.0.extent(&object.history_key())
+        self.history.extent(&object.history_key())
     }
 }
 
-fn read(line: &HistoryRecord) -> io::Result<Change> {
-    parse_change(&line.body).map_err(io::Error::other)
+fn read(line: &HistoryRecord) -> io::Result<Line> {
+    Line::decode(&line.body).map_err(io::Error::other)
 }

@@ -27,7 +27,8 @@ use bytes::Bytes;
 use pennon_evaluator::Retention;
 
 use crate::machine::Machine;
-use crate::model::command::{ClusterId, parse_change};
+use crate::model::command::ClusterId;
+use crate::model::line::Line;
 use crate::storage::disk::Space;
 
 mod files;
@@ -321,7 +322,7 @@ impl Opened {
 }
 
 fn time_of_change(body: &[u8]) -> u64 {
-    parse_change(body).map_or(u64::MAX, |change| change.time_ms)
+    Line::decode(body).map_or(u64::MAX, |line| line.change.time_ms)
 }
 
 /// What a record counts for in the bounds in bytes.

@@ -16,6 +16,8 @@
 mod application;
 mod derived;
 mod downgrade;
+mod large;
+mod packed;
 mod records;
 
 use std::collections::BTreeSet;
@@ -38,6 +40,8 @@ use crate::storage::codec;
 use crate::storage::log::LogId;
 
 pub use self::downgrade::Downgrade;
+pub(crate) use self::large::is_large;
+pub(crate) use self::packed::UNPACKED_LEN_MAX;
 pub use self::records::SnapshotRecord;
 
 /// Format of an encoded [`Command`].
@@ -86,6 +90,7 @@ pub struct Compiled {
     extended: OrdSet<StateKey>,
     /// The last version at which one of those was removed or returned to format 1.
     lowered_at: Version,
+    edits: OrdMap<StateKey, large::Edits>,
 }
 
 #[derive(Clone, Debug)]
@@ -164,6 +169,7 @@ pub struct Machine {
     tagged: OrdMap<Arc<str>, OrdSet<StateKey>>,
     /// Tokens by id; one that this release cannot read allows nothing.
     tokens: OrdMap<Arc<str>, Option<Arc<Token>>>,
+    large: large::LargeValues,
 }
 
 /// The replicated scalars of a machine, as a snapshot stores them.
@@ -208,6 +214,7 @@ impl Machine {
             retention: Retention::DEFAULT,
             tagged: OrdMap::new(),
             tokens: OrdMap::new(),
+            large: OrdMap::new(),
         }
     }
 
@@ -225,12 +232,16 @@ impl Machine {
     /// Applies one committed entry. `id` must be the one after the last applied.
     pub fn apply(&mut self, id: LogId, entry: Entry<'_>) -> Applied {
         let before = self.version();
+        let command = match entry {
+            Entry::Blank => None,
+            Entry::Command(bytes) => Some(self.decode_command(bytes)),
+        };
         self.applied = Some(id);
         let version = self.version();
         let mut changes = Vec::new();
-        let answer = match entry {
-            Entry::Blank => Answer::Blank,
-            Entry::Command(bytes) => match codec::decode::<Command>(COMMAND_FORMAT, bytes) {
+        let answer = match command {
+            None => Answer::Blank,
+            Some(command) => match command {
                 Err(why) => Answer::Unreadable(why), // I11
                 // D2: a batch is good only at the version it was decided at.
                 Ok(Command::Batch(batch)) if batch.base != before => Answer::TryAgain,
@@ -398,6 +409,7 @@ impl Machine {
         }
         let before = old.as_ref().map(|object| &*object.value);
         self.derive(id, before, write.value.as_deref());
+        self.note_large(id, write.value.as_ref());
         if id.kind() == ObjectKind::Flag {
             self.flags =
                 self.flags + usize::from(write.value.is_some()) - usize::from(old.is_some());
@@ -519,6 +531,12 @@ impl Machine {
             None => here.states.remove(&change.key),
         };
         if let Some(old) = &old {
+            here.note_edit(
+                &change.key,
+                &old.encoded,
+                new.as_ref().map(|new| &new.encoded),
+                version,
+            );
             here.digest.remove(old.encoded.hash());
             self.digest.remove(old.encoded.hash());
         }

@@ -16,6 +16,7 @@
 mod bounds;
 mod derive;
 mod experiments;
+mod members;
 mod phases;
 mod tokens;
 
@@ -23,18 +24,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pennon_evaluator::{
-    DEPTH_MAX, EnvironmentKey, Extended, Fault, Limits, Setting, StateKey, Version, check_graph,
-    compact_json,
+    DEPTH_MAX, EnvironmentKey, Extended, Fault, Limits, STATE_LEN_MAX, Setting, StateKey, Version,
+    check_graph, compact_json,
 };
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::machine::{Machine, Object};
+use crate::machine::{Machine, Object, UNPACKED_LEN_MAX};
 use crate::model::command::{
-    CompiledChange, Item, ObjectId, ObjectKind, Outcome, Refusal, Verdict, Write, WriteResult,
+    Batch, CompiledChange, Item, ObjectId, ObjectKind, Outcome, Refusal, Verdict, Write,
+    WriteResult,
 };
 use crate::model::kind::{is_format_1, parse_flag};
-use crate::model::level::{EXPLICIT_FALLBACKS, STATE_FORMAT_2};
+use crate::model::level::{EXPLICIT_FALLBACKS, LARGE_VALUES, STATE_FORMAT_2};
 use crate::model::window::Known;
 
 use self::derive::{
@@ -47,6 +49,9 @@ pub use crate::model::request::{Ask, AskedWrite, ChangeRequest};
 /// Bytes of one batch at most: values as written and compiled states. Half of the longest entry
 /// that the log takes, so that what is wrapped around them always fits.
 pub const BATCH_BYTES_MAX: usize = crate::storage::log::PAYLOAD_LEN_MAX / 2;
+
+/// A larger change set is an entry of its own, if it is no longer than this after packing.
+const PACKED_BYTES_MAX: usize = crate::storage::log::PAYLOAD_LEN_MAX - (4 << 20);
 
 /// Writes in one change set at most.
 pub const WRITES_MAX: usize = 10_000;
@@ -327,12 +332,34 @@ impl Draft {
             bounds::check_dependents(&self.machine, &next, &decided)?;
         }
         experiments::check(&self.machine, &next, &decided, restores)?;
-        if decided.bytes() > BATCH_BYTES_MAX {
+        if decided.bytes() > BATCH_BYTES_MAX && !self.fits_packed(request, &decided) {
             let what = "bytes of values and compiled states in one change set";
             let (what, max) = (what.into(), BATCH_BYTES_MAX as u64);
             return Err(Refusal::Quota { what, max }.into());
         }
         Ok((decided, next))
+    }
+
+    fn fits_packed(&self, request: &ChangeRequest, decided: &Decided) -> bool {
+        let verdict = Verdict::Commit {
+            writes: decided.writes.clone(),
+            compiled: decided.compiled.clone(),
+            unchanged: decided.unchanged.clone(),
+        };
+        let batch = Batch {
+            base: self.base,
+            time_ms: self.time_ms,
+            items: vec![Item {
+                origin: request.origin.clone(),
+                verdict,
+            }],
+        };
+        self.machine.level() >= LARGE_VALUES
+            && decided.bytes() <= UNPACKED_LEN_MAX
+            && self
+                .machine
+                .encode_batch(batch)
+                .is_ok_and(|entry| entry.len() <= PACKED_BYTES_MAX)
     }
 
     /// Turns what was asked into a concrete write, or into the answer that nothing needs doing.
@@ -348,7 +375,30 @@ impl Draft {
         if !asked.expected.holds(version) {
             return Err(conflict(asked.expected)); // I2
         }
+        let unchanged = || {
+            let version = version.unwrap_or(self.base);
+            WriteResult {
+                object: object.clone(),
+                version,
+                previous: Some(version),
+            }
+        };
         let value = match &asked.ask {
+            ask if let Some(edit) = ask.member_edit() => {
+                match self.edit_members(at, object, edit, decided)? {
+                    None => {
+                        decided.unchanged.push(unchanged());
+                        return Ok(());
+                    }
+                    text => text,
+                }
+            }
+            Ask::Put(text) if text.len() > STATE_LEN_MAX => {
+                return Err(Refusal::Quota {
+                    what: "bytes of one value".into(),
+                    max: STATE_LEN_MAX as u64,
+                });
+            }
             Ask::Put(text) => {
                 let invalid = |faults| Refusal::Invalid { write: at, faults };
                 Some(compact_json(text).map_err(invalid)?.into())
@@ -366,13 +416,7 @@ impl Draft {
                     Some(text)
                 }
                 None => {
-                    let version = version.unwrap_or(self.base);
-                    let unchanged = WriteResult {
-                        object: object.clone(),
-                        version,
-                        previous: Some(version),
-                    };
-                    decided.unchanged.push(unchanged);
+                    decided.unchanged.push(unchanged());
                     return Ok(());
                 }
             },
@@ -423,6 +467,10 @@ impl Draft {
     ) -> Result<Vec<CompiledChange>, Refusal> {
         let mut changes = Vec::new();
         for (environment, key, cause) in affected(next, &decided.writes) {
+            if let Some(edited) = decided.edited.get(&cause) {
+                changes.push(edited.clone());
+                continue;
+            }
             let before = self
                 .machine
                 .compiled(&environment)
@@ -508,6 +556,7 @@ impl Draft {
                 next.object(&object).ok_or(Refusal::NotFound { object })?;
                 check_value()
             }
+            _ if decided.edited.contains_key(object) => Ok(()),
             _ => check_value(),
         }
     }
@@ -642,6 +691,8 @@ struct Decided {
     index: BTreeMap<ObjectId, u32>,
     /// Policies that nobody wrote: they are only switched on or off.
     switched: BTreeSet<ObjectId>,
+    /// The states of segments whose members were edited.
+    edited: BTreeMap<ObjectId, CompiledChange>,
 }
 
 impl Decided {

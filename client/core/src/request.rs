@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use pennon_evaluator::wire::{
-    HEADER_CLIENT_INSTANCE, HEADER_STATE_FORMAT, HEADER_USAGE, MEDIA_TYPE_FRAMES,
+    HEADER_CLIENT_INSTANCE, HEADER_ENCODINGS, HEADER_STATE_FORMAT, HEADER_USAGE, MEDIA_TYPE_FRAMES,
 };
 use pennon_evaluator::{STATE_FORMAT_MAX, Version};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -136,6 +136,7 @@ impl Requests<'_> {
         let mut headers = headers(self.token);
         headers.insert(HEADER_CLIENT_INSTANCE, self.instance.into());
         headers.insert(HEADER_USAGE, HeaderValue::from_static("1"));
+        headers.insert(HEADER_ENCODINGS, HeaderValue::from_static("patch, deflate"));
         headers.insert(HEADER_STATE_FORMAT, u16::from(STATE_FORMAT_MAX).into());
         headers
     }

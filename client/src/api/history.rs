@@ -38,6 +38,8 @@ api_types! {
         /// The new value; null after a deletion.
         #[serde(deserialize_with = "Option::deserialize")]
         value: Option<Value>,
+        /// True if `values=small` left out the values, so that `value` is null whatever the operation.
+        values_omitted?: bool,
     }
 
     /// When, by whom and why a change was made.
@@ -87,6 +89,8 @@ api_types! {
         /// The new value; null after a deletion.
         #[serde(deserialize_with = "Option::deserialize")]
         after: Option<Value>,
+        /// True if `values=small` left out the values, so that `after` is null whatever the operation.
+        values_omitted?: bool,
     }
 }
 

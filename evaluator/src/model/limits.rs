@@ -144,7 +144,7 @@ impl Limits {
         pattern_len_max: 4 << 10,
         pattern_steps_max: 4_000_000,
         weights_max: 1_000,
-        subjects_max: 100_000,
+        subjects_max: 1_000_000,
         attributes_max: 256,
         context_len_max: 64 << 10,
     };

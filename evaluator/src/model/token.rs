@@ -15,7 +15,8 @@ use serde_json::Value;
 
 use crate::model::config::check_same_key;
 use crate::model::fault::{self, At, Fault, Faults, Fields};
-use crate::model::ids::EnvironmentKey;
+use crate::model::ids::{ApplicationKey, EnvironmentKey};
+use crate::operators::instant::Instant;
 
 /// What a token begins with.
 const BEGIN: &str = "pn";
@@ -214,6 +215,10 @@ pub struct Token {
     /// For people.
     pub description: String,
     environments: Environments,
+    name: Option<String>,
+    expires_at: Option<Instant>,
+    application: Option<ApplicationKey>,
+    rate_limit: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -223,7 +228,17 @@ enum Environments {
 }
 
 impl Token {
-    const FIELDS: [&'static str; 5] = ["key", "kind", "environments", "sha256", "description"];
+    const FIELDS: [&'static str; 9] = [
+        "key",
+        "kind",
+        "environments",
+        "sha256",
+        "description",
+        "name",
+        "expires_at",
+        "application",
+        "rate_limit",
+    ];
     /// The most environments that a token names.
     pub const ENVIRONMENTS_MAX: usize = 100;
 
@@ -259,10 +274,38 @@ impl Token {
         }
     }
 
+    /// Its name in lists and in the history.
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    /// Whether it has an expiry time.
+    pub fn expires(&self) -> bool {
+        self.expires_at.is_some()
+    }
+
+    /// Whether it has expired at this time, in Unix milliseconds.
+    pub fn is_expired(&self, now_ms: u64) -> bool {
+        self.expires_at
+            .is_some_and(|end| Instant::from_millis(now_ms as f64).is_none_or(|now| now >= end))
+    }
+
+    /// The application to whose flags it is restricted.
+    pub fn application(&self) -> Option<&ApplicationKey> {
+        self.application.as_ref()
+    }
+
+    /// The requests per second that each node accepts with it.
+    pub fn rate_limit(&self) -> Option<u32> {
+        self.rate_limit
+    }
+
     /// Whether both allow the same to the same holder.
     pub fn is_same(&self, other: &Token) -> bool {
-        let what = |token: &Token| (token.kind, token.hash);
-        what(self) == what(other) && self.environments == other.environments
+        let what = |token: &Token| (token.kind, token.hash, token.expires_at);
+        what(self) == what(other)
+            && self.application == other.application
+            && self.environments == other.environments
     }
 
     fn read(id: &TokenId, value: &Value, faults: &mut Faults) -> Option<Token> {
@@ -288,7 +331,40 @@ impl Token {
         });
         let names = fields.strings("environments", faults);
         let environments = read_environments(kind?, &names, &root.key("environments"), faults);
+        let mut optional = |field, wanted: &str, is_valid: &dyn Fn(&str) -> bool| {
+            let text = fields.string(field, faults)?;
+            if !is_valid(&text) {
+                faults.push(&root.key(field), format!("must be {wanted}"));
+            }
+            Some(text)
+        };
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@".contains(c);
+        let name = optional(
+            "name",
+            "1 to 64 letters, digits or any of . _ - @",
+            &|name| (1..=64).contains(&name.len()) && name.chars().all(is_plain),
+        );
+        let expires_at = optional(
+            "expires_at",
+            "an RFC 3339 time, such as 2027-01-05T09:00:00Z",
+            &|time| Instant::parse(time).is_some(),
+        );
+        let application = optional(
+            "application",
+            "the key of an application, and only on a server or browser token",
+            &|key| {
+                ApplicationKey::try_from(key).is_ok()
+                    && matches!(kind, Some(TokenKind::Server | TokenKind::Browser))
+            },
+        );
+        let rate_limit = fields
+            .optional("rate_limit")
+            .and_then(|rate| fault::integer(rate, &root.key("rate_limit"), (1, 1_000_000), faults));
         Some(Token {
+            name,
+            expires_at: expires_at.and_then(|time| Instant::parse(&time)),
+            application: application.and_then(|key| key.parse().ok()),
+            rate_limit: rate_limit.map(|rate| rate as u32),
             id: id.clone(),
             kind: kind?,
             hash: hash?,

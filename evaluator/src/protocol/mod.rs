@@ -1,5 +1,6 @@
 //! The stream from nodes to clients: messages, their two framings, and staleness bounds.
 
 pub(crate) mod freshness;
+mod patches;
 mod sse;
 pub mod wire;

@@ -9,7 +9,7 @@
 //! length u32 LE | crc32 u32 LE | kind u8 | format u8 | open_ms u64 LE | fresh_age_ms u64 LE | body
 //! ```
 //! `length` counts everything after the crc field and the crc covers the same. `body` is the
-//! message in the positional encoding; its own tag agrees with `kind`.
+//! message in the positional encoding; its own tag agrees with `kind`. In format 2 the body is deflated.
 //!
 //! Left out: connections, and what a client does about a message.
 
@@ -47,6 +47,9 @@ pub const HEADER_CLIENT_INSTANCE: &str = "Pennon-Client-Instance";
 /// The highest state format that a client reads. Without it, format 1 is assumed.
 pub const HEADER_STATE_FORMAT: &str = "pennon-state-format";
 
+/// In a stream request: the optional encodings that the client reads, as a list of `patch` and `deflate`.
+pub const HEADER_ENCODINGS: &str = "pennon-encodings";
+
 /// In a request: the client reports which flags it evaluates. In the response: the node accepts such reports.
 pub const HEADER_USAGE: &str = "pennon-usage";
 /// Header of a snapshot: the cluster that its version is of.
@@ -58,6 +61,10 @@ pub const HEADER_MIN_VERSION: &str = "Pennon-Min-Version";
 
 /// The format of frames.
 pub const FRAME_FORMAT: u8 = 1;
+/// The format of frames with a deflated body.
+const DEFLATED_FORMAT: u8 = 2;
+/// Shorter bodies are not worth compressing.
+const DEFLATED_LEN_MIN: usize = 16 << 10;
 /// Bytes in front of the body.
 pub const FRAME_HEADER_LEN: usize = 26;
 /// The longest frame that a decoder takes unless told otherwise, counted as `length` is.
@@ -289,6 +296,7 @@ impl Ages {
 #[derive(Clone, Debug)]
 pub struct SharedFrame {
     kind: u8,
+    format: u8,
     body: Bytes,
     body_crc: crc32fast::Hasher,
     covered_len: u32,
@@ -303,6 +311,20 @@ impl SharedFrame {
         let body = positional(u64::MAX)
             .serialize(message)
             .map_err(|e| FrameError::body(&e))?;
+        Self::new(message.kind(), FRAME_FORMAT, body)
+    }
+
+    /// The same frame for a client that reads `deflate`: compressed if it is long.
+    #[must_use]
+    pub fn deflated(self) -> SharedFrame {
+        if self.format != FRAME_FORMAT || self.body.len() < DEFLATED_LEN_MIN {
+            return self;
+        }
+        let body = miniz_oxide::deflate::compress_to_vec(&self.body, 1);
+        Self::new(self.kind, DEFLATED_FORMAT, body).unwrap_or(self)
+    }
+
+    fn new(kind: u8, format: u8, body: Vec<u8>) -> Result<SharedFrame, FrameError> {
         let len = body.len() + COVERED_HEADER_LEN;
         let too_long = FrameError::TooLong {
             len: len as u64,
@@ -312,7 +334,8 @@ impl SharedFrame {
         let mut body_crc = crc32fast::Hasher::new();
         body_crc.update(&body);
         Ok(SharedFrame {
-            kind: message.kind(),
+            kind,
+            format,
             body: Bytes::from(body),
             body_crc,
             covered_len,
@@ -324,7 +347,7 @@ impl SharedFrame {
         let mut header = [0; FRAME_HEADER_LEN];
         header[0..4].copy_from_slice(&self.covered_len.to_le_bytes());
         header[8] = self.kind;
-        header[9] = FRAME_FORMAT;
+        header[9] = self.format;
         header[10..18].copy_from_slice(&ages.open_ms.to_le_bytes());
         header[18..26].copy_from_slice(&ages.fresh_age_ms.to_le_bytes());
         let mut crc = crc32fast::Hasher::new();
@@ -501,7 +524,7 @@ impl FrameDecoder {
         if expected != computed {
             return Err(FrameError::Crc { expected, computed });
         }
-        let decoded = decode_covered(frame)?;
+        let decoded = decode_covered(frame, self.frame_len_max)?;
         match self.buffer.len() == whole && self.buffer.capacity() > SPACE_MAX {
             true => self.buffer = BytesMut::new(), // A long frame leaves nothing behind.
             false => self.buffer.advance(whole),
@@ -511,15 +534,21 @@ impl FrameDecoder {
 }
 
 /// Reads what the crc covers; the caller has seen that a whole header is there.
-fn decode_covered(mut frame: &[u8]) -> Result<(Ages, StreamMessage), FrameError> {
+fn decode_covered(mut frame: &[u8], len_max: u32) -> Result<(Ages, StreamMessage), FrameError> {
     let (kind, format) = (frame.get_u8(), frame.get_u8());
-    if format != FRAME_FORMAT {
+    if format != FRAME_FORMAT && format != DEFLATED_FORMAT {
         return Err(FrameError::Format { found: format });
     }
     let ages = Ages {
         open_ms: frame.get_u64_le(),
         fresh_age_ms: frame.get_u64_le(),
     };
+    let inflated = (format == DEFLATED_FORMAT)
+        .then(|| miniz_oxide::inflate::decompress_to_vec_with_limit(frame, len_max as usize));
+    let inflated = inflated.transpose().map_err(|why| FrameError::Body {
+        message: why.to_string(),
+    })?;
+    let frame = inflated.as_deref().unwrap_or(frame);
     let options = positional(frame.len() as u64);
     let message: StreamMessage = options
         .deserialize(frame)

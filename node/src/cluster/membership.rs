@@ -6,7 +6,8 @@
 //!
 //! Left out: forming a cluster (`cluster/bootstrap.rs`).
 
-use std::sync::{Arc, Weak};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -22,7 +23,7 @@ use crate::settings::is_everywhere;
 use crate::store::read_index::Confirm;
 
 /// Entries that a learner may lack when it gets a vote: it has them before the next heartbeat.
-const LAG_MAX: u64 = 1_000;
+pub(super) const LAG_MAX: u64 = 1_000;
 
 /// Before a new leader is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -36,6 +37,9 @@ const UNPROVED_MIN: Duration = Duration::from_secs(2);
 /// The longest wait for a member that is asked whether it lives.
 const ALIVE_MAX: Duration = Duration::from_secs(1);
 
+/// How long a request to join under a voter's name counts. A waiting node repeats it much more often.
+const SUCCESSOR_MAX: Duration = Duration::from_secs(5);
+
 /// Changes the members and the leader of the cluster.
 pub(crate) struct Membership {
     pub(crate) node: u64,
@@ -43,9 +47,22 @@ pub(crate) struct Membership {
     pub(crate) peers: PeerClient,
     pub(crate) confirm: Confirm,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) autopilot: bool,
+    /// By voter: when another node last asked to join under its name.
+    pub(crate) successors: Mutex<BTreeMap<u64, Instant>>,
 }
 
 impl Membership {
+    /// Whether a node that may vote is asking to join under a voter's name.
+    pub(super) fn has_successor(&self, voter: u64) -> bool {
+        let mut successors = self
+            .successors
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        successors.retain(|_, asked| asked.elapsed() <= SUCCESSOR_MAX);
+        successors.contains_key(&voter)
+    }
+
     /// Changes what a member is, through the leader, wherever it is.
     pub(crate) async fn change_member(
         &self,
@@ -165,6 +182,37 @@ impl Membership {
                     let moved = self.raft.set_member(turn, node, member.clone()).await;
                     return moved.map_err(outcome);
                 }
+                // With autopilot a removed node asks again, so two live namesakes would remove each other for ever.
+                Some(have)
+                    if self.autopilot
+                        && self
+                            .peers
+                            .is_alive(have, Instant::now() + ALIVE_MAX / 2)
+                            .await =>
+                {
+                    return Err(MembershipError::Refused(format!(
+                        "a running member is named {}: give this node its own --name",
+                        member.name
+                    )));
+                }
+                Some(have)
+                    if have.vote.counts()
+                        && self.autopilot
+                        && self
+                            .peers
+                            .hello(member, deadline)
+                            .await
+                            .is_some_and(|hello| !hello.learner) =>
+                {
+                    self.successors
+                        .lock()
+                        .unwrap_or_else(PoisonError::into_inner)
+                        .insert(have.id, Instant::now());
+                    return Err(MembershipError::Refused(format!(
+                        "waiting for autopilot to remove the previous {}",
+                        member.name
+                    )));
+                }
                 Some(have) if have.vote.counts() => {
                     return Err(MembershipError::Refused(format!(
                         "a voter named {} already exists: rename this node or remove that voter",
@@ -278,7 +326,7 @@ impl Membership {
             member.vote.stays() && member.id != self.node && Some(member.id) != status.leader
         });
         let asked = others.map(|member| async move {
-            let alive = self.peers.is_alive(&member.member, deadline).await;
+            let alive = self.peers.is_alive(member, deadline).await;
             alive.then(|| member.clone())
         });
         let alive = join_all(asked).await.into_iter().flatten();
@@ -364,9 +412,9 @@ impl Membership {
         let Some(target) = status.members.iter().find(|member| member.id == node) else {
             return Ok(());
         };
-        match self.peers.status(&target.member, deadline).await {
-            Some(peer) if peer.node == node => Ok(()),
-            _ => Err(MembershipError::Refused(format!(
+        match self.peers.is_alive(target, deadline).await {
+            true => Ok(()),
+            false => Err(MembershipError::Refused(format!(
                 "{} is unreachable from the leader; start it or choose another member",
                 target.member.name
             ))),
@@ -405,7 +453,7 @@ impl Membership {
             .filter(|member| member.vote.counts() && member.id != node);
         let deadline = Instant::now() + ALIVE_MAX;
         let alive = left.map(|member| async move {
-            member.id == self.node || self.peers.is_alive(&member.member, deadline).await
+            member.id == self.node || self.peers.is_alive(member, deadline).await
         });
         let alive = join_all(alive).await;
         let (answer, quorum) = (

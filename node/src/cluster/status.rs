@@ -69,7 +69,7 @@ pub(crate) async fn cluster_view(
     let members = join_all(status.members.iter().map(|member| async {
         let said = match member.id == replica.node {
             true => Some(own_status()),
-            false => peers.status(&member.member, deadline).await,
+            false => peers.status(member, deadline).await,
         };
         let role = match (
             said.as_ref().map(|said| said.role.as_str()),
@@ -106,17 +106,26 @@ pub(crate) async fn cluster_view(
     }
 }
 
-/// How many more voters may fail, and one sentence for people.
-fn verdict(leader: Option<u64>, members: &[MemberView]) -> (i64, String) {
+/// How many more voters may fail, how many are reachable, and how many there are, given each member's vote and
+/// whether it is reachable.
+pub(crate) fn tolerance(members: impl Iterator<Item = (Vote, bool)> + Clone) -> (i64, i64, i64) {
     // While votes change hands, a majority of those before and one of those after are needed.
-    let sides = [Vote::is_held, Vote::stays].map(|votes: fn(Vote) -> bool| {
-        let voters = members.iter().filter(|member| votes(member.vote));
-        let alive = voters.clone().filter(|member| member.said.is_some());
+    let [before, after] = [Vote::is_held, Vote::stays].map(|votes: fn(Vote) -> bool| {
+        let voters = members.clone().filter(|(vote, _)| votes(*vote));
+        let alive = voters.clone().filter(|(_, is_reachable)| *is_reachable);
         let (voters, alive) = (voters.count() as i64, alive.count() as i64);
         (alive - (voters / 2 + 1), alive, voters)
     });
-    let [before, after] = sides;
-    let (tolerance, alive, voters) = before.min(after);
+    before.min(after)
+}
+
+/// How many more voters may fail, and one sentence for people.
+fn verdict(leader: Option<u64>, members: &[MemberView]) -> (i64, String) {
+    let (tolerance, alive, voters) = tolerance(
+        members
+            .iter()
+            .map(|member| (member.vote, member.said.is_some())),
+    );
     let quorum = voters / 2 + 1;
     let silent: Vec<_> = members
         .iter()

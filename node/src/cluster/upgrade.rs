@@ -87,9 +87,7 @@ async fn known_to_all(membership: &Membership, deadline: Instant) -> Option<u32>
         match member.id == membership.node {
             true => Some(membership.raft.view().features().level()),
             false => {
-                let said = membership.peers.status(&member.member, deadline).await;
-                // Another node may be at its address by now.
-                let said = said.filter(|said| said.node == member.id);
+                let said = membership.peers.status(member, deadline).await;
                 said.map(|said| said.feature_level)
             }
         }

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::broken::Broken;
 use crate::cluster::failover::Failover;
+use crate::cluster::health::Probe;
 use crate::cluster::membership::{Membership, MembershipError};
 use crate::cluster::status::{ClusterView, cluster_view};
 use crate::exposures::recorder::Recorder;
@@ -48,6 +49,8 @@ pub struct Core {
     pub(crate) tracker: Arc<Tracker>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) failover: Arc<Failover>,
+    /// The latest round of probes.
+    pub(crate) probes: tokio::sync::watch::Sender<Vec<Probe>>,
     pub(crate) sharing: Arc<Sharing>,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) usage: Arc<Usage>,

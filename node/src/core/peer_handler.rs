@@ -17,7 +17,7 @@ use super::Core;
 use crate::net::BoxFuture;
 use crate::peer::messages::{
     Announcement, AppliedCall, FORMAT, HoldCall, HoldEventsCall, MemberCall, MissedCall, OfferCall,
-    ReceiptsCall, Reign, RollCall, WriteCall, WriteReply, WritesCall, decoded, encoded,
+    ReceiptsCall, Reign, RollCall, TallyQuery, WriteCall, WriteReply, WritesCall, decoded, encoded,
 };
 use crate::peer::{Handler, PeerStatus, Reply};
 use crate::store::writer::{Writer, Written};
@@ -102,6 +102,26 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
                 .tracker
                 .say(&call.environment, call.version, Instant::now() + within);
             codec::encode(FORMAT, &said.await).map_err(bad)
+        }
+        "tally" => {
+            let (call, node, query): (ReceiptsCall, u64, TallyQuery) =
+                codec::decode(FORMAT, body).map_err(bad)?;
+            ours(call.cluster)?;
+            if node != core.node() {
+                return Err((
+                    StatusCode::CONFLICT,
+                    "another node has this address now".into(),
+                ));
+            }
+            let deadline = Instant::now() + Duration::from_millis(call.within_ms).min(WAIT_MAX);
+            codec::encode(
+                FORMAT,
+                &core
+                    .tracker
+                    .tally(&call.environment, call.version, &query, deadline)
+                    .await,
+            )
+            .map_err(bad)
         }
         "roll" => {
             let call: RollCall = codec::decode(FORMAT, body).map_err(bad)?;

@@ -2,6 +2,7 @@
 
 use foldhash::HashSet;
 use pennon_client::api::MembersEdit;
+use pennon_evaluator::{MemberAction, MemberEdit};
 use serde_json::{Value, json};
 
 use super::list;
@@ -21,11 +22,7 @@ const ID_HEADERS: [&str; 10] = [
     "email",
 ];
 
-pub(crate) fn edit(
-    mut segment: Value,
-    edit: &MembersEdit,
-    notes: &mut Vec<String>,
-) -> Result<Value, String> {
+pub(crate) fn read_edit(edit: &MembersEdit, notes: &mut Vec<String>) -> Result<MemberEdit, String> {
     let mut ids = edit.ids.clone().unwrap_or_default();
     if let Some(text) = &edit.text {
         ids.extend(read(text, edit.column.as_deref(), notes)?);
@@ -33,15 +30,20 @@ pub(crate) fn edit(
     if ids.is_empty() || ids.iter().any(String::is_empty) {
         return Err("expected at least one id, and no empty one".into());
     }
-    let target = match edit.action.as_str() {
-        "add" => "included",
-        "exclude" => "excluded",
-        "remove" => "",
-        other => {
-            return Err(format!(
-                "unknown action {other:?}; expected add, remove or exclude"
-            ));
-        }
+    let action = serde_json::from_value(json!(edit.action)).map_err(|_| {
+        format!(
+            "unknown action {:?}; expected add, remove or exclude",
+            edit.action
+        )
+    })?;
+    Ok(MemberEdit { action, ids })
+}
+
+pub(crate) fn edit(mut segment: Value, MemberEdit { action, ids }: &MemberEdit) -> Value {
+    let target = match action {
+        MemberAction::Add => "included",
+        MemberAction::Exclude => "excluded",
+        MemberAction::Remove => "",
     };
     for name in ["included", "excluded"] {
         let mut keys: Vec<_> = list(&segment[name])
@@ -60,13 +62,7 @@ pub(crate) fn edit(
             segment[name] = json!(keys);
         }
     }
-    if target.is_empty() && !list(&segment["rules"]).is_empty() {
-        notes.push(
-            "the segment's rules can still match these subjects; exclude them to prevent that"
-                .into(),
-        );
-    }
-    Ok(segment)
+    segment
 }
 
 fn clean(cell: &str) -> &str {

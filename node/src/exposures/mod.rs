@@ -24,7 +24,7 @@ use crate::clock::Clock;
 
 pub(crate) mod json;
 mod quorum;
-mod rate;
+pub(crate) mod rate;
 pub(crate) mod recorder;
 pub(crate) mod retention;
 pub(crate) mod sharing;

@@ -33,6 +33,7 @@ pub struct App {
     waiting: Mutex<String>,
     draining: CancellationToken,
     metrics: Metrics,
+    rate_limits: framework::rate_limit::RateLimits,
     pub(crate) allowed_hosts: Option<AllowedHosts>,
 }
 
@@ -46,6 +47,7 @@ impl App {
             waiting: Mutex::new("this node is starting".into()),
             draining: CancellationToken::new(),
             metrics: Metrics::default(),
+            rate_limits: Default::default(),
             allowed_hosts: None,
         }
     }

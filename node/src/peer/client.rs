@@ -21,7 +21,7 @@ use super::line::Called;
 use super::lines::Lines;
 use super::messages::{
     Announcement, AppliedCall, FORMAT, Hello, Invitation, Judgement, MemberCall, MembershipError,
-    PeerStatus, ReceiptsCall, Reign, Roll, RollCall, Said, SpaceReport, Written,
+    PeerStatus, ReceiptsCall, Reign, Roll, RollCall, Said, SpaceReport, Tally, TallyQuery, Written,
 };
 use super::transport::{Http, PeerError, post, read_answer};
 use crate::auth::AdminTokens;
@@ -166,7 +166,7 @@ impl PeerClient {
     }
 
     /// Asks a member who has a version in an environment, after it has waited until `waits_until`.
-    pub(crate) async fn receipts(
+    async fn receipts(
         &self,
         to: &Member,
         environment: &EnvironmentKey,
@@ -184,6 +184,46 @@ impl PeerClient {
         call(&self.http, &to, "receipts", &body, deadline)
             .await
             .ok()
+    }
+
+    /// As [`Self::receipts`], but the member may name only laggards and the clients in `query`.
+    pub(crate) async fn tally(
+        &self,
+        to: &MemberStatus,
+        environment: &EnvironmentKey,
+        version: Version,
+        query: &TallyQuery,
+        waits_until: Instant,
+    ) -> Option<Tally> {
+        let receipts = ReceiptsCall {
+            cluster: self.cluster,
+            environment: environment.clone(),
+            version,
+            within_ms: left_ms(waits_until),
+        };
+        let body = (receipts, to.id, query);
+        match call(
+            &self.http,
+            &self.address(&to.member),
+            "tally",
+            &body,
+            waits_until + ANSWER_MAX,
+        )
+        .await
+        {
+            Err(PeerError::NoSuchCall) => {
+                let said = self
+                    .receipts(&to.member, environment, version, waits_until)
+                    .await?;
+                Some(Tally {
+                    said,
+                    counted: None,
+                    remembered: Vec::new(),
+                    lost: Vec::new(),
+                })
+            }
+            tally => tally.ok(),
+        }
     }
 
     /// Asks a voter whether it finds the leader gone; `None` without an answer.
@@ -261,21 +301,26 @@ impl PeerClient {
     }
 
     /// Whether a member answers.
-    pub(crate) async fn is_alive(&self, member: &Member, deadline: Instant) -> bool {
+    pub(crate) async fn is_alive(&self, member: &MemberStatus, deadline: Instant) -> bool {
         self.status(member, deadline).await.is_some()
     }
 
-    /// Asks a member how it is; `None` without an answer.
-    pub(crate) async fn status(&self, member: &Member, deadline: Instant) -> Option<PeerStatus> {
-        call(
+    /// Asks a member how it is; `None` without an answer, or if another node has its address now.
+    pub(crate) async fn status(
+        &self,
+        member: &MemberStatus,
+        deadline: Instant,
+    ) -> Option<PeerStatus> {
+        let status: PeerStatus = call(
             &self.http,
-            &self.address(member),
+            &self.address(&member.member),
             "status",
             &self.cluster,
             deadline,
         )
         .await
-        .ok()
+        .ok()?;
+        (status.node == member.id).then_some(status)
     }
 }
 
@@ -396,6 +441,19 @@ impl Greeter {
             call(&self.http, address, "member", &body, deadline + ANSWER_MAX).await;
         let reply = reply.map_err(|why| why.to_string())?;
         reply.map_err(|why| why.to_string())
+    }
+
+    /// Tells a node, which may be empty, that this one is in a cluster.
+    pub(crate) async fn announce_cluster(&self, address: &str, own: &str, within: Duration) {
+        // It is repeated, and an older node does not know it.
+        let _: Result<(), _> = call(
+            &self.http,
+            address,
+            "cluster-exists",
+            &own,
+            Instant::now() + within,
+        )
+        .await;
     }
 
     /// Invites a node; Ok means that it stored the cluster id and runs its Raft.

@@ -73,7 +73,10 @@ impl PeerClient {
             deadline,
             answer,
         };
-        if self.outbox.put(&address, waiting) {
+        if waiting.request.is_kill_switch() {
+            // Writes that travel together wait for each other's answers.
+            self.send_alone(&address, waiting).await;
+        } else if self.outbox.put(&address, waiting) {
             let client = self.clone();
             tokio::spawn(async move {
                 // Whoever is ready to write now gets its turn first.

@@ -161,6 +161,8 @@ mod tests {
     struct Alone(AdminTokens);
 
     impl Answering for Alone {
+        fn cluster_exists(&self, _: String) {}
+
         fn tokens(&self) -> &AdminTokens {
             &self.0
         }

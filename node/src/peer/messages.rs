@@ -226,6 +226,29 @@ pub(crate) struct SpaceReport {
     pub(crate) min_free_bytes: u64,
 }
 
+/// What a `tally` call asks for beside laggards. The call is a [`ReceiptsCall`], the id of the member, and this.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TallyQuery {
+    /// Every client by name.
+    pub(crate) all: bool,
+    /// These client ids by name.
+    pub(crate) clients: std::collections::BTreeSet<String>,
+    /// The client lists of these unreachable members.
+    pub(crate) members: Vec<u64>,
+}
+
+/// The response to a `tally` call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Tally {
+    pub(crate) said: Said,
+    /// If entries were left out: how many of them are connected, all with the version.
+    pub(crate) counted: Option<u64>,
+    /// The requested client lists that this member keeps.
+    pub(crate) remembered: Vec<(u64, Present)>,
+    /// The clients that members had before a recent restart, and the milliseconds since it was noticed.
+    pub(crate) lost: Vec<(u64, Present, u64)>,
+}
+
 /// What a member says of a version in an environment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Said {

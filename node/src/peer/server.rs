@@ -25,6 +25,8 @@ pub(crate) trait Answering: Send + Sync + 'static {
     fn tokens(&self) -> &AdminTokens;
     fn handler(&self) -> Option<Arc<dyn Handler>>;
     fn hello(&self) -> Hello;
+    /// A member of a cluster has this peer address.
+    fn cluster_exists(&self, address: String);
     fn join(&self, invitation: Invitation) -> BoxFuture<'_, Result<(), String>>;
 }
 
@@ -36,6 +38,10 @@ pub(crate) async fn answer(node: &dyn Answering, path: &str, body: &[u8]) -> Rep
         "join" => {
             let invitation = codec::decode(FORMAT, body).map_err(bad)?;
             return codec::encode(FORMAT, &node.join(invitation).await).map_err(bad);
+        }
+        "cluster-exists" => {
+            node.cluster_exists(codec::decode(FORMAT, body).map_err(bad)?);
+            return codec::encode(FORMAT, &()).map_err(bad);
         }
         _ => {}
     }

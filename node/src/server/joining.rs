@@ -6,7 +6,7 @@
 //!
 //! Left out: who forms which cluster (`cluster/bootstrap.rs`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 
 use pennon_raft_store::command::ClusterId;
@@ -80,8 +80,9 @@ impl Shared {
             self.app.waiting_for("a leader".into());
             return Ok(true);
         }
-        if self.options.learner || self.identity().asking {
-            return self.ask_in().await;
+        let survivors = self.survivors.addresses();
+        if self.options.learner || self.identity().asking || !survivors.is_empty() {
+            return self.ask_in(survivors).await;
         }
         let me = self.hello_now().await;
         let (mut others, mut silent) = (Vec::new(), Vec::new());
@@ -92,6 +93,10 @@ impl Shared {
             .filter(|address| **address != self.member.peer)
         {
             match self.greeter.hello(address, FORMATION_MAX).await {
+                Ok(hello) if self.autopilot && hello.formed && hello.node != me.node => {
+                    self.survivors.note(address.clone());
+                    return Ok(false);
+                }
                 Ok(hello) => others.push(hello),
                 Err(why @ PeerError::Stranger(_)) => {
                     self.note_stranger(&why);
@@ -100,7 +105,12 @@ impl Shared {
                 Err(_) => silent.push(address.clone()),
             }
         }
-        match decide(&me, &others, &silent) {
+        let obstacle = (self.autopilot && !self.options.join.is_empty())
+            .then(|| self.survivors.obstacle(&silent, self.clock.monotonic()));
+        match obstacle
+            .flatten()
+            .map_or_else(|| decide(&me, &others, &silent), Decision::Wait)
+        {
             Decision::Wait(why) => {
                 if self.app.waiting_for(why.clone()) {
                     tracing::info!("{why}");
@@ -141,11 +151,16 @@ impl Shared {
     }
 
     /// Asks a member of the cluster to be taken in as a learner; never true: what the leader then
-    /// sends makes this node a member.
-    async fn ask_in(&self) -> Result<bool, String> {
+    /// sends makes this node a member. `further` addresses are tried after those of `--join`.
+    pub(super) async fn ask_in(&self, further: BTreeSet<String>) -> Result<bool, String> {
         let mut why = "no cluster member is reachable at any --join address".to_owned();
-        for address in &self.options.join {
+        let join = &self.options.join;
+        for address in join
+            .iter()
+            .chain(further.iter().filter(|address| !join.contains(address)))
+        {
             let hello = match self.greeter.hello(address, FORMATION_MAX).await {
+                Ok(hello) if hello.node == self.identity().node => continue,
                 Ok(hello) => hello,
                 Err(stranger @ PeerError::Stranger(_)) => {
                     why = stranger.to_string();
@@ -158,22 +173,25 @@ impl Shared {
                 continue;
             };
             self.check_level(&hello)?;
-            self.remember(cluster).await?;
+            self.remember(cluster, true).await?;
             // It must listen to the leader before the leader speaks to it.
             self.start_raft(cluster).await?;
             let me = (self.identity().node, &self.member);
-            why = match self
+            match self
                 .greeter
                 .ask_in(address, cluster, me, FORMATION_MAX)
                 .await
             {
-                Ok(()) => format!(
-                    "{} added this node; waiting for the leader",
-                    hello.member.name
-                ),
-                Err(refused) => format!("not yet added to the cluster: {refused}"),
-            };
-            break;
+                Ok(()) => {
+                    why = format!(
+                        "{} added this node; waiting for the leader",
+                        hello.member.name
+                    );
+                    break;
+                }
+                // That member may be cut off from the leader.
+                Err(refused) => why = format!("not yet added to the cluster: {refused}"),
+            }
         }
         if self.app.waiting_for(why.clone()) {
             tracing::info!("{why}");
@@ -186,7 +204,7 @@ impl Shared {
         cluster: ClusterId,
         members: BTreeMap<u64, Member>,
     ) -> Result<bool, String> {
-        self.remember(cluster).await?;
+        self.remember(cluster, false).await?;
         let invitation = Invitation { cluster, members };
         for (id, member) in &invitation.members {
             if *id != self.identity().node
@@ -212,7 +230,7 @@ impl Shared {
     }
 
     /// Stores the cluster id, durably and once for all.
-    async fn remember(&self, cluster: ClusterId) -> Result<(), String> {
+    async fn remember(&self, cluster: ClusterId, asking: bool) -> Result<(), String> {
         let mut identity = self.identity();
         match identity.cluster {
             Some(have) if have == cluster.get() => return Ok(()),
@@ -224,7 +242,7 @@ impl Shared {
             }
             None => {
                 identity.cluster = Some(cluster.get());
-                identity.asking = self.options.learner;
+                identity.asking = asking;
             }
         }
         self.store_identity(identity).await
@@ -283,6 +301,12 @@ impl Answering for Shared {
         }
     }
 
+    fn cluster_exists(&self, address: String) {
+        if self.autopilot {
+            self.survivors.note(address);
+        }
+    }
+
     fn join(&self, invitation: Invitation) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let node = self.identity().node;
@@ -292,7 +316,11 @@ impl Answering for Shared {
                     self.member.name
                 ));
             }
-            self.remember(invitation.cluster).await?;
+            if self.identity().cluster.is_none() && !self.survivors.addresses().is_empty() {
+                return Err("a member of an existing cluster has made contact".into());
+            }
+            self.remember(invitation.cluster, self.options.learner)
+                .await?;
             self.start_raft(invitation.cluster).await
         })
     }

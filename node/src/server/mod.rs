@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::Clock;
 use crate::cluster::failover::{self, Failover};
 use crate::cluster::membership::{self, Membership};
-use crate::cluster::upgrade;
+use crate::cluster::{autopilot, health, upgrade};
 use crate::core::Core;
 use crate::exposures::Collector;
 use crate::exposures::recorder::Recorder;
@@ -48,8 +48,9 @@ mod joining;
 mod options;
 mod scrape;
 mod store;
+mod survivors;
 
-pub use options::{NodeOptions, Storage, Surroundings};
+pub use options::{Extensions, NodeOptions, Storage, Surroundings};
 use store::{Store, identify, open_exposures};
 
 /// Node ids are below this, so that JSON can carry them.
@@ -108,15 +109,31 @@ impl Node {
         surroundings: Surroundings,
         allowed_hosts: Vec<String>,
     ) -> Result<Self, NodeError> {
-        Self::start_with_sinks(options, surroundings, allowed_hosts, Vec::new()).await
+        Self::start_with(
+            options,
+            surroundings,
+            Extensions {
+                allowed_hosts,
+                ..Extensions::default()
+            },
+        )
+        .await
     }
 
-    pub(crate) async fn start_with_sinks(
+    /// As [`Node::start`], with further options.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start_with(
         options: NodeOptions,
         surroundings: Surroundings,
-        allowed_hosts: Vec<String>,
-        sinks: Vec<Sink>,
+        extensions: Extensions,
     ) -> Result<Self, NodeError> {
+        let Extensions {
+            allowed_hosts,
+            autopilot,
+            sinks,
+        } = extensions;
         let Surroundings {
             storage,
             clock,
@@ -152,6 +169,8 @@ impl Node {
             core_ready: watch::channel(false).0,
             drain: options.drain,
             sinks: sinks.into(),
+            autopilot,
+            survivors: Default::default(),
             options,
             member,
             store,
@@ -265,6 +284,8 @@ struct Shared {
     identity: Mutex<Identity>,
     greeter: Greeter,
     sinks: Arc<[Sink]>,
+    autopilot: bool,
+    survivors: survivors::Survivors,
     raft: OnceLock<Raft>,
     /// Held while Raft is being started, which an invitation and the node itself may both want.
     starting: Arc<tokio::sync::Mutex<()>>,
@@ -324,6 +345,7 @@ impl Shared {
             why = core.raft.stopped() => format!("consensus stopped: {why}"),
             why = self.unusable() => why,
             why = self.introduce(&core) => why,
+            why = self.announce_cluster() => why,
             // They end by themselves only when they panic, and nothing would do their work.
             () = core.writer.ended() => "the writer task exited unexpectedly".into(),
             () = core.replica.confirm.ended() => "the ReadIndex task exited unexpectedly".into(),
@@ -366,10 +388,20 @@ impl Shared {
                 tracing::info!(api = %self.member.api, peer = %self.member.peer, "updated this node's addresses in the cluster");
             }
             if core.membership.is_removed().await {
-                return format!(
-                    "{} was removed from the cluster; this node must rejoin as a new member, with an empty data directory",
-                    self.options.name
-                );
+                if !self.autopilot {
+                    return format!(
+                        "{} was removed from the cluster; this node must rejoin as a new member, with an empty data directory",
+                        self.options.name
+                    );
+                }
+                // Its log and vote are intact, so to Raft it is a member that was partitioned.
+                let members = status
+                    .members
+                    .iter()
+                    .map(|member| member.member.peer.clone());
+                if let Err(why) = self.ask_in(members.collect()).await {
+                    return why;
+                }
             }
             tokio::time::sleep(INTRODUCTION_PAUSE).await;
         }
@@ -422,10 +454,19 @@ impl Shared {
         let exposures = sharing::copy(Arc::downgrade(&core.sharing));
         let upgrade = upgrade::watch(Arc::downgrade(&core.membership));
         let membership = membership::watch(Arc::downgrade(&core.membership));
+        let health = health::probe(Arc::downgrade(&core.membership), core.probes.clone());
+        if self.autopilot {
+            let autopilot = autopilot::run(
+                Arc::downgrade(&core.membership),
+                core.writer.clone(),
+                core.probes.subscribe(),
+            );
+            tokio::spawn(self.stop.clone().run_until_cancelled_owned(autopilot));
+        }
         let stop = self.stop.clone();
         tokio::spawn(async move {
             tokio::select! {
-                _ = async { tokio::join!(rolls, failover, upgrade, membership, exposures) } => {}
+                _ = async { tokio::join!(rolls, failover, upgrade, membership, exposures, health) } => {}
                 () = stop.cancelled() => {}
             }
         });
@@ -490,7 +531,10 @@ impl Shared {
                 peers: peers.clone(),
                 confirm,
                 clock: clock(),
+                autopilot: self.autopilot,
+                successors: Mutex::default(),
             }),
+            probes: watch::Sender::default(),
             recorder: Arc::new(Recorder::new(sharing.clone(), self.seed)),
             sinks: Arc::new(Sinks::new(sharing.clone(), self.sinks.clone())),
             summing: Arc::default(),

@@ -14,6 +14,7 @@ use crate::broken::Broken;
 use crate::clock::Clock;
 use crate::exposures::{HELD_DEFAULT, RATE_DEFAULT};
 use crate::net::{Connect, Listen};
+use crate::sinks::Sink;
 
 /// How a node is started. The same on every node but for name, directory and addresses.
 #[derive(Clone, Debug)]
@@ -85,6 +86,17 @@ impl NodeOptions {
         }
         self.features
     }
+}
+
+/// Further options. [`NodeOptions`] cannot gain fields, because programs may construct it.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Extensions {
+    /// The names of `--allowed-host`.
+    pub allowed_hosts: Vec<String>,
+    /// Whether the node joins by itself and, as the leader, repairs the membership.
+    pub autopilot: bool,
+    pub(crate) sinks: Vec<Sink>,
 }
 
 /// Where a node keeps its data.

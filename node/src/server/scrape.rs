@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::cluster::{autopilot, status};
 use crate::http::App;
 use crate::http::health::{self, PURPOSES};
 use crate::metrics::{MemberSample, Sample, Source};
@@ -15,6 +16,20 @@ impl Source for Arc<App> {
             member: self.core().map(|core| MemberSample {
                 replica: core.replica.clone(),
                 space: core.space.report(),
+                members: core
+                    .probes
+                    .borrow()
+                    .iter()
+                    .map(|probe| (probe.member.clone(), probe.lag))
+                    .collect(),
+                failure_tolerance: status::tolerance(
+                    core.probes
+                        .borrow()
+                        .iter()
+                        .map(|probe| (probe.member.vote, probe.lag.is_some())),
+                )
+                .0,
+                voter_target: autopilot::config(&core.view()).voters,
                 streams: core.hub().streams(),
                 events: core.exposures().store().map_or(Vec::new(), |store| {
                     core.view()

@@ -4,21 +4,24 @@
 //! propose one entry; wait until it is applied; then answer everybody. A batch without changes is
 //! proved by a ReadIndex round instead. No answer leaves before the state it was decided against
 //! is known to be committed (I1, I9). While disk space is short, what would change something is refused
-//! before it is proposed, but for kill switches as long as the log has room; what was decided before, and
+//! before it is proposed, but for kill switches and deletions as long as the log has room; what was decided before, and
 //! refusals, are still answered. A new leader's Writer begins only when an entry of its own term is applied.
+//!
+//! A kill switch goes ahead of queued writes, in a small batch, and has places of its own in the queue.
 //!
 //! `submit` is the way in on every node: to the local Writer, or once to the leader's.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use pennon_raft_store::codec;
-use pennon_raft_store::command::{Batch, Command, Item, Outcome};
+use pennon_raft_store::command::{Batch, Expected, Item, ObjectId, Outcome};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, View};
-use pennon_raft_store::plan::{Ask, ChangeRequest, Draft, Planned};
+use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
 use pennon_raft_store::raft::{Leader, ProposeError, Raft, Role};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{mpsc, oneshot};
@@ -32,6 +35,15 @@ use crate::store::space::{Shortage, SpaceWatch};
 
 /// Change sets waiting for the Writer at most; more are refused with `Busy`.
 pub const QUEUE_LEN_MAX: usize = 4096;
+
+/// Further places that only kill switches take.
+const KILL_SWITCH_PLACES: usize = 256;
+
+/// JSON bytes in a batch with a kill switch at most.
+const URGENT_BYTES_MAX: usize = 64 << 10;
+
+/// Batches in a row that kill switches go ahead in, so that they cannot starve a large change set.
+const URGENT_STREAK_MAX: u32 = 16;
 
 /// Change sets in one batch at most.
 const BATCH_LEN_MAX: usize = 1024;
@@ -87,6 +99,8 @@ fn claim(state: &AtomicU8, claim: u8) -> bool {
 #[derive(Clone, Debug)]
 pub struct Writer {
     queue: mpsc::Sender<Waiting>,
+    /// Set when a kill switch is queued.
+    is_urgent: Arc<AtomicBool>,
 }
 
 impl Writer {
@@ -97,13 +111,16 @@ impl Writer {
         space: Arc<SpaceWatch>,
         stop: CancellationToken,
     ) -> Self {
-        let (queue, incoming) = mpsc::channel(QUEUE_LEN_MAX);
+        let (queue, incoming) = mpsc::channel(QUEUE_LEN_MAX + KILL_SWITCH_PLACES);
+        let is_urgent = Arc::<AtomicBool>::default();
         let task = Task {
             raft,
             space,
             clock,
             incoming,
             backlog: VecDeque::new(),
+            is_urgent: is_urgent.clone(),
+            urgent_streak: 0,
         };
         tokio::spawn(async move {
             tokio::select! {
@@ -111,7 +128,7 @@ impl Writer {
                 () = stop.cancelled() => {}
             }
         });
-        Self { queue }
+        Self { queue, is_urgent }
     }
 
     /// Waits until the Writer has ended.
@@ -121,6 +138,10 @@ impl Writer {
 
     /// Hands a change set to the local Writer and waits for its answer.
     pub async fn write(&self, request: Arc<ChangeRequest>, deadline: Instant) -> Written {
+        let is_kill_switch = request.is_kill_switch();
+        if !is_kill_switch && self.queue.capacity() <= KILL_SWITCH_PLACES {
+            return Written::Busy;
+        }
         let (answer, answered) = oneshot::channel();
         let taken = Arc::new(AtomicU8::new(QUEUED));
         match self.queue.try_send(Waiting {
@@ -129,6 +150,7 @@ impl Writer {
             taken: taken.clone(),
             answer,
         }) {
+            Ok(()) if is_kill_switch => self.is_urgent.store(true, Ordering::Release),
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Full(_)) => return Written::Busy,
             Err(mpsc::error::TrySendError::Closed(_)) => return Written::NotLeader,
@@ -216,6 +238,8 @@ struct Task {
     incoming: mpsc::Receiver<Waiting>,
     /// What could not go into the last batch, in order.
     backlog: VecDeque<Waiting>,
+    is_urgent: Arc<AtomicBool>,
+    urgent_streak: u32,
 }
 
 impl Task {
@@ -291,13 +315,31 @@ impl Task {
         }
     }
 
-    /// Whether it is a kill switch for which the log has room: that goes on while space is short.
+    /// Moves queued kill switches to the front. True if the next batch starts with one.
+    fn prefer_kill_switches(&mut self) -> bool {
+        if self.urgent_streak >= URGENT_STREAK_MAX || !self.is_urgent.swap(false, Ordering::AcqRel)
+        {
+            self.urgent_streak = 0;
+            return false;
+        }
+        self.urgent_streak += 1;
+        while self.backlog.len() < 2 * QUEUE_LEN_MAX
+            && let Ok(next) = self.incoming.try_recv()
+        {
+            self.backlog.push_back(next);
+        }
+        kill_switches_first(&mut self.backlog, |waiting| &waiting.request)
+    }
+
+    /// Whether it is a kill switch or a deletion for which the log has room: that goes on while space is short.
     fn has_room_for(&self, view: &View, request: &ChangeRequest) -> bool {
-        let switches = |ask: &Ask| matches!(ask, Ask::Enable(_) | Ask::Rely);
+        let switches = |ask: &Ask| matches!(ask, Ask::Enable(_) | Ask::Delete | Ask::Rely);
         if !request.writes.iter().all(|write| switches(&write.ask)) {
             return false;
         }
-        match aside(request_bytes(request), || Draft::on(view).plan(request)) {
+        match aside(request_bytes(view, request), || {
+            Draft::on(view).plan(request)
+        }) {
             Planned::Batched(item, _) => codec::encode(COMMAND_FORMAT, &item)
                 .is_ok_and(|bytes| self.raft.has_room(bytes.len() as u64)),
             Planned::Answered(_) | Planned::Later => false,
@@ -311,9 +353,16 @@ impl Task {
         let mut decided: Vec<(Waiting, Outcome)> = Vec::new();
         let mut bytes = 0;
         let mut later = VecDeque::new();
+        let mut is_urgent = self.prefer_kill_switches();
         while let Some(waiting) = self.backlog.pop_front() {
-            let size = request_bytes(&waiting.request);
-            if !items.is_empty() && bytes + size > BATCH_BYTES_MAX {
+            let size = request_bytes(&view, &waiting.request);
+            is_urgent |= self.is_urgent.load(Ordering::Acquire);
+            let bytes_max = if is_urgent {
+                URGENT_BYTES_MAX
+            } else {
+                BATCH_BYTES_MAX
+            };
+            if !decided.is_empty() && (bytes + size > bytes_max || decided.len() >= BATCH_LEN_MAX) {
                 later.push_back(waiting);
                 break;
             }
@@ -351,15 +400,13 @@ impl Task {
             self.prove(&view, decided).await;
         } else {
             let time_ms = view.time_ms().max(self.clock.unix_ms());
-            self.commit(
-                Batch {
-                    base: draft.base(),
-                    time_ms,
-                    items,
-                },
-                decided,
-            )
-            .await;
+            let batch = Batch {
+                base: draft.base(),
+                time_ms,
+                items,
+            };
+            let command = aside(bytes, || view.encode_batch(batch));
+            self.commit(command.ok(), decided).await;
         }
     }
 
@@ -381,11 +428,11 @@ impl Task {
         }
     }
 
-    async fn commit(&mut self, batch: Batch, decided: Vec<(Waiting, Outcome)>) {
+    async fn commit(&mut self, command: Option<Bytes>, decided: Vec<(Waiting, Outcome)>) {
         let Some(deadline) = latest(&decided) else {
             return;
         };
-        let Ok(command) = codec::encode(COMMAND_FORMAT, &Command::Batch(batch)) else {
+        let Some(command) = command else {
             // Bounded requests make bounded batches; nothing was proposed.
             return answer_all(decided, &Written::Busy);
         };
@@ -440,14 +487,91 @@ fn aside<T>(bytes: usize, plan: impl FnOnce() -> T) -> T {
     }
 }
 
-fn request_bytes(request: &ChangeRequest) -> usize {
-    let value = |ask: &Ask| match ask {
+/// Moves kill switches to the front, and keeps the order otherwise. One stays behind an unconditional write of its
+/// flag, which would turn the flag on again. True if one is at the front.
+fn kill_switches_first<T>(queue: &mut VecDeque<T>, request: fn(&T) -> &ChangeRequest) -> bool {
+    let switches = queue
+        .iter()
+        .map(request)
+        .filter(|request| request.is_kill_switch());
+    let switched: BTreeSet<ObjectId> = switches
+        .flat_map(|request| &request.writes)
+        .filter(|write| write.ask != Ask::Rely)
+        .map(|write| write.object.clone())
+        .collect();
+    let mut rewritten = BTreeSet::new();
+    let (mut first, mut rest): (VecDeque<T>, VecDeque<T>) = queue.drain(..).partition(|one| {
+        let (request, writes) = (request(one), || request(one).writes.iter());
+        if request.is_kill_switch() {
+            return !writes().any(|write| rewritten.contains(&write.object));
+        }
+        let overwrites = writes().filter(|write| {
+            matches!(write.expected, Expected::Any | Expected::Present)
+                && switched.contains(&write.object)
+        });
+        rewritten.extend(overwrites.map(|write| write.object.clone()));
+        false
+    });
+    let has_one = !first.is_empty();
+    first.append(&mut rest);
+    *queue = first;
+    has_one
+}
+
+/// The JSON bytes that planning a change set goes through.
+fn request_bytes(view: &View, request: &ChangeRequest) -> usize {
+    let value = |write: &AskedWrite| match &write.ask {
+        Ask::Put(text) if write.ask.member_edit().is_some() => {
+            text.len()
+                + view
+                    .object(&write.object)
+                    .map_or(0, |found| found.value.len())
+        }
         Ask::Put(text) => text.len(),
         Ask::Delete | Ask::Enable(_) | Ask::Rely => 0,
     };
-    request
-        .writes
-        .iter()
-        .map(|write| value(&write.ask) + 256)
-        .sum()
+    request.writes.iter().map(|write| value(write) + 256).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use pennon_raft_store::command::Origin;
+
+    use super::*;
+
+    #[test]
+    fn kill_switches_pass_everything_but_unconditional_writes_of_their_flag() {
+        let (put, off, exactly) = (
+            Ask::Put("{}".into()),
+            Ask::Enable(false),
+            Expected::At(pennon_evaluator::Version::ZERO),
+        );
+        let asked = [
+            ("a", &put, Expected::Any),
+            ("b", &put, exactly),
+            ("c", &Ask::Enable(true), exactly),
+            ("a", &off, Expected::Any),
+            ("b", &off, Expected::Any),
+            ("d", &off, Expected::Any),
+        ];
+        let requests = asked.map(|(flag, ask, expected)| ChangeRequest {
+            writes: vec![AskedWrite {
+                object: ObjectId::policy("e".parse().unwrap(), flag),
+                ask: ask.clone(),
+                expected,
+            }],
+            onto: None,
+            origin: Origin {
+                actor: "test".into(),
+                request: None,
+                reason: None,
+            },
+        });
+        let mut queue: VecDeque<_> = requests.into_iter().enumerate().collect();
+        assert!(kill_switches_first(&mut queue, |(_, request)| request));
+        assert_eq!(
+            Vec::from_iter(queue.iter().map(|(n, _)| *n)),
+            [4, 5, 0, 1, 2, 3]
+        );
+    }
 }

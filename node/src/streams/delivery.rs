@@ -1,8 +1,8 @@
 //! How far a version has come (D6): which nodes have applied it, which evaluators.
 //!
-//! The node that is asked asks every member, itself included, and puts the answers together. It
-//! also keeps, for the time when a member does not answer, the names of the evaluators that were
-//! connected to it, so that a receipt can name them.
+//! The node that is asked asks every member, itself included, and puts the answers together. A few
+//! members keep the names of the evaluators that are connected to each, so that a receipt can name
+//! them when it does not answer ([`tally`]).
 //!
 //! What must hold: an evaluator is called current only if it acknowledged the version or a later
 //! one; whoever is connected to any node and did not is named; how long an older state may still be
@@ -10,7 +10,7 @@
 //! version is past the staleness bound by then (I5).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -22,37 +22,20 @@ use tokio::time::Instant;
 
 use self::evaluators::{Known, evaluators};
 use crate::peer::PeerClient;
-use crate::peer::messages::Said;
+use crate::peer::messages::{Said, Tally, TallyQuery};
 use crate::store::replica::{self, Replica};
 use crate::streams::hub::Hub;
-use crate::streams::hub::receipts::{Present, Roll, client_id, reads_format_2};
+use crate::streams::hub::receipts::{Present, client_id, reads_format_2};
 
 mod evaluators;
+mod rolls;
+mod tally;
+
+pub(crate) use self::rolls::{Rolls, call_rolls};
 
 /// How often all that the members know is put together while they wait, each for those who are connected
 /// to it: behind a balancer a receipt comes to another one.
 const LOOK: Duration = Duration::from_millis(250);
-
-/// How often members are asked who is connected to them.
-const ROLL_CALL: Duration = Duration::from_secs(1);
-
-/// The longest wait for an answer to that.
-const ROLL_CALL_MAX: Duration = Duration::from_secs(1);
-
-/// Of so many calls one is answered whether or not somebody came or went.
-const ROLL_CALLS_WHOLE: u64 = 60;
-
-/// Who was connected to the other members when they last answered.
-#[derive(Default)]
-pub(crate) struct Rolls {
-    by_node: Mutex<BTreeMap<u64, Kept>>,
-}
-
-struct Kept {
-    newest: Roll,
-    /// The last one by an earlier start of the member, and when that was noticed.
-    before: Option<(Roll, Duration)>,
-}
 
 /// One member's part in a receipt.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,6 +147,8 @@ impl Delivery {
 struct Heard {
     name: String,
     said: Option<Said>,
+    /// If it left out entries: how many of them are connected, all with the version.
+    counted: Option<u64>,
     /// When the answer arrived, on this node's clock.
     at: Duration,
     /// Who was connected to it, when it does not answer.
@@ -178,6 +163,13 @@ struct Lost {
     present: Present,
     /// How long ago that was noticed, in milliseconds.
     noticed_ms: u64,
+}
+
+impl Lost {
+    /// Whether any of them can still be fresh.
+    fn is_recent(&self) -> bool {
+        self.noticed_ms <= self.present.bound_ms
+    }
 }
 
 impl Heard {
@@ -216,11 +208,14 @@ fn merge(
                 .filter(|one| one.connected)
                 .count()
         };
+        let counted = member.counted.unwrap_or(0) as usize;
+        delivery.connected += counted;
+        delivery.acknowledged += counted;
         delivery.nodes.push(NodePart {
             name: member.name.clone(),
             answers: said.is_some(),
             applied: said.is_some_and(|said| said.applied),
-            connected: said.map_or(0, of),
+            connected: said.map_or(0, of) + counted,
             doubt_ms: doubt_ms.map_or(0, |passed| left.min(left_of(bound, passed))),
         });
         let Some(said) = said else {
@@ -420,40 +415,68 @@ impl Tracker {
         version: Version,
         deadline: Instant,
     ) -> Delivery {
-        let status = self.replica.raft.status();
-        let heard = status.members.iter().map(|member| async {
-            let said = match member.id == self.replica.node {
-                true => Some(self.say(environment, version, deadline).await),
-                false => {
-                    let to = &member.member;
-                    self.peers
-                        .receipts(to, environment, version, deadline)
-                        .await
-                }
-            };
-            Heard {
-                name: member.member.name.clone(),
-                remembered: match said {
-                    Some(_) => Present::default(),
-                    None => self.rolls.of(member.id, environment),
-                },
-                lost: self.rolls.lost(member.id, environment, self.replica.now()),
-                said,
-                at: self.replica.now(),
-            }
-        });
-        let mut heard = join_all(heard).await;
-        heard.sort_by(|a, b| a.name.cmp(&b.name));
+        let members = self.replica.raft.status().members;
+        let mut query = TallyQuery::default();
+        let mut heard = self
+            .ask_members(&members, |_| true, environment, version, &query, deadline)
+            .await;
         let view = self.replica.raft.view();
-        let bound = replica::environment(&view, environment).unwrap_or_default();
-        // Who was cut off before it was lowered does not know. (I5)
-        let told = heard.iter().map(Heard::bound_ms).max().unwrap_or(0);
-        let bound = bound.staleness_bound_ms.max(told);
-        let since = self.replica.now().saturating_sub(self.hub.reached(version));
-        let since = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
         let is_withheld = view
             .downgrade(environment)
             .is_some_and(|older| !older.withheld(version).is_empty());
+        let ids = BTreeSet::from_iter(members.iter().map(|member| member.id));
+        // First for the lists that other members keep, then about the names in them.
+        for _ in 0..2 {
+            let silent = members.iter().zip(&heard).filter(|(member, heard)| {
+                heard.said.is_none()
+                    && !tally::keepers(&ids, member.id).any(|id| id == self.replica.node)
+            });
+            let mut next = TallyQuery {
+                members: silent.map(|(member, _)| member.id).collect(),
+                ..TallyQuery::default()
+            };
+            if query.all || heard.iter().any(|member| member.counted.is_some()) {
+                next.clients = tally::suspects(&heard, version);
+                next.all = query.all || is_withheld || next.clients.len() > tally::SUSPECTS_MAX;
+            }
+            if next.all {
+                next.clients.clear();
+            }
+            if next == query {
+                break;
+            }
+            query = next;
+            heard = self
+                .ask_members(
+                    &members,
+                    |at| heard[at].said.is_some(),
+                    environment,
+                    version,
+                    &query,
+                    Instant::now(),
+                )
+                .await;
+        }
+        let answers = |id| {
+            members
+                .iter()
+                .zip(&heard)
+                .any(|(member, heard)| member.id == id && heard.said.is_some())
+        };
+        let is_unknown = |id: &u64| !answers(*id) && !tally::keepers(&ids, *id).any(answers);
+        // Without its keepers, nobody knows which bound a member told its clients. (I5)
+        let untold = if ids.iter().any(is_unknown) {
+            Environment::STALENESS_BOUND_MS_RANGE.1
+        } else {
+            0
+        };
+        heard.sort_by(|a, b| a.name.cmp(&b.name));
+        let bound = replica::environment(&view, environment).unwrap_or_default();
+        // Who was cut off before it was lowered does not know. (I5)
+        let told = heard.iter().map(Heard::bound_ms).max().unwrap_or(0);
+        let bound = bound.staleness_bound_ms.max(told).max(untold);
+        let since = self.replica.now().saturating_sub(self.hub.reached(version));
+        let since = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
         let known = if is_withheld {
             evaluators(&heard)
         } else {
@@ -479,6 +502,104 @@ impl Tracker {
             }
         }
         delivery
+    }
+
+    /// One round of calls, to the members at the positions that `asks` selects.
+    async fn ask_members(
+        &self,
+        members: &[MemberStatus],
+        asks: impl Fn(usize) -> bool,
+        environment: &EnvironmentKey,
+        version: Version,
+        query: &TallyQuery,
+        deadline: Instant,
+    ) -> Vec<Heard> {
+        let calls = members.iter().enumerate().map(|(at, member)| {
+            let is_asked = asks(at);
+            async move {
+                let tally = match member.id == self.replica.node {
+                    _ if !is_asked => None,
+                    true => Some(self.tally(environment, version, query, deadline).await),
+                    false => {
+                        self.peers
+                            .tally(member, environment, version, query, deadline)
+                            .await
+                    }
+                };
+                (tally, self.replica.now())
+            }
+        });
+        let mut tallies = join_all(calls).await;
+        let (mut remembered, mut lost) = (BTreeMap::new(), BTreeMap::new());
+        for tally in tallies.iter_mut().filter_map(|(tally, _)| tally.as_mut()) {
+            remembered.extend(tally.remembered.drain(..));
+            lost.extend(tally.lost.drain(..).map(|(node, present, noticed_ms)| {
+                (
+                    node,
+                    Lost {
+                        present,
+                        noticed_ms,
+                    },
+                )
+            }));
+        }
+        let heard = members
+            .iter()
+            .zip(tallies)
+            .map(|(member, (tally, at))| Heard {
+                name: member.member.name.clone(),
+                remembered: match tally {
+                    Some(_) => Present::default(),
+                    None => remembered
+                        .remove(&member.id)
+                        .or_else(|| self.rolls.of(member.id, environment))
+                        .unwrap_or_default(),
+                },
+                lost: lost
+                    .remove(&member.id)
+                    .unwrap_or_else(|| self.rolls.lost(member.id, environment, self.replica.now())),
+                counted: tally.as_ref().and_then(|tally| tally.counted),
+                said: tally.map(|tally| tally.said),
+                at,
+            });
+        heard.collect()
+    }
+
+    /// As [`Self::say`], naming only what `query` needs, with the client lists that the caller may lack.
+    pub(crate) async fn tally(
+        &self,
+        environment: &EnvironmentKey,
+        version: Version,
+        query: &TallyQuery,
+        deadline: Instant,
+    ) -> Tally {
+        let mut said = self.say(environment, version, deadline).await;
+        let bound =
+            replica::environment(&self.replica.raft.view(), environment).unwrap_or_default();
+        let bound_ms = bound.staleness_bound_ms.max(said.count.bound_ms);
+        let counted = (!query.all)
+            .then(|| tally::summarize(&mut said.count, version, bound_ms, &query.clients));
+        let members = self.replica.raft.status().members;
+        let is_large = members.len() > tally::KEEPERS + 1;
+        let lost = members.iter().filter(|_| is_large).map(|member| {
+            (
+                member.id,
+                self.rolls.lost(member.id, environment, self.replica.now()),
+            )
+        });
+        Tally {
+            said,
+            counted: counted.flatten(),
+            remembered: query
+                .members
+                .iter()
+                .filter_map(|node| Some((*node, self.rolls.of(*node, environment)?)))
+                .collect(),
+            lost: lost
+                .filter(|(_, lost)| lost.is_recent() && !lost.present.evaluators.is_empty())
+                .map(|(node, lost)| (node, lost.present, lost.noticed_ms))
+                .collect(),
+        }
     }
 
     fn note_members(&self) {
@@ -519,111 +640,10 @@ impl Tracker {
     }
 }
 
-impl Kept {
-    fn of(roll: &Roll, environment: &EnvironmentKey) -> Present {
-        let mut here = roll.environments.iter();
-        let here = here.find(|(key, _)| key == environment);
-        here.map(|(_, here)| here.clone()).unwrap_or_default()
-    }
-}
-
-impl Rolls {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Kept>> {
-        self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn of(&self, node: u64, environment: &EnvironmentKey) -> Present {
-        let kept = self.lock();
-        let kept = kept.get(&node);
-        kept.map(|kept| Kept::of(&kept.newest, environment))
-            .unwrap_or_default()
-    }
-
-    fn lost(&self, node: u64, environment: &EnvironmentKey, now: Duration) -> Lost {
-        let kept = self.lock();
-        let before = kept.get(&node).and_then(|kept| kept.before.as_ref());
-        before.map_or_else(Lost::default, |(roll, noticed)| {
-            let passed = now.saturating_sub(*noticed).as_millis();
-            Lost {
-                present: Kept::of(roll, environment),
-                noticed_ms: u64::try_from(passed).unwrap_or(u64::MAX),
-            }
-        })
-    }
-
-    /// The greatest staleness bound that anybody may still go by who is, or was before a restart, connected to another
-    /// member.
-    fn bound_ms(&self, environment: &EnvironmentKey, now: Duration) -> u64 {
-        let kept = self.lock();
-        let all = kept.values().flat_map(|kept| {
-            let newest = Kept::of(&kept.newest, environment).bound_ms;
-            let before = kept.before.iter().map(|(roll, noticed)| {
-                let bound = Kept::of(roll, environment).bound_ms;
-                let is_over = now.saturating_sub(*noticed) > Duration::from_millis(bound);
-                if is_over { 0 } else { bound }
-            });
-            before.chain([newest])
-        });
-        all.max().unwrap_or(0)
-    }
-
-    fn generation(&self, node: u64) -> Option<u64> {
-        self.lock().get(&node).map(|kept| kept.newest.generation)
-    }
-
-    /// Forgets who is no member any more.
-    fn retain(&self, members: &[MemberStatus]) {
-        self.lock()
-            .retain(|node, _| members.iter().any(|member| member.id == *node));
-    }
-
-    fn keep(&self, node: u64, newest: Roll, now: Duration) {
-        let mut by_node = self.lock();
-        let before = by_node.remove(&node).and_then(|kept| {
-            let follows = newest.follows(&kept.newest);
-            match follows {
-                true => kept.before,
-                false => Some((kept.newest, now)),
-            }
-        });
-        by_node.insert(node, Kept { newest, before });
-    }
-}
-
-/// Asks the other members now and then who is connected to them, until the node stops.
-pub(crate) async fn call_rolls(tracker: Weak<Tracker>) {
-    for round in 0_u64.. {
-        let due = Instant::now() + ROLL_CALL;
-        {
-            let Some(tracker) = tracker.upgrade() else {
-                return;
-            };
-            tracker.note_members();
-            let status = tracker.replica.raft.status();
-            tracker.rolls.retain(&status.members);
-            let others = status
-                .members
-                .iter()
-                .filter(|member| member.id != tracker.replica.node);
-            let calls = others.map(|member| async {
-                // Also what only ends with time is heard of: by which bound somebody may go.
-                let known = tracker.rolls.generation(member.id);
-                let known = known.filter(|_| !round.is_multiple_of(ROLL_CALLS_WHOLE));
-                let deadline = Instant::now() + ROLL_CALL_MAX;
-                if let Some(Some(roll)) = tracker.peers.roll(&member.member, known, deadline).await
-                {
-                    tracker.rolls.keep(member.id, roll, tracker.replica.now());
-                }
-            });
-            join_all(calls).await;
-        }
-        tokio::time::sleep_until(due).await;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::peer::messages::Roll;
     use crate::streams::hub::receipts::{Count, Known};
 
     fn e() -> EnvironmentKey {
@@ -646,6 +666,7 @@ mod tests {
     fn heard(name: &str, evaluators: Vec<Known>) -> Heard {
         Heard {
             at: Duration::ZERO,
+            counted: None,
             name: name.into(),
             said: Some(Said {
                 applied: true,
@@ -791,6 +812,7 @@ mod tests {
     fn those_of_a_silent_node_are_named_unless_they_are_elsewhere() {
         let silent = Heard {
             at: Duration::ZERO,
+            counted: None,
             name: "n3".into(),
             said: None,
             remembered: Present {
@@ -841,6 +863,7 @@ mod tests {
     fn a_silent_node_without_evaluators_still_leaves_a_doubt() {
         let silent = Heard {
             at: Duration::ZERO,
+            counted: None,
             name: "n3".into(),
             said: None,
             remembered: Present::default(),

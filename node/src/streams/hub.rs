@@ -27,6 +27,7 @@ use pennon_evaluator::wire::{Ages, StreamMessage};
 use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, Snapshot, Version};
 use pennon_raft_store::machine::{Since, View};
 use pennon_raft_store::raft::{Blocking, Raft};
+use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -35,6 +36,7 @@ pub use self::channel::Encoding;
 use self::channel::{Channel, Encoded, encode};
 pub use self::cursor::{Cursor, Step};
 use self::receipts::{Receipts, Seat, Start};
+pub(crate) use self::shown::Reads;
 use self::shown::heartbeat_of;
 pub use self::shown::{Scope, Shown};
 use crate::auth::Caller;
@@ -198,7 +200,13 @@ impl Hub {
             queued: VecDeque::new(),
             ended: false,
             unreported: None,
-            format: pennon_evaluator::STATE_FORMAT,
+            reads: Reads {
+                format: pennon_evaluator::STATE_FORMAT,
+                patch: false,
+                deflate: false,
+            },
+            propagation: None,
+            is_caught_up: false,
         }
     }
 
@@ -306,8 +314,10 @@ pub struct Streaming {
     started: Duration,
     queued: VecDeque<Bytes>,
     ended: bool,
-    /// The highest state format that the client reads.
-    pub(crate) format: u8,
+    pub(crate) reads: Reads,
+    pub(crate) propagation: Option<Histogram>,
+    /// Whether it has had all there was, so that a delta is news rather than a backlog.
+    is_caught_up: bool,
     /// Held for a client that does not report its usage.
     pub(crate) unreported: Option<Arc<()>>,
 }
@@ -370,11 +380,14 @@ impl Streaming {
                 self.say(&shown, &StreamMessage::Goodbye { retry_ms });
                 continue;
             }
-            if !self.subscription.caller.stands(&shown.view) {
+            let caller = &self.subscription.caller;
+            if !caller.stands(&shown.view)
+                || caller.is_expired(&*self.open.hub.source.clock, &shown.view)
+            {
                 // Nothing newer than the end of its token is sent, whenever this node hears of it. (I12)
                 self.ended = true;
                 let reason =
-                    "the token was revoked, or the cluster now requires authentication".into();
+                    "the token was revoked or has expired, or the cluster now requires authentication".into();
                 self.say(&shown, &StreamMessage::Reset { reason });
                 continue;
             }
@@ -391,6 +404,7 @@ impl Streaming {
     }
 
     async fn wait(&mut self, within: Duration) -> Option<()> {
+        self.is_caught_up = true;
         tokio::select! {
             changed = self.shown.changed() => changed.ok(),
             () = tokio::time::sleep_until(Instant::now() + within) => Some(()),
@@ -423,23 +437,44 @@ impl Streaming {
                 let reason = reason.into();
                 self.say(shown, &StreamMessage::Reset { reason });
             }
-            Step::Snapshot => {
-                // Encoding a whole environment takes long enough to hold up others.
-                let (channel, of) = (self.open.channel.clone(), shown.clone());
-                let encoding = self.subscription.encoding;
-                let format = self.format;
-                let work = move || channel.message(&of, None, encoding, format);
-                let encoded = self.blocking.run(work).await.ok().flatten()?;
-                self.queue(shown, &encoded);
-            }
+            Step::Snapshot => self.send_shared(shown, None).await?,
             Step::Delta(from) => {
-                let channel = &self.open.channel;
-                let encoded =
-                    channel.message(shown, Some(from), self.subscription.encoding, self.format)?;
-                self.queue(shown, &encoded);
+                self.send_shared(shown, Some(from)).await?;
+                if let Some(propagation) = self.propagation.as_ref().filter(|_| self.is_caught_up) {
+                    let ms = self
+                        .open
+                        .hub
+                        .source
+                        .clock
+                        .unix_ms()
+                        .saturating_sub(shown.view.time_ms());
+                    propagation.observe(Duration::from_millis(ms).as_secs_f64());
+                }
             }
             Step::Wait(_) => {}
         }
+        Some(())
+    }
+
+    /// Sends a snapshot, or the delta from a version.
+    async fn send_shared(&mut self, shown: &Shown, from: Option<Version>) -> Option<()> {
+        let (channel, encoding, reads) =
+            (&self.open.channel, self.subscription.encoding, self.reads);
+        let encoded = match channel.cached(shown, from, encoding, reads) {
+            Some(encoded) => encoded,
+            None if from.is_some_and(|from| shown.is_small_since(from)) => {
+                channel.message(shown, from, encoding, reads)?
+            }
+            // Encoding or compressing megabytes takes long enough to hold up others.
+            None => {
+                let (channel, of) = (channel.clone(), shown.clone());
+                self.blocking
+                    .run(move || channel.message(&of, from, encoding, reads))
+                    .await
+                    .ok()??
+            }
+        };
+        self.queue(shown, &encoded);
         Some(())
     }
 

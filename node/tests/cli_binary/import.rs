@@ -7,10 +7,10 @@ use crate::support::{Said, Single, eventually};
 
 pub(crate) fn node() -> Single {
     let node = Single::start();
-    eventually("feature level 5", || {
+    eventually("the current feature level", || {
         node.run("cluster status -o json").json()["feature_level"]
             .as_u64()
-            .filter(|level| *level >= 5)
+            .filter(|level| *level == u64::from(pennon_raft_store::level::FEATURE_LEVEL))
     });
     node
 }

@@ -24,6 +24,7 @@ mod help;
 mod history;
 mod import;
 mod input;
+mod large;
 mod members;
 mod nodes;
 mod outputs;

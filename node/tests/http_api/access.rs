@@ -26,18 +26,18 @@ fn closed(name: &str) -> NodeOptions {
 }
 
 /// Somebody with a token.
-struct Holder<'a> {
-    api: &'a Api,
+pub(crate) struct Holder<'a> {
+    pub(crate) api: &'a Api,
     header: String,
 }
 
 impl<'a> Holder<'a> {
-    fn of(api: &'a Api, text: &str) -> Self {
+    pub(crate) fn of(api: &'a Api, text: &str) -> Self {
         let header = format!("Bearer {text}");
         Self { api, header }
     }
 
-    async fn send(
+    pub(crate) async fn send(
         &self,
         method: &str,
         path: &str,
@@ -48,15 +48,15 @@ impl<'a> Holder<'a> {
         self.api.send(method, path, &headers, body).await
     }
 
-    async fn get(&self, path: &str) -> Reply {
+    pub(crate) async fn get(&self, path: &str) -> Reply {
         self.send("GET", path, &[], None).await
     }
 
-    async fn post(&self, path: &str, body: Value) -> Reply {
+    pub(crate) async fn post(&self, path: &str, body: Value) -> Reply {
         self.send("POST", path, &[], Some(body)).await
     }
 
-    async fn create(&self, path: &str, value: Value) -> Reply {
+    pub(crate) async fn create(&self, path: &str, value: Value) -> Reply {
         let reply = self
             .send("PUT", path, &[("if-none-match", "*")], Some(value))
             .await;
@@ -77,7 +77,7 @@ impl<'a> Holder<'a> {
     }
 
     /// Opens a stream of events.
-    async fn stream(&self, environment: &str) -> Incoming {
+    pub(crate) async fn stream(&self, environment: &str) -> Incoming {
         let path = format!("/v1/environments/{environment}/stream");
         let headers = [EVENTS, ("authorization", self.header.as_str())];
         let response = self.api.open("GET", &path, &headers, Bytes::new()).await;
@@ -87,7 +87,7 @@ impl<'a> Holder<'a> {
 }
 
 /// Reads a stream until it has said this, or has ended.
-async fn until(stream: &mut Incoming, said: &str) -> String {
+pub(crate) async fn until(stream: &mut Incoming, said: &str) -> String {
     let mut text = String::new();
     let reading = async {
         while !text.contains(said) {

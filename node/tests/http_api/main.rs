@@ -20,6 +20,7 @@ mod experiments;
 mod explain;
 mod exposures;
 mod formats;
+mod guards;
 mod history;
 mod openfeature;
 mod receipts;

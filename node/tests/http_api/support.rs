@@ -232,6 +232,15 @@ impl Api {
         }
     }
 
+    /// Waits until the cluster is at this release's feature level.
+    pub(crate) async fn upgraded(&self) {
+        while self.get("/v1/cluster").await.json["feature_level"]
+            != pennon_raft_store::level::FEATURE_LEVEL
+        {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    }
+
     pub(crate) async fn get(&self, path: &str) -> Reply {
         self.send("GET", path, &[], None).await
     }

@@ -98,8 +98,17 @@ async fn a_full_leader_hands_over_and_a_full_cluster_refuses() {
     switch.ask = Ask::Enable(false);
     let switched = core.write(request(vec![switch]), WITHIN).await.unwrap();
     acknowledged.retain(|(object, _)| *object != policy);
-    acknowledged.push((policy, version_of(&switched)));
+    acknowledged.push((policy.clone(), version_of(&switched)));
     all_hold(&cluster, &acknowledged).await;
+    // And for deletions.
+    let delete = AskedWrite {
+        object: policy.clone(),
+        ask: Ask::Delete,
+        expected: Expected::Any,
+    };
+    version_of(&core.write(request(vec![delete]), WITHIN).await.unwrap());
+    acknowledged.pop();
+    assert!(core.view().object(&policy).is_none());
     // A little more is not enough, so that it does not flicker.
     leave(&cluster.disks[next], MIN_FREE + MIB);
     let one = request(vec![put(ObjectId::flag("no"), FLAG, Expected::Absent)]);

@@ -8,6 +8,7 @@
     reason = "helpers of tests may panic"
 )]
 
+mod autopilot;
 mod away;
 mod clocks;
 mod ended;
@@ -15,9 +16,11 @@ mod exposures;
 mod full_disk;
 mod healed;
 mod history;
+mod large;
 mod learners;
 mod links;
 mod members;
+mod metrics;
 mod receipts;
 mod recover;
 mod releases;
@@ -52,7 +55,7 @@ struct Cluster {
     raft: RaftOptions,
     starts: u64,
     /// By how many hours the time of day of each node is off.
-    hours: [Arc<AtomicI64>; 5],
+    hours: [Arc<AtomicI64>; 8],
 }
 
 /// tokio's clock, with a time of day that can be set.
@@ -125,6 +128,17 @@ impl Cluster {
 
     /// The same on another host.
     async fn start_at(&mut self, host: &str, at: usize, options: NodeOptions) {
+        self.start_extended(host, at, options, Default::default())
+            .await;
+    }
+
+    async fn start_extended(
+        &mut self,
+        host: &str,
+        at: usize,
+        options: NodeOptions,
+        extensions: pennon_node::server::Extensions,
+    ) {
         self.network.cut(host, false);
         self.starts += 1;
         let options = NodeOptions {
@@ -142,7 +156,11 @@ impl Cluster {
             api: Box::new(self.network.listen(&format!("{host}:7400"))),
             peer: Box::new(self.network.listen(&format!("{host}:7500"))),
         };
-        self.nodes[at] = Some(Node::start(options, surroundings).await.unwrap());
+        self.nodes[at] = Some(
+            Node::start_with(options, surroundings, extensions)
+                .await
+                .unwrap(),
+        );
     }
 
     /// Sets the time of day of a node: so many hours from the true one.

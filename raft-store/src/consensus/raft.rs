@@ -377,7 +377,7 @@ impl Raft {
 
     /// The history. Holds everything that a view taken before a read holds, as far as it is kept.
     pub fn changes(&self) -> Changes {
-        Changes::new(self.shared.history.clone())
+        Changes::new(self.shared.history.clone(), self.views())
     }
 
     /// Why the history is no longer kept, if so.

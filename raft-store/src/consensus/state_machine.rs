@@ -23,9 +23,10 @@ use crate::consensus::types::{
     RaftEntry, RaftLogId, Response, SnapshotMeta, StoredMembership, TypeConfig, log_id, raft_log_id,
 };
 use crate::history::{History, HistoryRecord, Keep};
-use crate::machine::{Applied, Entry, Machine, MachineHead, SnapshotRecord, View};
-use crate::model::command::{CHANGE_FORMAT, Change, ClusterId};
-use crate::model::level::{Features, TooOld};
+use crate::machine::{Applied, Entry, Machine, MachineHead, SnapshotRecord, View, is_large};
+use crate::model::command::{Change, ClusterId};
+use crate::model::level::{Features, LARGE_VALUES, TooOld};
+use crate::model::line::Line;
 use crate::storage::codec;
 use crate::storage::directory::{check_reach, newest_snapshot, not_loaded};
 use crate::storage::disk::{Space, is_full, is_out_of_files};
@@ -394,6 +395,7 @@ pub(crate) fn apply_to(
     entry: &RaftEntry,
 ) -> io::Result<Response> {
     let id = log_id(&entry.log_id);
+    let large = (machine.level() >= LARGE_VALUES).then(|| machine.large_values().clone());
     let Applied {
         version,
         answer,
@@ -405,8 +407,12 @@ pub(crate) fn apply_to(
     check_level(machine)?; // I4
     history.keep(Keep::by(machine));
     if id.index > history.applied() {
-        let records = changes.iter().filter_map(history_record).collect();
-        history.record(id.index, records);
+        let records = changes.iter().filter_map(|change| {
+            let omits_value = large.is_some() && change.value.as_deref().is_some_and(is_large);
+            let replaced = large.as_ref().and_then(|large| large.get(&change.object));
+            history_record(change, omits_value, replaced.map(|value| &**value))
+        });
+        history.record(id.index, records.collect());
     }
     Ok(Response { version, answer })
 }
@@ -584,9 +590,13 @@ fn parse_record(bytes: &Bytes) -> io::Result<SnapshotRecord> {
         .map_err(io::Error::other)
 }
 
-fn history_record(change: &Change) -> Option<HistoryRecord> {
+fn history_record(
+    change: &Change,
+    omits_value: bool,
+    replaced: Option<&str>,
+) -> Option<HistoryRecord> {
     // Encoding fails only above a length that no accepted write reaches.
-    let body = codec::encode(CHANGE_FORMAT, change).ok()?;
+    let body = Line::encode(change, omits_value, replaced).ok()?;
     Some(HistoryRecord {
         object: change.object.history_key(),
         version: change.version.get(),

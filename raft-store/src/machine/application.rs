@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, StateKey};
+use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, StateKey, StateKind};
 
 use super::Machine;
 use super::derived::tags;
@@ -43,6 +43,21 @@ impl Machine {
             }
         }
         Some(found)
+    }
+
+    /// Tells whether a flag has any of an application's tags. A missing application has none.
+    pub fn tagged_for(&self, application: &str) -> impl Fn(&str) -> bool + use<'_> {
+        let value = self
+            .object(&ObjectId::application(application))
+            .map(|object| &*object.value);
+        let sets: Vec<_> = tags(value)
+            .into_iter()
+            .filter_map(|tag| self.tagged.get(&*tag.0))
+            .collect();
+        move |flag| {
+            StateKey::new(StateKind::Flag, flag)
+                .is_ok_and(|key| sets.iter().any(|flags| flags.contains(&key)))
+        }
     }
 
     /// The ConfigSnapshot of these states of an environment at this version, with a digest of its

@@ -93,6 +93,7 @@ impl Machine {
                 }
                 self.flags += usize::from(id.kind() == ObjectKind::Flag);
                 self.derive(&id, None, Some(&object.value));
+                self.note_large(&id, Some(&object.value));
                 self.objects.insert(id, Arc::new(object));
             }
             SnapshotRecord::State(environment, key, bytes, uses) => {

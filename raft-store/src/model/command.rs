@@ -14,7 +14,6 @@ use pennon_evaluator::{EnvironmentKey, Fault, StateKey, Version};
 use serde::{Deserialize, Serialize};
 
 pub use super::kind::ObjectKind;
-use crate::storage::codec;
 
 /// Names one cluster for as long as its data lives. Shown as 32 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -428,8 +427,3 @@ pub struct Change {
 
 /// Format of an encoded [`Change`].
 pub(crate) const CHANGE_FORMAT: u8 = 1;
-
-/// Reads one line of history back.
-pub(crate) fn parse_change(body: &[u8]) -> Result<Change, codec::Unreadable> {
-    codec::decode(CHANGE_FORMAT, body)
-}

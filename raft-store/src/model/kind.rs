@@ -12,8 +12,8 @@ use pennon_evaluator::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::level::EXPERIMENTS;
-use super::values::{EventRetention, ExperimentConfig, Metric, StoredValue};
+use super::level::{AUTOPILOT, EXPERIMENTS};
+use super::values::{AutopilotConfig, EventRetention, ExperimentConfig, Metric, StoredValue};
 
 /// One row of the table.
 pub(crate) struct KindSpec {
@@ -128,6 +128,14 @@ object_kinds! {
         level: EXPERIMENTS,
         check_key: check_key::<EnvironmentKey>,
         check_value: |_, json| EventRetention::parse(json).map(drop),
+    },
+    /// The goals of autopilot.
+    Autopilot => KindSpec {
+        name: "autopilot",
+        scoped: false,
+        level: AUTOPILOT,
+        check_key: |key| (key == AutopilotConfig::KEY).then_some(()).ok_or(format!("the only key is {:?}", AutopilotConfig::KEY)),
+        check_value: |_, json| AutopilotConfig::parse(json).map(drop),
     },
 }
 

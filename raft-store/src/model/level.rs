@@ -20,6 +20,7 @@
 //! | 3 | compiled rollouts end with their fallback variant, which the self-check of an older node would reject |
 //! | 4 | metrics, experiment analysis, and an event store with outcomes and retention per environment |
 //! | 5 | states of format 2, and the constructs that need it |
+//! | 6 | autopilot; token names, expiry, applications and rate limits; patches in the log and the history |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -52,6 +53,15 @@ pub const EXPERIMENTS: u32 = 4;
 
 /// The level from which policies may use the constructs of state format 2.
 pub(crate) const STATE_FORMAT_2: u32 = 5;
+
+/// The level that introduced autopilot.
+pub(crate) const AUTOPILOT: u32 = 6;
+
+/// The level from which tokens may have a name, an expiry time, an application and a rate limit.
+pub(crate) const TOKEN_GUARDS: u32 = 6;
+
+/// The level from which segment members can be edited, and the log and history hold patches of large values.
+pub const LARGE_VALUES: u32 = 6;
 
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{
@@ -164,7 +174,15 @@ impl Features {
     /// The level that a change set needs, as far as that is seen before it is compiled.
     pub fn of_request(&self, request: &ChangeRequest) -> u32 {
         let kinds = request.writes.iter().map(|write| write.object.kind());
-        self.highest(kinds.map(Part::Object))
+        let edits_members = request
+            .writes
+            .iter()
+            .any(|write| write.ask.member_edit().is_some());
+        self.highest(kinds.map(Part::Object)).max(if edits_members {
+            LARGE_VALUES
+        } else {
+            FIRST_LEVEL
+        })
     }
 
     /// The level that objects of a kind need.

@@ -3,6 +3,7 @@
 pub mod command;
 pub(crate) mod kind;
 pub mod level;
+pub(crate) mod line;
 pub(crate) mod request;
 pub mod values;
 pub mod window;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pennon_evaluator::Digest;
+use pennon_evaluator::{Digest, MemberEdit};
 use serde::{Deserialize, Serialize};
 
 use super::command::{Expected, ObjectId, Origin};
@@ -19,6 +19,38 @@ pub enum Ask {
     /// Of a token: nothing, but the change set depends on the precondition. So a write and the end of what
     /// allowed it have an order (I12). Without an id it is about all tokens: `Absent` when there are none.
     Rely,
+}
+
+/// Starts the text of a member edit. No JSON does, so an older release refuses it as invalid.
+const MEMBER_EDIT: char = '\0';
+
+impl Ask {
+    /// Edits the subject keys of a segment. Adding creates a missing one. It is a [`Ask::Put`], because the
+    /// released enum cannot gain a variant.
+    pub fn members(edit: &MemberEdit) -> Self {
+        Self::Put(format!("{MEMBER_EDIT}{}", serde_json::json!(edit)).into())
+    }
+
+    /// The JSON of the edit, if this was made by [`Ask::members`].
+    pub fn member_edit(&self) -> Option<&str> {
+        match self {
+            Self::Put(text) => text.strip_prefix(MEMBER_EDIT),
+            _ => None,
+        }
+    }
+}
+
+impl ChangeRequest {
+    /// Whether it only turns flags off.
+    pub fn is_kill_switch(&self) -> bool {
+        let mut asks = self
+            .writes
+            .iter()
+            .map(|write| &write.ask)
+            .filter(|ask| **ask != Ask::Rely)
+            .peekable();
+        asks.peek().is_some() && asks.all(|ask| *ask == Ask::Enable(false))
+    }
 }
 
 /// One write as it was asked for.

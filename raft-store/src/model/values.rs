@@ -1,5 +1,6 @@
 //! Stored values that only nodes read. One serde type gives each its parser and its JSON Schema.
 
+mod autopilot;
 mod experiment;
 mod metric;
 mod retention;
@@ -8,7 +9,7 @@ use pennon_evaluator::Fault;
 use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 
-pub use self::{experiment::*, metric::*, retention::*};
+pub use self::{autopilot::*, experiment::*, metric::*, retention::*};
 
 /// The value of an object kind.
 pub trait StoredValue: DeserializeOwned {

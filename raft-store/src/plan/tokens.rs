@@ -1,6 +1,6 @@
 //! What must hold between tokens (I12).
 //!
-//! A token is made and revoked, and nothing else ever happens to it but to its description: so whoever reads
+//! A token is made and revoked, and nothing else ever happens to it but to its name, description and rate limit: so whoever reads
 //! the history knows what it allowed. As long as there are tokens one of them is an admin's, or nobody could
 //! revoke the others. Without any the cluster is open.
 
@@ -9,6 +9,7 @@ use pennon_evaluator::{Fault, Token, TokenId, TokenKind, Version};
 use super::{Decided, Refused};
 use crate::machine::Machine;
 use crate::model::command::{ObjectId, ObjectKind, Refusal, Write};
+use crate::model::level::TOKEN_GUARDS;
 
 /// Tokens in one cluster at most.
 pub(super) const COUNT_MAX: usize = 10_000;
@@ -44,18 +45,22 @@ pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Resu
             check_one(before, next, decided, write, &now)?;
         }
     }
-    let is_admin = |kind| kind == TokenKind::Admin;
-    if !next.has_tokens() || next.tokens().any(|token| is_admin(token.kind)) {
+    if !next.has_tokens()
+        || next
+            .tokens()
+            .any(|token| token.kind == TokenKind::Admin && !token.expires())
+    {
         return Ok(());
     }
     let deleted = tokens().find(|write| write.value.is_none());
     let Some(deleted) = deleted else {
-        let message = "the first token must be an admin token";
+        let message = "the first token must be an admin token that does not expire";
         return Err(invalid(decided, first, Fault::new("/kind", message)));
     };
     let others = next.objects(ObjectKind::Token, None, None);
-    let users =
-        others.map(|(id, _)| format!("{id}, which could not be revoked without an admin token"));
+    let users = others.map(|(id, _)| {
+        format!("{id}, which could not be revoked without an admin token that does not expire")
+    });
     Err(Refusal::InUse {
         object: deleted.object.clone(),
         users: users.collect(),
@@ -75,23 +80,40 @@ fn check_one(
     write: &Write,
     now: &Token,
 ) -> Result<(), Refused> {
+    // Even as null, the fields would make the token unreadable to an older node.
+    let fields: serde_json::Value =
+        serde_json::from_str(write.value.as_deref().unwrap_or_default()).unwrap_or_default();
+    if next.level() < TOKEN_GUARDS
+        && ["name", "expires_at", "application", "rate_limit"]
+            .iter()
+            .any(|name| fields.get(name).is_some())
+    {
+        return Err(Refusal::NotEnabled {
+            needs: TOKEN_GUARDS,
+            level: next.level(),
+        }
+        .into());
+    }
     if before.object(&write.object).is_some() {
         let was = before.token(write.object.key());
         return match was.is_some_and(|was| was.is_same(now)) {
             true => Ok(()),
             false => {
-                let message =
-                    "only the description of a token can change; revoke it and create a new one";
+                let message = "only the name, description and rate limit of a token can change; revoke it and create a new one";
                 Err(invalid(decided, write, Fault::new("", message)))
             }
         };
     }
-    for key in now.environments() {
-        let environment = ObjectId::environment_object(key.shared());
-        if next.object(&environment).is_none() {
-            let object = environment;
-            return Err(Refusal::NotFound { object }.into());
-        }
+    let environments = now
+        .environments()
+        .iter()
+        .map(|key| ObjectId::environment_object(key.shared()));
+    let mut named = environments.chain(
+        now.application()
+            .map(|key| ObjectId::application(key.shared())),
+    );
+    if let Some(object) = named.find(|object| next.object(object).is_none()) {
+        return Err(Refusal::NotFound { object }.into());
     }
     Ok(())
 }

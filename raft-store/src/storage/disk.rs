@@ -227,9 +227,18 @@ pub fn read_fully(file: &dyn DiskFile, buf: &mut [u8], offset: u64) -> io::Resul
 #[derive(Debug, Clone)]
 pub struct RealDisk {
     root: PathBuf,
+    writes: bool,
 }
 
 impl RealDisk {
+    /// Opens the files in `root` only for reading, so that it may be a read-only volume.
+    pub fn read_only(root: impl Into<PathBuf>) -> RealDisk {
+        RealDisk {
+            root: root.into(),
+            writes: false,
+        }
+    }
+
     /// Uses `root`, creating it when it is not there.
     ///
     /// # Errors
@@ -237,7 +246,7 @@ impl RealDisk {
     pub fn new(root: impl Into<PathBuf>) -> io::Result<RealDisk> {
         let root = root.into();
         std::fs::create_dir_all(&root)?;
-        Ok(RealDisk { root })
+        Ok(RealDisk { root, writes: true })
     }
 
     /// Returns the directory that paths are relative to.
@@ -257,7 +266,7 @@ impl RealDisk {
 impl Disk for RealDisk {
     fn open(&self, path: &str, how: Open) -> io::Result<Box<dyn DiskFile>> {
         let mut options = OpenOptions::new();
-        options.read(true).write(true);
+        options.read(true).write(self.writes);
         match how {
             Open::Existing => &mut options,
             Open::CreateNew => options.create_new(true),

@@ -198,7 +198,8 @@ impl Session {
         self.counters.deltas += 1;
         let wrong =
             |error: &dyn std::fmt::Display| Error::protocol(format!("invalid delta: {error}"));
-        let delta = message.into_delta(&self.settings.environment);
+        let delta =
+            message.into_patched_delta(&self.settings.environment, |key| held.snapshot.state(key));
         let delta = match delta {
             Ok(Some(delta)) => delta,
             Ok(None) => return Ok(false),

@@ -9,10 +9,10 @@ use super::Version;
 schema_types! {
     /// A write in a change set.
     struct Change {
-        op: String [extend("enum" = ["put", "delete"])],
+        op: String [extend("enum" = ["put", "delete", "members"])],
         #[serde(flatten)]
         object: crate::api::ObjectName,
-        /// Required for `put`.
+        /// For `put`, the value. For `members` of a segment, `{"action": "add", "remove" or "exclude", "ids": […]}`.
         value?: Map<String, Value>,
         /// The version the object must have; 0 if it must not exist.
         expected_version?: Version,

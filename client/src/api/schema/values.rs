@@ -49,7 +49,7 @@ schema_types! {
         description?: String,
     }
 
-    /// The permissions of a token. Only the description can change after creation.
+    /// The permissions of a token. Only the name, description and rate limit can change after creation.
     struct Token {
         key?: Key,
         /// admin: everything. writer: reads and writes in its environments. server: streams, snapshots, evaluations and
@@ -60,6 +60,14 @@ schema_types! {
         /// The hash of the whole token, `pn_<kind>_<id>_<secret>`.
         sha256: String [pattern("^[0-9a-f]{64}$")],
         description?: String,
+        /// Shown in lists and in the history.
+        name?: String [pattern("^[A-Za-z0-9._@-]{1,64}$")],
+        /// The time from which the token is rejected, in RFC 3339.
+        expires_at?: String,
+        /// Restricts a server or browser token to the flags of this application.
+        application?: Key,
+        /// The requests per second that each node accepts with the token.
+        rate_limit?: u32 [range(min = 1, max = 1_000_000)],
     }
 
     /// How a flag is served in one environment.

@@ -14,6 +14,7 @@ use crate::cli::commands::objects::lists::{moment, print_rows};
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, object_name};
 use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::pages::read_changes;
 use crate::cli::remote::place::encoded;
 
 #[derive(Args, Debug)]
@@ -72,7 +73,7 @@ impl AuditCommand {
         let version = loop {
             let left = self.limit as usize - items.len();
             let path = self.path(left, before.as_deref());
-            let mut body = asking.read(&path).await?;
+            let mut body = read_changes(&asking, &path).await?;
             if let Some(found) = body["items"].as_array_mut() {
                 items.append(found);
             }

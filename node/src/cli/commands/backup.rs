@@ -4,16 +4,18 @@
 //! What must hold: a file under its final name is whole and was read back; nothing is restored but
 //! what was shown and agreed to; `recover` changes neither backup nor old directory.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use http::Method;
-use pennon_client::api::{Restored, RestoredObject};
+use pennon_client::Version;
+use pennon_client::api::{ObjectName, Restored, RestoredObject};
 use pennon_raft_store::backup::{self, Backup, FirstNode, MAGIC, Recovered, Source};
-use pennon_raft_store::command::{ClusterId, ObjectKind};
+use pennon_raft_store::command::{ClusterId, ObjectId, ObjectKind};
 use pennon_raft_store::disk::{Disk, RealDisk};
 use pennon_raft_store::identity::DirectoryLock;
 use pennon_raft_store::machine::Machine;
@@ -21,9 +23,10 @@ use pennon_raft_store::raft::Member;
 use rand::RngExt;
 use serde_json::{Value, json};
 
-use crate::cli::commands::delivery;
+use crate::cli::commands::change_sets::{ChangeSets, Write};
 use crate::cli::commands::objects::lists::print_rows;
 use crate::cli::commands::write::{ReasonArgs, send};
+use crate::cli::commands::{delivery, repository};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, Terminal, agree, counted};
 use crate::cli::remote::connection::{Asking, decode};
@@ -75,8 +78,9 @@ Examples:
   pennon restore flags.backup --dry-run     preview the changes
   pennon restore flags.backup               preview, confirm and restore
 
-Replaces all configuration except tokens, and deletes objects that are not in the backup.
-The restore is one atomic change, and the previous values remain in the history.")]
+Replaces all configuration except tokens and autopilot, and deletes objects that are not in the backup.
+Up to 10,000 changes or 15 MiB are restored atomically; more need several change sets, which the
+preview says. The previous values remain in the history.")]
 pub(crate) struct RestoreCommand {
     /// Backup file
     file: PathBuf,
@@ -196,8 +200,8 @@ fn open(file: &Path) -> Result<Backup, Failure> {
         }
     }
     let (directory, name) = parts(file)?;
-    let disk = RealDisk::new(directory).map_err(|why| unreadable(file, &why))?;
-    Backup::open(&disk, name).map_err(|why| Failure::new(Exit::CheckFailed, why.to_string()))
+    Backup::open(&RealDisk::read_only(directory), name)
+        .map_err(|why| Failure::new(Exit::CheckFailed, why.to_string()))
 }
 
 fn say(terminal: &Terminal, file: &Path, backup: &Backup, what: &str) -> Result<(), Failure> {
@@ -251,20 +255,45 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     let backup = open(&command.file)?;
     let objects = backup.machine().all_objects();
     // The cluster's own tokens stay as they are. (I12)
-    let objects = objects.filter(|(id, _)| id.kind() != ObjectKind::Token);
-    let objects = objects.map(|(id, object)| {
-        let value: Value = serde_json::from_str(&object.value).unwrap_or(Value::Null);
+    let objects = objects.filter(|(id, _)| !KindSpec::of(id.kind()).is_admin_only());
+    let wanted: BTreeMap<&ObjectId, Value> = objects
+        .map(|(id, object)| (id, serde_json::from_str(&object.value).unwrap_or_default()))
+        .collect();
+    let objects = wanted.iter().map(|(id, value)| {
         let mut shown = named(id);
-        shown["value"] = value;
+        shown["value"] = value.clone();
         shown
     });
-    let body = json!({ "objects": objects.collect::<Vec<_>>() });
+    let mut body = json!({});
+    body["objects"] = objects.collect();
     let path = "/v1/cluster:restore";
-    let look = asking
+    let mut look = asking
         .question(&format!("{path}?dry_run=true"), &body)
-        .await?;
-    let look = look.into_body();
-    let Restored { objects, onto, .. } = decode(&look)?;
+        .await?
+        .into_body();
+    let Restored {
+        objects,
+        onto,
+        deleted,
+        ..
+    } = decode(&look)?;
+    let ids: Vec<_> = objects
+        .iter()
+        .map(|one| id_of(&one.object))
+        .collect::<Result<_, _>>()?;
+    // Deletions are ordered by what the objects refer to.
+    let current = match deleted > 0 {
+        true => repository::values(&asking).await?,
+        false => BTreeMap::new(),
+    };
+    let writes = ids.iter().zip(&objects).map(|(object, one)| Write {
+        object,
+        version: one.version.map_or(0, Version::get),
+        before: current.get(object),
+        after: wanted.get(object),
+    });
+    let sets = ChangeSets::new(writes.collect());
+    sets.announce(&asking);
     if command.dry_run || objects.is_empty() {
         return report(&asking, &look, "would");
     }
@@ -272,10 +301,39 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         report(&asking, &look, "would")?;
         agree("Restore?", "use --yes to restore or --dry-run to preview")?;
     }
-    let path = command.why.onto(&asking, format!("{path}?onto={onto}"));
-    let answer = send(&asking, Method::POST, path, None, Some(&body)).await?;
-    report(&asking, answer.body(), "did")?;
-    delivery::report(&asking, decode::<Restored>(answer.body())?.delivery)
+    if sets.is_atomic() {
+        let path = command.why.onto(&asking, format!("{path}?onto={onto}"));
+        look = send(&asking, Method::POST, path, None, Some(&body))
+            .await?
+            .into_body();
+    } else {
+        let mut last = sets.post(&asking, &command.why, true).await?;
+        for name in ["version", "delivery", "change_sets"] {
+            look[name] = last[name].take();
+        }
+    }
+    report(&asking, &look, "did")?;
+    delivery::report(&asking, decode::<Restored>(&look)?.delivery)
+}
+
+fn id_of(name: &ObjectName) -> Result<ObjectId, Failure> {
+    let id = || {
+        ObjectId::new(
+            name.kind.parse().ok()?,
+            name.environment.as_deref().and_then(|key| key.parse().ok()),
+            &name.key,
+        )
+        .ok()
+    };
+    id().ok_or_else(|| {
+        Failure::new(
+            Exit::Failure,
+            format!(
+                "this release cannot restore objects of kind {:?}; upgrade the CLI",
+                name.kind
+            ),
+        )
+    })
 }
 
 fn report(asking: &Asking, body: &Value, word: &str) -> Result<(), Failure> {

@@ -174,7 +174,7 @@ impl Made {
 /// Runs the cluster until a signal ends it.
 pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), Failure> {
     let made = Made::decide(&command, Made::read(&command.data)?)?;
-    serve::start_logging(&command.log)?;
+    serve::start_logging(&command.log, Default::default())?;
     let hosts = command
         .additional
         .clone()
@@ -259,8 +259,11 @@ async fn start(
             options,
             command.data.join(&name),
             wires,
-            hosts.to_vec(),
-            sinks,
+            crate::server::Extensions {
+                allowed_hosts: hosts.to_vec(),
+                sinks,
+                ..Default::default()
+            },
         )
         .await
         {

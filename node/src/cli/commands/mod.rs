@@ -2,6 +2,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod backup;
+mod change_sets;
 pub(crate) mod cluster;
 pub(crate) mod completions;
 pub(crate) mod delivery;

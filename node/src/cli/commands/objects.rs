@@ -3,6 +3,7 @@
 //! `-o json` prints the node's response, so scripts see the documented shapes. Tables may change.
 
 pub(crate) mod args;
+mod autopilot;
 mod experiment;
 mod flag;
 pub(crate) mod lists;
@@ -28,6 +29,7 @@ pub(crate) async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Fa
             generic(&asking, kind, env.as_deref(), verb).await
         }
         ObjectCommand::Experiment(verb) => verb.run(&asking).await,
+        ObjectCommand::Autopilot(verb) => verb.run(&asking).await,
         ObjectCommand::Metric(verb) => verb.run(&asking).await,
         ObjectCommand::Segment(verb) => verb.run(&asking).await,
         ObjectCommand::StaleFlags(args, env) => args.run(&asking, env).await,

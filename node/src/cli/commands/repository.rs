@@ -6,7 +6,7 @@
 //! What must hold: nothing is undone unseen. What somebody changed in the cluster by hand since the export, least of all a
 //! flag that was switched off in an emergency, is a conflict when the files say otherwise; and what somebody wrote
 //! into a file and did not apply yet is not overwritten by an export. Each write names the version that was looked
-//! at (I2), and either everything is applied, at one version, or nothing.
+//! at (I2), and what fits into one change set is applied at one version or not at all.
 //!
 //! `files.rs` is what is where in the directory, `cluster.rs` reads what is in the cluster and what became of it,
 //! `plan.rs` compares the two, `export.rs` goes the other way.
@@ -17,16 +17,18 @@ mod files;
 pub(crate) mod import;
 mod plan;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
 use pennon_client::api::ChangesWritten;
+use pennon_raft_store::command::ObjectId;
 use serde_json::Value;
 
 use self::export::export_to;
 use self::plan::Plan;
 use crate::cli::commands::delivery;
-use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::commands::write::ReasonArgs;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::agree;
 use crate::cli::output::warnings::Configuration;
@@ -75,9 +77,9 @@ Examples:
   pennon apply -f flags                 preview, confirm and apply
   pennon apply -f flags --yes --keep    in CI: apply, but keep manual changes
 
-All changes are applied atomically, at one version. Overwriting a manual change made since the
-export is a conflict (exit code 4) unless you pass --keep or --force. Changes made by an earlier
-apply never conflict, so apply revisions in order.")]
+Up to 10,000 changes or 15 MiB are applied atomically; more need several change sets, which the
+preview says. Overwriting a manual change made since the export is a conflict (exit code 4) unless
+you pass --keep or --force. Changes made by an earlier apply never conflict, so apply revisions in order.")]
 pub(crate) struct ApplyCommand {
     #[command(flatten)]
     directory: DirectoryArgs,
@@ -125,6 +127,7 @@ pub(crate) async fn export(command: ExportCommand, asking: Asking) -> Result<(),
 pub(crate) async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Failure> {
     let plan = Plan::make(&asking, &command.directory.path, command.scope.prune).await?;
     plan.show(&asking)?;
+    plan.change_sets().announce(&asking);
     match plan.is_empty() {
         true => Ok(()),
         false => Err(Failure::silent(Exit::CheckFailed)),
@@ -148,17 +151,19 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
     if plan.is_empty() {
         return Ok(());
     }
+    let sets = plan.change_sets();
+    sets.announce(&asking);
     if !command.yes {
         agree("Apply?", "use --yes to apply or pennon diff to preview")?;
     }
     let why = command.why.beginning(APPLIED);
-    let answer = write::post(&asking, &plan.writes(), &why).await;
-    let answer = answer.map_err(|failure| plan.explained(failure))?;
-    let body = answer.body();
-    let written: ChangesWritten = decode(body)?;
+    let mut body = sets
+        .post(&asking, &why, false)
+        .await
+        .map_err(|failure| plan.explained(failure))?;
+    let written: ChangesWritten = decode(&body)?;
     match is_table {
         false => {
-            let mut body = body.clone();
             body["kept"] = plan.kept().into();
             asking.terminal.value(&body)?;
         }
@@ -172,6 +177,12 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
 /// Reads everything that the token may see.
 pub(crate) async fn configuration(asking: &Asking) -> Result<Configuration, Failure> {
     Ok(cluster::Cluster::read(asking).await?.configuration())
+}
+
+/// The current value of every object that files can hold.
+pub(super) async fn values(asking: &Asking) -> Result<BTreeMap<ObjectId, Value>, Failure> {
+    let objects = cluster::Cluster::read(asking).await?.objects.into_iter();
+    Ok(objects.map(|(object, held)| (object, held.value)).collect())
 }
 
 /// Whether a change came from files.

@@ -27,8 +27,8 @@ use crate::cli::signals::Signals;
 use crate::clock::SystemClock;
 use crate::net::tls::{self, Identity, TlsConnect, TlsListener};
 use crate::net::{self, Connect, Listen, TcpConnect};
-use crate::server::{Node, NodeOptions, Storage, Surroundings};
-use crate::settings::{self, Additional, Given, Settings, SettingsError};
+use crate::server::{Extensions, Node, NodeOptions, Storage, Surroundings};
+use crate::settings::{self, Additional, Given, LogFormat, Settings, SettingsError};
 use crate::sinks::{self, Sink};
 
 /// Between two lines about what is still waited for.
@@ -73,10 +73,29 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
             .as_ref()
             .or(additional.sinks_file.as_ref()),
     )?;
-    let hosts = command.additional.allowed_hosts(additional)?;
+    let autopilot = command
+        .additional
+        .autopilot
+        .or(additional.autopilot)
+        .unwrap_or(false);
+    let log_format = command
+        .additional
+        .log_format
+        .or(additional.log_format)
+        .unwrap_or_default();
+    let extensions = Extensions {
+        allowed_hosts: command.additional.allowed_hosts(additional)?,
+        autopilot,
+        sinks,
+    };
     let settings = command.given.or(given).resolve()?;
+    if autopilot && settings.join.len() > settings.expect as usize {
+        return Err(Failure::usage(
+            "with --autopilot, all --join addresses form the cluster: remove --expect",
+        ));
+    }
     let broken = broken()?;
-    start_logging(&settings.log)?;
+    start_logging(&settings.log, log_format)?;
     if let Some(broken) = broken {
         tracing::warn!("{VARIABLE}={broken}: this node runs with an injected bug");
     }
@@ -113,7 +132,7 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
         ..NodeOptions::single(&settings.name)
     };
     let wires = wires(&settings, api, peer)?;
-    let node = start(options, settings.data.clone(), wires, hosts, sinks).await?;
+    let node = start(options, settings.data.clone(), wires, extensions).await?;
     tracing::info!(
         "{} is listening: {urls}; data in {}",
         settings.name,
@@ -266,8 +285,7 @@ pub(crate) async fn start(
     options: NodeOptions,
     data: PathBuf,
     wires: Wires,
-    allowed_hosts: Vec<String>,
-    sinks: Vec<Sink>,
+    extensions: Extensions,
 ) -> Result<Node, Failure> {
     let mut random: StdRng = rand::make_rng();
     let surroundings = Surroundings {
@@ -279,7 +297,7 @@ pub(crate) async fn start(
         peer: wires.peer,
     };
     let name = options.name.clone();
-    let started = Node::start_with_sinks(options, surroundings, allowed_hosts, sinks).await;
+    let started = Node::start_with(options, surroundings, extensions).await;
     let node = started.map_err(|why| {
         Failure::new(Exit::Failure, format!("node {name} failed to start: {why}"))
     })?;
@@ -351,7 +369,7 @@ pub(crate) fn address(listener: &TcpListener) -> String {
 }
 
 /// Sends log lines to stderr. A bare level is about Pennon's own; libraries then only warn.
-pub(crate) fn start_logging(log: &str) -> Result<(), Failure> {
+pub(crate) fn start_logging(log: &str, format: LogFormat) -> Result<(), Failure> {
     let levels = ["off", "error", "warn", "info", "debug", "trace"];
     let directive = |given: &str| {
         let level = given.trim().to_ascii_lowercase();
@@ -395,7 +413,10 @@ pub(crate) fn start_logging(log: &str) -> Result<(), Failure> {
     let logging = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(io::stderr);
-    let set = logging.with_ansi(colour).with_target(false).try_init();
+    let set = match format {
+        LogFormat::Text => logging.with_ansi(colour).with_target(false).try_init(),
+        LogFormat::Json => logging.json().flatten_event(true).try_init(),
+    };
     set.map_err(|why| Failure::new(Exit::Failure, format!("cannot initialize logging: {why}")))
 }
 

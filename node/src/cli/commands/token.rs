@@ -5,6 +5,7 @@
 
 use clap::{Args, Subcommand};
 use http::Method;
+use jiff::Timestamp;
 use pennon_client::admin::{NewToken, Resource};
 use pennon_client::api::{Object, Written};
 use pennon_evaluator::{TokenId, TokenKind};
@@ -15,16 +16,19 @@ use crate::cli::commands::delivery;
 use crate::cli::commands::objects::lists;
 use crate::cli::commands::write::{Precondition, ReasonArgs, send};
 use crate::cli::failure::{Exit, Failure};
+use crate::cli::input::values::seconds;
 use crate::cli::output::terminal::shown;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
+use crate::clock::{Clock, SystemClock};
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
   pennon token create --kind admin > admin.token
   pennon token create --kind server --env production --description \"the shop\" > shop.token
-  pennon token create --kind writer --env staging,test
+  pennon token create --kind writer --env staging,test --name ci --expires 90d --rate-limit 20
+  pennon token create --kind browser --env production --app storefront
   pennon token revoke k3v9x0q2m5t7
 
 Creating the first token turns on authentication; until then, anyone has full access.
@@ -59,6 +63,22 @@ pub(crate) struct CreateCommand {
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
 
+    /// Name to show in lists and in the history
+    #[arg(long)]
+    name: Option<String>,
+
+    /// Reject the token after a duration such as 90d, or from an RFC 3339 time
+    #[arg(long, value_name = "WHEN", value_parser = parse_expiry)]
+    expires: Option<String>,
+
+    /// Restrict a server or browser token to the flags of one application
+    #[arg(long, value_name = "APP")]
+    app: Option<String>,
+
+    /// Requests per second that each node accepts with the token. Disabling a flag is never limited
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    rate_limit: Option<u32>,
+
     #[command(flatten)]
     why: ReasonArgs,
 }
@@ -80,6 +100,18 @@ fn parse_kind(word: &str) -> Result<TokenKind, String> {
     })
 }
 
+fn parse_expiry(text: &str) -> Result<String, &'static str> {
+    let now = (SystemClock.unix_ms() / 1_000) as i64;
+    let time = text
+        .parse()
+        .ok()
+        .or_else(|| Timestamp::from_second(now + i64::from(seconds(text).ok()?)).ok());
+    match time.ok_or("expected a duration such as 90d, or a time such as 2027-01-05T09:00:00Z")? {
+        time if time.as_second() <= now => Err("this time has passed"),
+        time => Ok(time.to_string()),
+    }
+}
+
 /// `pennon token`.
 pub(crate) async fn run(command: TokenCommand, asking: Asking) -> Result<(), Failure> {
     match command {
@@ -96,15 +128,30 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         token = token.described(description);
     }
     let path = command.why.onto(asking, Resource::token(token.id()).path());
-    let (absent, value) = (Precondition::Absent, token.value());
+    let (absent, mut value) = (Precondition::Absent, token.value());
+    let guards = [
+        ("name", json!(command.name)),
+        ("expires_at", json!(command.expires)),
+        ("application", json!(command.app)),
+        ("rate_limit", json!(command.rate_limit)),
+    ];
+    for (name, given) in guards.into_iter().filter(|(_, given)| !given.is_null()) {
+        value[name] = given;
+    }
     let created = send(asking, Method::PUT, path, Some(&absent), Some(&value)).await;
+    let option = |pointer: &str| match pointer {
+        "/name" => Some("--name".to_owned()),
+        "/application" => Some("--app".to_owned()),
+        _ => None,
+    };
+    let created = created.map_err(|failure| failure.with_places(option));
     let answer = match (created, env.first()) {
         (Ok(answer), _) => answer,
         // The first one may have closed the cluster, and nobody else has it.
         (Err(failure), _) if failure.exit() == Exit::OutcomeUnknown => {
             match asking.terminal.is_table() {
                 true => asking.terminal.line(token.text())?,
-                false => asking.terminal.value(&made(&token))?,
+                false => asking.terminal.value(&made(&token, &value))?,
             }
             asking.terminal.note(format!(
                 "Keep {}: the token may have been created, and it is not shown again.",
@@ -119,7 +166,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     };
     let written: Written = decode(answer.body())?;
     if !asking.terminal.is_table() {
-        let mut shown = made(&token);
+        let mut shown = made(&token, &value);
         shown["version"] = json!(written.version);
         return asking.terminal.value(&shown);
     }
@@ -135,13 +182,20 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
             "Authentication is on: every request needs a token, from --token-file or PENNON_TOKEN_FILE.",
         );
     }
-    delivery::report(asking, written.delivery)
+    // Only the token goes to stdout.
+    match written.delivery.filter(|delivery| !delivery.complete) {
+        Some(_) => Err(Failure::new(
+            Exit::CheckFailed,
+            "the token was created, but --ack timed out; see pennon cluster status",
+        )),
+        None => Ok(()),
+    }
 }
 
 /// A token as programs get it.
-fn made(token: &NewToken) -> Value {
+fn made(token: &NewToken, value: &Value) -> Value {
     let mut shown = json!({"id": token.id(), "token": token.text()});
-    for (name, field) in token.value().as_object().into_iter().flatten() {
+    for (name, field) in value.as_object().into_iter().flatten() {
         shown[name] = field.clone();
     }
     shown

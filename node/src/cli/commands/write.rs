@@ -406,7 +406,7 @@ pub(crate) async fn send(
     if let Some(actor) = actor.and_then(|name| HeaderValue::try_from(name).ok()) {
         headers.insert(ACTOR, actor);
     }
-    Ok(asking.admin.request(method, &path, headers, body).await?)
+    Ok(asking.request(method, &path, headers, body).await?)
 }
 
 impl ReasonArgs {
@@ -415,6 +415,14 @@ impl ReasonArgs {
         let mut why = self.clone();
         why.reason.get_or_insert(reason);
         why
+    }
+
+    /// The same, waiting only for the commit.
+    pub(crate) fn committed(&self) -> Self {
+        Self {
+            ack: Ack::Committed,
+            ..self.clone()
+        }
     }
 
     /// The same, with a reason that begins with a text.

@@ -107,6 +107,33 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
 }
 
 impl Asking {
+    /// Sends a request, and waits out a rate limit for up to the timeout. A 429 means that it is safe to send again.
+    pub(crate) async fn request(
+        &self,
+        method: Method,
+        path: &str,
+        headers: HeaderMap,
+        body: Option<&Value>,
+    ) -> Result<Answer, pennon_client::Error> {
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            match self
+                .admin
+                .request(method.clone(), path, headers.clone(), body)
+                .await
+            {
+                Err(why)
+                    if why.status() == Some(429)
+                        && !why.outcome_unknown()
+                        && Instant::now() < deadline =>
+                {
+                    tokio::time::sleep(Duration::from_millis(200)).await
+                }
+                answer => return answer,
+            }
+        }
+    }
+
     /// Sends a GET request and decodes the response.
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         decode(&self.read(path).await?)
@@ -117,9 +144,7 @@ impl Asking {
     /// # Errors
     /// Every answer of 400 and above, and no answer at all.
     pub(crate) async fn read(&self, path: &str) -> Result<Value, Failure> {
-        let answer = self
-            .admin
-            .request(Method::GET, path, HeaderMap::new(), None);
+        let answer = self.request(Method::GET, path, HeaderMap::new(), None);
         Ok(answer.await?.into_body())
     }
 
@@ -132,7 +157,7 @@ impl Asking {
         // Trying out a flag is not an exposure.
         let mut headers = HeaderMap::new();
         headers.insert("pennon-record", http::HeaderValue::from_static("false"));
-        let sent = self.admin.request(Method::POST, path, headers, Some(body));
+        let sent = self.request(Method::POST, path, headers, Some(body));
         sent.await
             .map_err(|error| Failure::of_question(error, began.elapsed() >= self.timeout))
     }

@@ -15,6 +15,19 @@ pub(crate) async fn read_list(asking: &Asking, path: &str) -> Result<List, Failu
     decode(&read_pages(asking, path, "after").await?)
 }
 
+/// Reads a page of the history or the audit log. A table does not show large values, so it does not fetch them.
+pub(crate) async fn read_changes(asking: &Asking, path: &str) -> Result<Value, Failure> {
+    if asking.terminal.is_table() {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        match asking.read(&format!("{path}{separator}values=small")).await {
+            // An older node does not know the parameter.
+            Err(failure) if failure.problem()["faults"][0]["parameter"] == "values" => {}
+            page => return page,
+        }
+    }
+    asking.read(path).await
+}
+
 /// Joins all pages into one body, items unchanged. `cursor` is the parameter that takes `next`.
 pub(crate) async fn read_pages(
     asking: &Asking,
@@ -24,7 +37,11 @@ pub(crate) async fn read_pages(
     let mut items = Vec::new();
     let mut page = path.to_owned();
     for _ in 0..PAGES_MAX {
-        let mut body = asking.read(&page).await?;
+        let mut body = if cursor == "before" {
+            read_changes(asking, &page).await?
+        } else {
+            asking.read(&page).await?
+        };
         if let Some(found) = body["items"].as_array_mut() {
             items.append(found);
         }

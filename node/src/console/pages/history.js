@@ -5,7 +5,7 @@ import { path, read } from '../api.js';
 import { problem, shownDifference } from '../change.js';
 import { fill, h, moment } from '../dom.js';
 import { pretty } from '../json.js';
-import { button } from '../ui/controls.js';
+import { button, form } from '../ui/controls.js';
 import { heading, hint, pagedTable, refill } from '../ui/layout.js';
 import { reviewButton } from '../ui/review.js';
 import { steps } from '../ui/steps.js';
@@ -19,6 +19,18 @@ function difference(kind, sides) {
   return [was !== is && shownDifference(was, is), h('details', { open: was === is }, h('summary', null, 'JSON'), shownDifference(before, after))];
 }
 
+/** @param {string} kind @param {Json} line */
+const values = (kind, { before, after }) => [before === undefined && hint('The previous value is no longer retained.'), difference(kind, [before, after])];
+
+/** Large values are fetched on request. @param {Json} object @param {number} version */
+function largeValues(object, version) {
+  const place = h('div', null, form(async () => {
+    const { items } = await read(path('audit'), { ...object, before: Number(version) + 1, limit: 1 });
+    fill(place, values(object.kind, items[0]));
+  }, h('button', null, 'Show the change')));
+  return place;
+}
+
 /** @param {Json} line */
 function sentence({ kind, environment, key, op, before, after }) {
   const isSwitch = kind === 'policy' && before && after && before.enabled !== after.enabled;
@@ -29,8 +41,8 @@ function sentence({ kind, environment, key, op, before, after }) {
 /** @param {Page} page @param {Json[]} lines @param {boolean} isWhole Whether they are all of their version. */
 function entry(page, lines, isWhole) {
   const [{ version, updated_at: at, updated_by: by, reason }] = lines;
-  const cells = (/** @type {Json} */ { key, environment, kind, before, after }) => [
-    [h('b', null, `${kind} ${key}`), before === undefined && hint('The previous value is no longer retained.'), difference(kind, [before, after])],
+  const cells = (/** @type {Json} */ { key, environment, kind, ...line }) => [
+    [h('b', null, `${kind} ${key}`), line.values_omitted ? largeValues({ kind, key, environment }, version) : values(kind, line)],
     !['token', 'experiment'].includes(kind) && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment } })),
   ];
   const details = h('details', null, h(
@@ -54,7 +66,7 @@ export async function changeList(page, query, fits = () => true) {
     latest += 1;
     const mine = latest;
     try {
-      const { items, next } = await read(path('audit'), { ...query, limit: 50, before }, page.signal);
+      const { items, next } = await read(path('audit'), { ...query, limit: 50, before, values: 'small' }, page.signal);
       if (mine !== latest) return;
       newer.hidden = !(unlessReading && list.querySelector('[open]'));
       if (!newer.hidden) return;

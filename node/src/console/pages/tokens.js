@@ -4,7 +4,7 @@
 import * as api from '../api.js';
 import { change } from '../change.js';
 import { h, moment } from '../dom.js';
-import { field, form, select, submit } from '../ui/controls.js';
+import { field, form, numberField, select, submit } from '../ui/controls.js';
 import { card, heading, hint, notice, objectTable, row } from '../ui/layout.js';
 import { reviewButton } from '../ui/review.js';
 /** @import { Json, Page } from '../store.js' */
@@ -15,12 +15,15 @@ const ROLES = [['admin', 'Admin: everything'], ['writer', 'Writer: edit flags'],
 const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 
 /** @param {Json} values */
-async function create({ kind, environment, description }) {
+async function create({ kind, environment, days, ...fields }) {
   if (!crypto.subtle) throw new Error('Creating a token needs HTTPS or localhost. Use pennon token create instead.');
   const [id, random] = [6, 32].map((length) => hex(crypto.getRandomValues(new Uint8Array(length))));
   const secret = `pn_${kind}_${id}_${random}`;
   const sha256 = hex(new Uint8Array(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(secret))));
-  const text = JSON.stringify({ kind, sha256, description, environments: kind === 'admin' ? undefined : [environment] });
+  const text = JSON.stringify({
+    kind, sha256, ...fields, environments: kind === 'admin' ? undefined : [environment],
+    expires_at: days && new Date(Date.now() + days * 86_400_000).toISOString(),
+  });
   // The first token is needed from the moment it exists, even to retry its own creation.
   const isFirst = !api.token.get();
   if (isFirst) api.token.set(secret);
@@ -39,13 +42,18 @@ async function create({ kind, environment, description }) {
 /** @param {Page} page */
 export async function tokensPage(page) {
   const values = { kind: api.token.get() ? 'server' : 'admin', environment: page.env };
-  const columns = ['Token', 'Role', 'Environments', 'Updated', 'Action'];
+  const columns = ['Token', 'Role', 'Environments', 'Restrictions', 'Updated', 'Action'];
   return [heading('Tokens'), card('New token', form(() => create(values).then(page.refresh), row(
     select('Role', values.kind, ROLES, (kind) => { values.kind = kind; }),
     select('Scope (except admins)', page.env, [...page.environments.keys(), ['*', 'All environments']], (env) => { values.environment = env; }),
-    field('Description', values, 'description'), submit('Create token'),
+    field('Name', values, 'name'), field('Description', values, 'description'),
+  ), row(
+    field('Expires after (days)', values, 'days', { type: 'number', min: 1, max: 36_500 }),
+    field('Application (server and browser)', values, 'application'), numberField('Requests per second', values, 'rate_limit'), submit('Create token'),
   ))), objectTable(page, await page.store.list('token'), columns, ({ key, value, updated_at: at }) => [
-    [key, hint(value.description)], value.kind, value.environments?.join(', ') ?? 'All', moment(at),
+    [key, value.name && ` (${value.name})`, hint(value.description)], value.kind, value.environments?.join(', ') ?? 'All',
+    [value.application && hint(`Application ${value.application}`), value.expires_at && hint(`Until ${value.expires_at}`), value.rate_limit && hint(`${value.rate_limit} requests per second`)],
+    moment(at),
     reviewButton(page, 'Revoke', () => ({ draft: { object: { kind: 'token', key }, base: value } })),
   ])];
 }

@@ -36,6 +36,27 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
     if let (Caller::Anybody, Some(hosts)) = (&caller, &call.app.allowed_hosts) {
         hosts.check(call.header("Host")?)?;
     }
+    if let (Some(token), Ok(core)) = (caller.token(), call.core()) {
+        if caller.is_expired(&*core.replica.clock, &core.view()) {
+            return Err(Problem::unauthenticated(
+                "invalid token: it has expired; create a new one with pennon token create",
+            ));
+        }
+        // A kill switch is never limited.
+        if call.route.action().1 != Some("disable") {
+            call.app.rate_limits.admit(token, core.now())?;
+        }
+    }
+    if let Some((own, _)) = caller
+        .application()
+        .zip(call.param("app"))
+        .filter(|(own, asked)| own != asked)
+    {
+        return Err(Problem::forbidden(format!(
+            "{}, and this needs a token that is not restricted to the application {own:?}",
+            described(&caller)
+        )));
+    }
     match allows(&caller, permission, named_environment(call)) {
         true => Ok(caller),
         false => Err(refused(call, &caller)),

@@ -176,8 +176,9 @@ static MEANINGS: [Meaning; 25] = [
         word: "rate-limited",
         status: StatusCode::SERVICE_UNAVAILABLE,
         title: "too many requests",
-        explanation: "A queue is full: writes at the leader (503, on every node), or exposures at this node (429; some may \
-         be stored, so resend the same events). Retry after Retry-After seconds.",
+        explanation: "The token exceeded its rate limit (429; nothing was changed), or a queue is full: writes at the leader \
+         (503, on every node), or exposures at this node (429; some may be stored, so resend the same events). \
+         Retry after Retry-After seconds.",
         schema: "Problem",
     },
     Meaning {

@@ -13,7 +13,7 @@ use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ObjectId, ObjectKind};
 
-use super::history::{before, origin, upper, value};
+use super::history::{CHUNK, Shown, Values, origin, upper};
 use super::objects;
 use crate::auth::Caller;
 use crate::http::framework::answer::Answer;
@@ -25,10 +25,6 @@ use crate::http::framework::read::{self, Consistency};
 
 /// Changes that one request looks at, and the rest of the last version among them.
 pub(crate) const SCAN_MAX: usize = 10_000;
-/// Bytes of values that a page shows before it ends.
-const PAGE_BYTES_MAX: usize = 8 << 20;
-/// Changes read at a time.
-const CHUNK: usize = 128;
 
 /// The words for kinds, in the order of [`ObjectKind::ALL`].
 pub(crate) const KINDS: [&str; ObjectKind::ALL.len()] = {
@@ -51,6 +47,7 @@ struct Filter {
     /// The one object that the three above name.
     object: Option<ObjectId>,
     caller: Caller,
+    values: Values,
     since: Version,
     from_ms: u64,
     to_ms: Option<u64>,
@@ -116,6 +113,7 @@ impl Filter {
             key,
             object,
             caller: call.caller.clone(),
+            values: Values::of(call),
             since: call.version("since_version")?.unwrap_or(Version::ZERO),
             from_ms: moment("from")?.unwrap_or(0),
             to_ms: moment("to")?,
@@ -139,7 +137,9 @@ impl Filter {
             let rest = change.origin.actor.strip_prefix(wanted.as_str());
             // A token's name has behind it what its holder calls himself.
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(" ("))
-                || Caller::claimed_name(&change.origin.actor) == Some(wanted)
+                || Caller::claimed_name(&change.origin.actor).is_some_and(|names| {
+                    names == wanted || names.splitn(2, ": ").any(|name| name == wanted)
+                })
         };
         self.caller.may_see(object) // I12
             && self.actor.as_ref().is_none_or(by)
@@ -149,21 +149,15 @@ impl Filter {
             && self.to_ms.is_none_or(|to| change.time_ms < to)
     }
 
-    fn some(&self, changes: &Changes, below: Option<Version>) -> io::Result<Vec<Change>> {
-        match &self.object {
-            Some(object) => changes.of(object, below, CHUNK),
-            None => changes.latest(below, CHUNK),
-        }
-    }
-
     fn page(&self, changes: &Changes, below: Option<Version>, limit: usize) -> io::Result<Page> {
-        let (mut items, mut scanned, mut bytes) = (Vec::new(), 0, 0);
+        let (mut items, mut scanned, mut values) = (Vec::new(), 0, self.values);
         let mut reached = below;
         loop {
-            let some = self.some(changes, reached)?;
+            let some = changes.lines(self.object.as_ref(), reached, CHUNK)?;
             let ended = some.is_empty();
-            for change in &some {
-                let full = items.len() >= limit || scanned >= SCAN_MAX || bytes >= PAGE_BYTES_MAX;
+            for one in some {
+                let change = &one.change;
+                let full = items.len() >= limit || scanned >= SCAN_MAX || values.is_page_full();
                 let ended = self.ends_at(change);
                 if ended || (full && reached != Some(change.version)) {
                     let next = reached.filter(|_| !ended);
@@ -175,13 +169,11 @@ impl Filter {
                 }
                 (reached, scanned) = (Some(change.version), scanned + 1);
                 if self.takes(change) {
-                    let older = changes.replaced_by(change)?;
-                    bytes += [Some(change), older.as_ref()]
-                        .into_iter()
-                        .flatten()
-                        .filter_map(|change| change.value.as_ref().map(|value| value.len()))
-                        .sum::<usize>();
-                    items.push(line(change, older.as_ref()));
+                    let older = match change.previous {
+                        Some(_) => changes.lines(Some(&change.object), reached, 1)?.pop(),
+                        None => None,
+                    };
+                    items.push(line(values.read(changes, one, older)?));
                 }
             }
             if ended {
@@ -197,7 +189,14 @@ impl Filter {
 }
 
 /// A change as the list shows it.
-fn line(change: &Change, older: Option<&Change>) -> api::AuditLine {
+fn line(
+    Shown {
+        change,
+        before,
+        after,
+        omitted,
+    }: Shown,
+) -> api::AuditLine {
     let op = match (&change.value, change.previous) {
         (None, _) => "delete",
         (Some(_), None) => "create",
@@ -208,8 +207,9 @@ fn line(change: &Change, older: Option<&Change>) -> api::AuditLine {
         version: change.version,
         previous_version: change.previous,
         op: op.into(),
-        origin: origin(change),
-        before: before(change, older),
-        after: value(change)
+        origin: origin(&change),
+        before,
+        after,
+        values_omitted: omitted
     })
 }

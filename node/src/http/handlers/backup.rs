@@ -34,6 +34,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug, named};
 use crate::http::framework::read::{self, Consistency, Read};
+use crate::kinds::KindSpec;
 
 /// What a backup is sent as.
 pub(crate) const MEDIA_TYPE: &str = "application/vnd.pennon.backup";
@@ -42,7 +43,7 @@ pub(crate) const MEDIA_TYPE: &str = "application/vnd.pennon.backup";
 const PIECES_MAX: usize = 4;
 
 /// How often what differs is looked at anew when something was written meanwhile.
-const LOOKS_MAX: usize = 10;
+pub(super) const LOOKS_MAX: usize = 10;
 
 /// Gives everything, with the history, as a file.
 pub(crate) async fn backup(call: Call) -> Result<Answer, Problem> {
@@ -97,9 +98,8 @@ impl io::Write for Pieces {
 
 /// Makes the ground state exactly what is in the body, or says what that would change.
 pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
-    let mut wanted =
-        objects(json::parse(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
-    wanted.retain(|object, _| object.kind() != ObjectKind::Token); // They stay as they are now. (I12)
+    let mut wanted = changes::read_body(&call, objects).await?;
+    wanted.retain(|object, _| !KindSpec::of(object.kind()).is_admin_only()); // They stay as they are now. (I12)
     let wanted = Arc::new(wanted);
     let onto = match call.param("onto").map(str::parse::<Digest>) {
         None => None,

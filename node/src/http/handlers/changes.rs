@@ -19,7 +19,8 @@ use crate::http::framework::access;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
-use crate::http::framework::problem::{Problem, named};
+use crate::http::framework::problem::{Problem, Slug, named};
+use crate::http::framework::read::{self, Consistency};
 use pennon_evaluator::json_kind;
 
 /// Faults named in one answer at most.
@@ -42,7 +43,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         let message = "is not supported for change sets; set expected_version on each item";
         return Err(Problem::in_header("If-Match", message));
     }
-    let writes = writes(json::parse(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
+    let writes = read_body(&call, writes).await?;
     let mut objects = writes.iter().map(|write| &write.object).enumerate();
     if let Some((at, object)) = objects.find(|(_, object)| !call.caller.may_write(object)) {
         return Err(access::refused_write(&call.caller, at, object)); // I12
@@ -52,7 +53,10 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         .iter()
         .map(|write| write.ask == Ask::Delete)
         .collect();
-    let done = write::submit(&call, writes, None, true).await?;
+    let done = match call.param("restore") {
+        Some("true") => restore_part(&call, writes).await?,
+        _ => write::submit(&call, writes, None, true).await?,
+    };
     let by_object: BTreeMap<_, _> = done
         .results
         .iter()
@@ -70,6 +74,43 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         delivery: done.delivery
     });
     Ok(Answer::json(done.decided, json::text(&body)))
+}
+
+/// Writes one part of a large restore. The writes have their own preconditions, so any digest will do.
+async fn restore_part(call: &Call, writes: Vec<AskedWrite>) -> Result<write::Done, Problem> {
+    if !call.caller.is_admin() {
+        return Err(Problem::forbidden(
+            "restoring requires an admin token".into(),
+        )); // I12
+    }
+    for _ in 0..super::backup::LOOKS_MAX {
+        let onto = read::global(call, Consistency::Linearizable)
+            .await?
+            .view
+            .digest();
+        match write::submit(call, writes.clone(), Some(onto), true).await {
+            Err(problem) if problem.slug() == Slug::StateMoved => {}
+            done => return done,
+        }
+    }
+    Err(Problem::state_moved())
+}
+
+/// Parses the body. A long one takes a blocking thread, so that it delays no other request.
+pub(super) async fn read_body<T: Send + 'static>(
+    call: &Call,
+    read: fn(Value) -> Result<T, Vec<Fault>>,
+) -> Result<T, Problem> {
+    let body = call.body.clone();
+    let parse = move || read(json::parse(&body)?).map_err(|faults| Problem::faults(&faults));
+    match call.body.len() < 64 << 10 {
+        true => parse(),
+        false => call
+            .core()?
+            .compute(parse)
+            .await
+            .map_err(|why| Problem::internal(&why))?,
+    }
 }
 
 fn shown(result: &WriteResult, deleted: bool) -> api::ChangeWritten {
@@ -276,8 +317,13 @@ impl Item {
         let op = self.string("op")?;
         match (op.as_str(), self.fields.remove("value")) {
             ("put", Some(value)) => Some(Ask::Put(value.to_string().into())),
-            ("put", None) => {
-                self.fault("value", "the field \"value\" is required for put");
+            ("members", Some(value)) => {
+                let edit = serde_json::from_value(value)
+                    .map_err(|why| self.fault("value", why.to_string()));
+                edit.ok().as_ref().map(Ask::members)
+            }
+            ("put" | "members", None) => {
+                self.fault("value", format!("the field \"value\" is required for {op}"));
                 None
             }
             ("delete", None | Some(Value::Null)) => Some(Ask::Delete),
@@ -286,7 +332,10 @@ impl Item {
                 None
             }
             (other, _) => {
-                self.fault("op", format!("unknown op {other:?}; allowed: put, delete"));
+                self.fault(
+                    "op",
+                    format!("unknown op {other:?}; allowed: put, delete, members"),
+                );
                 None
             }
         }

@@ -36,7 +36,7 @@ pub(crate) const RECORD: &str = "Pennon-Record";
 pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
     let (flag, caller) = (call.flag()?, call.caller.clone());
     answer(call, move |asked| {
-        let evaluation = asked.snapshot.evaluate(flag.as_str(), asked.subject);
+        let evaluation = asked.evaluate(flag.as_str());
         asked.record(&caller, &flag, &evaluation);
         single(&caller, &asked, &flag, &evaluation)
     })
@@ -94,7 +94,7 @@ fn single(
     found: &Evaluation<'_>,
 ) -> api::Evaluation {
     let mut body = told(caller, flag.as_str(), found);
-    if !asked.snapshot.has_flag(flag.as_str()) {
+    if !(asked.is_visible)(flag.as_str()) || !asked.snapshot.has_flag(flag.as_str()) {
         body.detail = Some(why_not_found(caller, asked, flag));
     }
     body.snapshot_version = Some(asked.snapshot.version());
@@ -110,9 +110,19 @@ pub(super) struct Asked<'a> {
     pub(super) subject: &'a Subject,
     pub(super) freshness: Freshness,
     recorder: Option<&'a Recorder>,
+    /// Whether the caller's application, if it has one, includes a flag.
+    is_visible: &'a dyn Fn(&str) -> bool,
 }
 
-impl Asked<'_> {
+impl<'a> Asked<'a> {
+    /// Evaluates a flag. One outside the caller's application is not found, like the empty key (I12).
+    pub(super) fn evaluate(&self, flag: &str) -> Evaluation<'a> {
+        self.snapshot.evaluate(
+            if (self.is_visible)(flag) { flag } else { "" },
+            self.subject,
+        )
+    }
+
     /// Records the exposure of a served evaluation, if one is due.
     pub(super) fn record(&self, caller: &Caller, flag: &FlagKey, served: &Evaluation<'_>) {
         if let Some(recorder) = self.recorder.filter(|_| served.exposure_due) {
@@ -168,7 +178,11 @@ pub(super) async fn decided<T: Send + 'static>(
             None => drop(core.usage.note_unreported(&read.key)),
         }
     }
+    let caller = call.caller.clone();
     let work = move || {
+        let tagged = caller
+            .application()
+            .map(|application| read.view.tagged_for(application));
         let snapshot = core
             .snapshot(&read.view, &read.key)
             .ok_or("the environment could not be loaded")?;
@@ -177,6 +191,7 @@ pub(super) async fn decided<T: Send + 'static>(
             view: &read.view,
             subject: &subject,
             recorder: records.then_some(&core.recorder),
+            is_visible: &|flag| tagged.as_ref().is_none_or(|has| has(flag)),
             freshness,
         });
         Ok::<_, String>((told, snapshot.version()))
@@ -194,13 +209,12 @@ fn page(
 ) -> api::EvaluationList {
     let Asked {
         snapshot,
-        subject,
         freshness,
         ..
     } = asked;
     let keys = snapshot.flags().map(FlagKey::as_str);
     let keys = keys.skip_while(|key| after.is_some_and(|after| *key <= after));
-    let decided = keys.map(|key| (key, snapshot.evaluate(key, subject)));
+    let decided = keys.map(|key| (key, asked.evaluate(key)));
     // Of the flags that are there, only archived ones are not found.
     let mut rest = decided.filter(|(_, evaluation)| evaluation.reason != Reason::FlagNotFound);
     let items: Vec<_> = rest

@@ -10,7 +10,7 @@ use std::io;
 
 use pennon_client::api;
 use pennon_evaluator::{Setting, Version};
-use pennon_raft_store::changes::Changes;
+use pennon_raft_store::changes::{Changes, Line};
 use pennon_raft_store::command::{Change, ObjectId};
 use pennon_raft_store::history::Extent;
 use pennon_raft_store::machine::{Object, View};
@@ -22,6 +22,11 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug, named};
 use crate::http::framework::read::{self, Consistency};
+
+/// Bytes of values that a page shows before it ends.
+const PAGE_BYTES_MAX: usize = 8 << 20;
+/// Changes read at a time.
+pub(super) const CHUNK: usize = 128;
 
 /// The history of one object, from newest; `?at=V` reads it as of version V instead.
 pub(crate) async fn of(call: Call) -> Result<Answer, Problem> {
@@ -42,18 +47,96 @@ pub(crate) async fn of(call: Call) -> Result<Answer, Problem> {
     }
     // What is newer than the view is left to a later request.
     let below = before.min(upper(decided)).or(upper(decided));
-    let changes = core.history(&object, below, limit + 1).await;
-    let changes = changes.map_err(|why| Problem::unread(&why))?;
-    if changes.is_empty() && before.is_none() && view.object(&object).is_none() {
+    let (of, mut values) = (object.clone(), Values::of(&call));
+    let page = core.consult(move |changes| {
+        let mut items: Vec<api::HistoryLine> = Vec::new();
+        loop {
+            let last = items.last().map(|item| item.version);
+            let mut lines = changes
+                .lines(Some(&of), last.or(below), CHUNK.min(limit) + 1)?
+                .into_iter()
+                .peekable();
+            let is_last_chunk = lines.len() <= CHUNK.min(limit);
+            while let Some(one) = lines.next().filter(|_| is_last_chunk || lines.len() > 0) {
+                if items.len() >= limit || values.is_page_full() {
+                    return Ok((items.last().map(|item| item.version.to_string()), items));
+                }
+                items.push(line(values.read(changes, one, lines.peek().cloned())?));
+            }
+            if is_last_chunk {
+                return Ok((None, items));
+            }
+        }
+    });
+    let (next, items) = page.await.map_err(|why| Problem::unread(&why))?;
+    if items.is_empty() && before.is_none() && view.object(&object).is_none() {
         return Err(Problem::missing(&object).decided(decided));
     }
-    let lines = (0..changes.len().min(limit)).map(|n| line(&changes[n], changes.get(n + 1)));
     let body = build!(api::HistoryPage {
-        items: lines.collect(),
+        items,
         version: decided.version,
-        next: (changes.len() > limit).then(|| changes[limit - 1].version.to_string())
+        next
     });
     Ok(Answer::json(decided, json::text(&body)))
+}
+
+/// Reads the values of one page, and bounds their size.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Values {
+    omits_large: bool,
+    bytes: usize,
+}
+
+/// A change with its values as they are shown.
+pub(super) struct Shown {
+    pub(super) change: Change,
+    pub(super) before: api::Replaced,
+    pub(super) after: Option<Value>,
+    pub(super) omitted: Option<bool>,
+}
+
+impl Values {
+    pub(super) fn of(call: &Call) -> Self {
+        Self {
+            omits_large: call.param("values") == Some("small"),
+            bytes: 0,
+        }
+    }
+
+    pub(super) fn is_page_full(&self) -> bool {
+        self.bytes >= PAGE_BYTES_MAX
+    }
+
+    /// `older` is the line of the same object that is kept before this one.
+    pub(super) fn read(
+        &mut self,
+        changes: &Changes,
+        line: Line,
+        older: Option<Line>,
+    ) -> io::Result<Shown> {
+        if self.omits_large && (line.is_large() || older.as_ref().is_some_and(Line::is_large)) {
+            return Ok(Shown {
+                before: before(&line.change, None),
+                change: line.change,
+                after: None,
+                omitted: Some(true),
+            });
+        }
+        let change = changes.resolve(line)?;
+        let older = older.map(|older| changes.resolve(older)).transpose()?;
+        self.bytes += older
+            .iter()
+            .chain([&change])
+            .filter_map(|change| change.value.as_deref())
+            .map(str::len)
+            .sum::<usize>();
+        Ok(Shown {
+            before: before(&change, older.as_ref()),
+            after: value(&change),
+            change,
+            omitted: None,
+        })
+    }
 }
 
 /// The version after the newest that an answer may show.
@@ -61,8 +144,14 @@ pub(crate) fn upper(decided: Decided) -> Option<Version> {
     decided.version.checked_add(1)
 }
 
-/// A change as it is shown; `older` is the change of the same object that is kept before it.
-fn line(change: &Change, older: Option<&Change>) -> api::HistoryLine {
+fn line(
+    Shown {
+        change,
+        before,
+        after,
+        omitted,
+    }: Shown,
+) -> api::HistoryLine {
     let op = match change.value {
         Some(_) => "put",
         None => "delete",
@@ -71,9 +160,10 @@ fn line(change: &Change, older: Option<&Change>) -> api::HistoryLine {
         version: change.version,
         previous_version: change.previous,
         op: op.into(),
-        origin: origin(change),
-        before: before(change, older),
-        value: value(change)
+        origin: origin(&change),
+        before,
+        value: after,
+        values_omitted: omitted
     })
 }
 

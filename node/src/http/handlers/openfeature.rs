@@ -41,7 +41,7 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
     let flag = call.flag().map_err(|why| told((why, FLAG_NOT_FOUND)))?;
     let caller = call.caller.clone();
     let decide = move |asked: Asked<'_>| {
-        let evaluation = asked.snapshot.evaluate(flag.as_str(), asked.subject);
+        let evaluation = asked.evaluate(flag.as_str());
         if asked.freshness == Freshness::Fresh || evaluation.on_stale == OnStale::Serve {
             asked.record(&caller, &flag, &evaluation);
         }
@@ -73,7 +73,7 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
 pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
     let decide = move |asked: Asked<'_>| {
         let flags = asked.snapshot.flags().filter_map(|flag| {
-            let evaluation = asked.snapshot.evaluate(flag.as_str(), asked.subject);
+            let evaluation = asked.evaluate(flag.as_str());
             let as_float = asked.snapshot.has_float_variant(flag.as_str());
             // Of the flags that are there, only archived ones are not found.
             (evaluation.reason != Reason::FlagNotFound)

@@ -2,10 +2,13 @@
 
 use pennon_client::api;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{EnvironmentKey, Fault, Subject, Version};
-use pennon_raft_store::command::{
-    Change, Expected, Item, ObjectId, ObjectKind, Origin, Outcome, Verdict,
+use pennon_evaluator::{
+    EnvironmentKey, Fault, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
 };
+use pennon_raft_store::command::{
+    Change, CompiledChange, Expected, Item, ObjectId, ObjectKind, Origin, Outcome, Verdict, Write,
+};
+use pennon_raft_store::level::LARGE_VALUES;
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
 use serde_json::{Value, json};
@@ -63,7 +66,11 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let text = core.compute(move || {
         let edited = match (request.draft, request.members, request.promote, undone) {
             (Some(edit), None, None, None) => editor.draft(edit),
-            (None, Some(edit), None, None) => editor.members(&edit),
+            (None, Some(edit), None, None) => {
+                return editor
+                    .members(&edit, &subjects)
+                    .map(|preview| json::text(&preview));
+            }
             (None, None, Some(edit), None) => editor.promote(&edit),
             (None, None, None, Some(changes)) => editor.undo(changes),
             _ => Err(invalid(
@@ -197,21 +204,84 @@ impl Editor {
         })
     }
 
-    fn members(&self, edit: &api::MembersEdit) -> Result<Edited, Problem> {
+    fn members(
+        &self,
+        edit: &api::MembersEdit,
+        subjects: &[Subject],
+    ) -> Result<api::Preview, Problem> {
         let (object, mut notes) = (
             self.object(ObjectKind::Segment, Some(&edit.environment), &edit.segment)?,
             Vec::new(),
         );
-        let current = if edit.action == "add" {
+        let edit = ids::read_edit(edit, &mut notes).map_err(invalid)?;
+        let found = self.view.object(&object).map(|found| &*found.value);
+        if edit.action == MemberAction::Remove
+            && found.is_some_and(|text| text.contains(r#""rules":[{"#))
+        {
+            notes.push(
+                "the segment's rules can still match these subjects; exclude them to prevent that"
+                    .into(),
+            );
+        }
+        if found.is_some_and(|text| text.len() >= Patch::VALUE_LEN_MIN)
+            && self.view.level() >= LARGE_VALUES
+        {
+            return self.review_members(object, &edit, notes, subjects);
+        }
+        let current = if edit.action == MemberAction::Add {
             stored(&self.view, &object)
         } else {
             self.existing(&object)?
         };
-        let value = ids::edit(current, edit, &mut notes).map_err(invalid)?;
-        Ok(Edited {
-            values: vec![(object, value)],
-            notes,
-        })
+        self.review(
+            Edited {
+                values: vec![(object, ids::edit(current, &edit))],
+                notes,
+            },
+            subjects,
+        )
+    }
+
+    /// Reviews the edit of a large segment by the keys that change, without parsing it.
+    fn review_members(
+        &self,
+        object: ObjectId,
+        edit: &MemberEdit,
+        notes: Vec<String>,
+        subjects: &[Subject],
+    ) -> Result<api::Preview, Problem> {
+        let mut preview = noted(notes);
+        let lists = || {
+            let state = self
+                .view
+                .compiled(object.environment()?)?
+                .state(&StateKey::new(StateKind::Segment, object.key()).ok()?)?;
+            Some(state.encoded.with_members(edit, Version::ZERO)?.1)
+        };
+        let mut sides = [json!({}), json!({})];
+        for list in lists()
+            .ok_or_else(|| Problem::missing(&object))?
+            .into_iter()
+            .filter(|list| !list.keys.is_empty())
+        {
+            sides[usize::from(list.grows)][list.name] = list.keys.into();
+        }
+        if sides[0] == sides[1] {
+            return Ok(preview);
+        }
+        preview.diffs.push(build!(api::ObjectDiff {
+            object: named(&object),
+            lines: describe::diff(&sides[0], &sides[1])
+        }));
+        let mut change = json!(named(&object));
+        (change["op"], change["value"]) = ("members".into(), json!(edit));
+        preview.changes.push(change);
+        let planned = self.plan(vec![AskedWrite {
+            object,
+            ask: Ask::members(edit),
+            expected: Expected::Any,
+        }])?;
+        Ok(self.with_effects(preview, &planned, subjects))
     }
 
     fn promote(&self, edit: &api::PromoteEdit) -> Result<Edited, Problem> {
@@ -283,12 +353,7 @@ impl Editor {
     ) -> Result<api::Preview, Problem> {
         let before: &Machine = &self.view;
         values.retain(|(object, value)| *value != stored(before, object));
-        let mut preview = build!(api::Preview {
-            warnings: notes
-                .into_iter()
-                .map(|note| Warning::new("note", note))
-                .collect()
-        });
+        let mut preview = noted(notes);
         if values.is_empty() {
             return Ok(preview);
         }
@@ -301,35 +366,8 @@ impl Editor {
             },
             expected: Expected::Any,
         });
-        let (mut draft, origin) = (
-            Draft::on(before).at(self.now_ms),
-            Origin {
-                actor: "preview".into(),
-                request: None,
-                reason: None,
-            },
-        );
-        let (writes, compiled) = match draft.plan(&ChangeRequest {
-            onto: None,
-            writes: writes.collect(),
-            origin,
-        }) {
-            Planned::Batched(
-                Item {
-                    verdict:
-                        Verdict::Commit {
-                            writes, compiled, ..
-                        },
-                    ..
-                },
-                _,
-            ) => (writes, compiled),
-            Planned::Answered(Outcome::Refused { refusal, .. }) => {
-                return Err(Problem::refusal(&refusal, false));
-            }
-            _ => return Err(Problem::internal("the dry run had no outcome")),
-        };
-        let after = draft.machine();
+        let planned = self.plan(writes.collect())?;
+        let after = planned.0.machine();
         for (object, value) in values {
             let found = before.object(&object);
             preview.warnings.extend(lint::warnings(
@@ -348,6 +386,48 @@ impl Editor {
                 (value, found.map_or(0, |found| found.version.get()).into());
             preview.changes.push(change);
         }
+        Ok(self.with_effects(preview, &planned, subjects))
+    }
+
+    fn plan(&self, writes: Vec<AskedWrite>) -> Result<DryRun, Problem> {
+        let (mut draft, origin) = (
+            Draft::on(&self.view).at(self.now_ms),
+            Origin {
+                actor: "preview".into(),
+                request: None,
+                reason: None,
+            },
+        );
+        let (writes, compiled) = match draft.plan(&ChangeRequest {
+            onto: None,
+            writes,
+            origin,
+        }) {
+            Planned::Batched(
+                Item {
+                    verdict:
+                        Verdict::Commit {
+                            writes, compiled, ..
+                        },
+                    ..
+                },
+                _,
+            ) => (writes, compiled),
+            Planned::Answered(Outcome::Refused { refusal, .. }) => {
+                return Err(Problem::refusal(&refusal, false));
+            }
+            _ => return Err(Problem::internal("the dry run had no outcome")),
+        };
+        Ok((draft, writes, compiled))
+    }
+
+    fn with_effects(
+        &self,
+        mut preview: api::Preview,
+        (draft, writes, compiled): &DryRun,
+        subjects: &[Subject],
+    ) -> api::Preview {
+        let (before, after): (&Machine, _) = (&self.view, draft.machine());
         for write in writes.iter().skip(preview.changes.len()) {
             preview.warnings.push(Warning::new(
                 "note",
@@ -370,11 +450,23 @@ impl Editor {
             }
         }
         preview.warnings.truncate(WARNINGS_MAX);
-        let flags = effects::affected(after, &compiled);
+        let flags = effects::affected(after, compiled);
         (preview.effects, preview.effects_total) = (
             effects::effects([before, after], &flags, subjects, self.now_ms),
             flags.len(),
         );
-        Ok(preview)
+        preview
     }
+}
+
+/// The state after a change set, its writes and its compiled states.
+type DryRun = (Draft, Vec<Write>, Vec<CompiledChange>);
+
+fn noted(notes: Vec<String>) -> api::Preview {
+    build!(api::Preview {
+        warnings: notes
+            .into_iter()
+            .map(|note| Warning::new("note", note))
+            .collect()
+    })
 }

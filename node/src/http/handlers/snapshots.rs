@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use http::StatusCode;
-use http::header::{CACHE_CONTROL, HeaderValue, VARY};
+use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, HeaderValue, VARY};
 use pennon_client::api;
 use pennon_evaluator::wire::{
     HEADER_CLUSTER, HEADER_STALENESS_BOUND_MS, HEADER_STATE_FORMAT, HEADER_USAGE,
@@ -21,8 +21,9 @@ use serde_json::{Value, json};
 
 use super::stream;
 use crate::auth::Caller;
-use crate::http::framework::answer::Answer;
+use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
+use crate::http::framework::gzip;
 use crate::http::framework::parse::Tags;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
@@ -65,20 +66,45 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
             answer
         };
         let answer = answer.etag(version).named(HEADER_CLUSTER, core.cluster());
-        answer
-            .named(HEADER_STALENESS_BOUND_MS, bound)
-            .named(VARY.as_str(), HEADER_STATE_FORMAT)
+        answer.named(HEADER_STALENESS_BOUND_MS, bound).named(
+            VARY.as_str(),
+            format_args!("{HEADER_STATE_FORMAT}, {ACCEPT_ENCODING}"),
+        )
     };
     if part.unchanged(&read, &tags) {
         return Ok(finished(
             Answer::empty(StatusCode::NOT_MODIFIED).decided(decided),
         ));
     }
-    let text = core
-        .compute(move || part.body(&read, since, is_older))
-        .await;
-    let text = text.flatten().map_err(|why| Problem::internal(&why))?;
-    Ok(finished(Answer::json(decided, text)))
+    Ok(finished(
+        rendered(&call, decided, move || part.body(&read, since, is_older)).await?,
+    ))
+}
+
+/// Renders a body on a blocking thread, and compresses it if the caller accepts gzip.
+async fn rendered(
+    call: &Call,
+    decided: Decided,
+    render: impl FnOnce() -> Result<String, String> + Send + 'static,
+) -> Result<Answer, Problem> {
+    let compresses = gzip::is_accepted(call.headers());
+    let answer = call.core()?.compute(move || {
+        let text = render()?;
+        Ok(
+            match compresses
+                .then(|| gzip::compress(text.as_bytes()))
+                .flatten()
+            {
+                Some(body) => Answer::json(decided, body)
+                    .header(CONTENT_ENCODING, HeaderValue::from_static("gzip")),
+                None => Answer::json(decided, text),
+            },
+        )
+    });
+    answer
+        .await
+        .flatten()
+        .map_err(|why| Problem::internal(&why))
 }
 
 /// What is asked for of an environment.
@@ -91,7 +117,7 @@ enum Part {
 impl Part {
     /// Reads `?app=`.
     async fn of(call: &Call, read: &EnvironmentRead) -> Result<Self, Problem> {
-        let Some(application) = call.param("app") else {
+        let Some(application) = call.param("app").or(call.caller.application()) else {
             return Ok(Self::Whole);
         };
         read::application(call.core()?, application, call.wait()?).await?;
@@ -212,7 +238,7 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
             .with(build!(api::NotFoundProblem { available }))
             .decided(read.decided));
     }
-    let decided = crate::http::framework::answer::Decided {
+    let decided = Decided {
         version: wanted,
         ..read.decided
     };
@@ -235,13 +261,7 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
             ConfigSnapshot::new(read.key.clone(), wanted, states).map_err(|why| why.to_string())?;
         Ok::<_, String>(at.to_json().map_err(|why| why.to_string())?.to_string())
     };
-    let text = call
-        .core()?
-        .compute(render)
-        .await
-        .flatten()
-        .map_err(|why| Problem::internal(&why))?;
-    Ok(finished(Answer::json(decided, text)))
+    Ok(finished(rendered(&call, decided, render).await?))
 }
 
 /// `public`: a cache may give it to anybody.
@@ -253,6 +273,9 @@ fn immutable(answer: Answer, version: Version, public: bool) -> Answer {
     let keep = HeaderValue::from_static(keep);
     answer
         .header(CACHE_CONTROL, keep)
-        .named(VARY.as_str(), HEADER_STATE_FORMAT)
+        .named(
+            VARY.as_str(),
+            format_args!("{HEADER_STATE_FORMAT}, {ACCEPT_ENCODING}"),
+        )
         .etag(version)
 }

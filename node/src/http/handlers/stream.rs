@@ -19,7 +19,7 @@ use futures_util::StreamExt;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONNECTION, HeaderName, HeaderValue, UPGRADE};
 use pennon_evaluator::wire::{
-    HEADER_CLIENT_INSTANCE, HEADER_STATE_FORMAT, HEADER_USAGE, MEDIA_TYPE_EVENTS,
+    HEADER_CLIENT_INSTANCE, HEADER_ENCODINGS, HEADER_STATE_FORMAT, HEADER_USAGE, MEDIA_TYPE_EVENTS,
     MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
 };
 use pennon_evaluator::{STATE_FORMAT, STATE_FORMAT_MAX, Version};
@@ -32,7 +32,7 @@ use crate::http::framework::parse;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read;
 use crate::streams::hub::receipts::{evaluator_key, with_format};
-use crate::streams::hub::{Encoding, Hub, Scope, Subscription};
+use crate::streams::hub::{Encoding, Hub, Reads, Scope, Subscription};
 use pennon_raft_store::command::ObjectId;
 
 /// The longest id of a client, in bytes.
@@ -65,7 +65,10 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
             return Err(Problem::missing(&object).decided(decided));
         }
     }
-    let application = call.param("app").map(str::to_owned);
+    let application = call
+        .param("app")
+        .or(call.caller.application())
+        .map(str::to_owned);
     if let Some(application) = &application {
         read::application(core, application, left()).await?;
     }
@@ -94,7 +97,16 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         caller: call.caller.clone(),
     };
     let mut streaming = Hub::open(core, subscription, call.started());
-    streaming.format = state_format(&call)?;
+    let encodings = call
+        .header(HEADER_ENCODINGS)?
+        .filter(|_| encoding == Encoding::Frames);
+    let reads = |name| encodings.is_some_and(|list| list.split(',').any(|one| one.trim() == name));
+    streaming.reads = Reads {
+        format: state_format(&call)?,
+        patch: reads("patch"),
+        deflate: reads("deflate"),
+    };
+    streaming.propagation = Some(call.app.metrics().propagation.clone());
     streaming.unreported = unreported;
     if let (Some(switch), Encoding::Frames) = (&call.switch, encoding) {
         switch.to(streaming);

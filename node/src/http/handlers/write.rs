@@ -226,6 +226,14 @@ fn origin(call: &Call) -> Result<Origin, Problem> {
 
 /// Who writes: by what right, where there is one to name, and what they call themselves.
 fn name_of(caller: &Caller, claimed: Option<&str>) -> Result<String, Problem> {
+    let named = caller.token().and_then(|token| token.name());
+    if let (Some(id), Some(named)) = (caller.name(), named) {
+        // The name that an admin gave stands first, so that a claim cannot replace it.
+        return Ok(claimed.map_or_else(
+            || format!("{id} ({named})"),
+            |claimed| format!("{id} ({named}: {claimed})"),
+        ));
+    }
     match (caller.name(), claimed) {
         (Some(name), Some(claimed)) => Ok(format!("{name} ({claimed})")),
         (Some(name), None) => Ok(name),

@@ -308,6 +308,7 @@ fn errors(route: &Route) -> Vec<Slug> {
         errors.extend([
             Slug::NoQuorum,
             Slug::NotFreshEnough,
+            Slug::RateLimited,
             Slug::Unauthenticated,
             Slug::Forbidden,
         ]);
@@ -415,6 +416,9 @@ fn responses(route: &Route) -> Value {
     for slug in errors(route) {
         let status = slug.status_unless(route.conditions.is_write());
         by_status.entry(status.as_u16()).or_default().push(slug);
+    }
+    if route.permission != Permission::Public {
+        by_status.entry(429).or_insert(vec![Slug::RateLimited]);
     }
     for (status, slugs) in by_status {
         let words: Vec<_> = slugs

@@ -22,7 +22,7 @@ pub(super) const ROUTES: &[Route] = &[
         tag: "changes",
         body: Some(Body {
             schema: "PreviewRequest",
-            max: 32 * MIB,
+            max: 64 * MIB,
         }),
         conditions: Conditions::Nothing,
         gives: json("Preview"),

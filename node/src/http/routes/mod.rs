@@ -82,11 +82,13 @@ static OTHER_ROUTES: &[Route] = &[
     Route {
         body: Some(Body {
             schema: "ChangeSet",
-            max: 16 * MIB,
+            max: 64 * MIB,
         }),
+        query: &[CHANGES, WRITE],
         conditions: Conditions::WriteInBody,
         permission: Permission::WriteEach,
         gives: json("ChangesWritten"),
+        errors: RESTORE_ERRORS,
         tag: "changes",
         ..switch(
             "/v1/changes",

@@ -50,14 +50,21 @@ pub(super) const PAGE: &[Param] = &[
     ),
 ];
 
+const VALUES: Param = param(
+    "values",
+    ParamKind::Word(&["all", "small"]),
+    "With `small`, a change that involves a value of 16 KiB or more has `values_omitted` instead of its values. Default `all`.",
+);
+
 pub(super) const HISTORY: &[Param] = &[
+    VALUES,
     param(
         "limit",
         ParamKind::Integer {
             min: 1,
             max: LIMIT_MAX as u64,
         },
-        "Page size. Default 1000.",
+        "Page size. Default 1000. A page also ends after 8 MiB of values.",
     ),
     param(
         "before",
@@ -72,6 +79,7 @@ pub(super) const HISTORY: &[Param] = &[
 ];
 
 pub(super) const AUDIT: &[Param] = &[
+    VALUES,
     param(
         "limit",
         ParamKind::Integer {
@@ -269,6 +277,12 @@ pub(super) const WRITE_ERRORS: &[Slug] = &[
 
 /// The longest body of a restore, in bytes.
 pub(super) const RESTORE_LEN_MAX: usize = 256 << 20;
+
+pub(super) const CHANGES: &[Param] = &[param(
+    "restore",
+    ParamKind::Word(&["true", "false"]),
+    "Accept the values as a restore does: with their salts and experiment phases, whatever the limits are now. Requires an admin token.",
+)];
 
 pub(super) const RESTORE: &[Param] = &[
     param(

@@ -20,7 +20,7 @@ use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::machine::View;
 use tokio::sync::watch;
 
-use super::shown::{Scope, Shown, heartbeat_of};
+use super::shown::{Reads, Scope, Shown, heartbeat_of};
 
 /// Encoded messages kept per scope, and their bytes; the newest is kept whatever its size. Of full
 /// snapshots only the newest of each encoding is kept: nobody asks for an older one.
@@ -43,7 +43,7 @@ pub enum Encoding {
 }
 
 /// From which version (`None`: a full snapshot) to which, in which encoding.
-type EncodedKey = (Option<Version>, Version, (Encoding, u8));
+type EncodedKey = (Option<Version>, Version, (Encoding, Reads));
 
 /// A message, encoded.
 #[derive(Clone)]
@@ -151,13 +151,34 @@ impl Channel {
         shown: &Shown,
         from: Option<Version>,
         encoding: Encoding,
-        format: u8,
+        reads: Reads,
     ) -> Option<Encoded> {
-        let make = || shown.message(from, format);
-        let key = (from, shown.view.version(), (encoding, format));
-        let slot = self.slot(key);
-        let encoded = slot.get_or_init(|| encode(encoding, &self.scope.environment, &make()?));
-        encoded.clone()
+        let make = || match encode(
+            encoding,
+            &self.scope.environment,
+            &shown.message(from, reads)?,
+        )? {
+            Encoded::Frame(frame) if reads.deflate => Some(Encoded::Frame(
+                Arc::unwrap_or_clone(frame).deflated().into(),
+            )),
+            plain => Some(plain),
+        };
+        self.slot((from, shown.view.version(), (encoding, reads)))
+            .get_or_init(make)
+            .clone()
+    }
+
+    /// The same if it is encoded already.
+    pub(crate) fn cached(
+        &self,
+        shown: &Shown,
+        from: Option<Version>,
+        encoding: Encoding,
+        reads: Reads,
+    ) -> Option<Encoded> {
+        self.slot((from, shown.view.version(), (encoding, reads)))
+            .get()?
+            .clone()
     }
 
     fn slot(&self, key: EncodedKey) -> Slot {
@@ -218,6 +239,12 @@ pub(crate) fn encode(
 
 #[cfg(test)]
 mod tests {
+    const PLAIN: Reads = Reads {
+        format: 1,
+        patch: false,
+        deflate: false,
+    };
+
     use super::super::cursor::tests::{e, machine, whole, write};
     use super::*;
     use pennon_raft_store::command::ObjectId;
@@ -317,19 +344,19 @@ mod tests {
         write(&mut machine, ObjectId::segment(e(), "a"), "{}");
         let channel = channel(&machine);
         let shown = channel.follow().borrow().clone();
-        let body = |from| match channel.message(&shown, from, Encoding::Frames, 1) {
+        let body = |from| match channel.message(&shown, from, Encoding::Frames, PLAIN) {
             Some(Encoded::Frame(frame)) => frame.body().as_ptr(),
             _ => panic!("no frame"),
         };
         assert_eq!(body(Some(from)), body(Some(from)));
         assert_eq!(body(None), body(None));
         assert_ne!(body(None), body(Some(from)));
-        let events = channel.message(&shown, Some(from), Encoding::Events, 1);
+        let events = channel.message(&shown, Some(from), Encoding::Events, PLAIN);
         assert!(matches!(events, Some(Encoded::Event(_))));
         let ahead = shown.view.version();
         assert!(
             channel
-                .message(&shown, Some(ahead), Encoding::Frames, 1)
+                .message(&shown, Some(ahead), Encoding::Frames, PLAIN)
                 .is_none()
         );
     }
@@ -348,21 +375,25 @@ mod tests {
         for n in 1..100 {
             keep(
                 &mut here,
-                (Some(v(n)), v(n + 1), (Encoding::Frames, 1)),
+                (Some(v(n)), v(n + 1), (Encoding::Frames, PLAIN)),
                 of(10),
             );
         }
         assert_eq!(here.len(), ENCODED_MAX);
         for n in 1..10 {
-            keep(&mut here, (None, v(n), (Encoding::Frames, 1)), of(10));
+            keep(&mut here, (None, v(n), (Encoding::Frames, PLAIN)), of(10));
         }
         let full = here.iter().filter(|((from, _, _), _)| from.is_none());
         assert_eq!(full.count(), 1, "older snapshots go");
         let huge = ENCODED_BYTES_MAX + 1;
-        keep(&mut here, (None, v(10), (Encoding::Frames, 1)), of(huge));
         keep(
             &mut here,
-            (Some(v(10)), v(11), (Encoding::Frames, 1)),
+            (None, v(10), (Encoding::Frames, PLAIN)),
+            of(huge),
+        );
+        keep(
+            &mut here,
+            (Some(v(10)), v(11), (Encoding::Frames, PLAIN)),
             of(10),
         );
         assert_eq!(

@@ -41,6 +41,15 @@ pub struct Scope {
     pub application: Option<Arc<str>>,
 }
 
+/// What a client can decode.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Reads {
+    /// The highest state format.
+    pub(crate) format: u8,
+    pub(crate) patch: bool,
+    pub(crate) deflate: bool,
+}
+
 /// What is shown to the streams of a scope.
 #[derive(Clone, Debug)]
 pub struct Shown {
@@ -97,19 +106,43 @@ pub(crate) enum Standing {
 }
 
 impl Shown {
-    /// A snapshot, or the delta from a version, for a client of a state format.
-    pub(crate) fn message(&self, from: Option<Version>, format: u8) -> Option<StreamMessage> {
-        let older = (format < STATE_FORMAT_MAX)
+    /// A snapshot, or the delta from a version.
+    pub(crate) fn message(&self, from: Option<Version>, reads: Reads) -> Option<StreamMessage> {
+        let older = (reads.format < STATE_FORMAT_MAX)
             .then(|| self.view.downgrade(&self.scope.environment))
             .flatten();
         let members = self.members.as_ref().map(|members| &*members.now.keys);
         Some(match (from, older) {
             (None, None) => StreamMessage::snapshot(&self.snapshot()?),
             (None, Some(older)) => StreamMessage::snapshot(&older.snapshot(self.snapshot()?)?),
+            (Some(from), None) if reads.patch => {
+                let here = self.view.compiled(&self.scope.environment)?;
+                // A state that is new to an application has no base there.
+                let had = |key: &StateKey| {
+                    self.members.as_ref().is_none_or(|members| {
+                        members.at(from).is_some_and(|keys| keys.contains(key))
+                    })
+                };
+                StreamMessage::patched_delta(&self.delta(from)?, |key| {
+                    here.patch_since(key, from).filter(|_| had(key))
+                })
+            }
             (Some(from), None) => StreamMessage::delta(&self.delta(from)?),
             (Some(from), Some(older)) => {
                 StreamMessage::delta(&older.delta(self.delta(from)?, members))
             }
+        })
+    }
+
+    /// Whether the delta from a version is quick to encode.
+    pub(crate) fn is_small_since(&self, from: Version) -> bool {
+        self.delta(from).is_none_or(|delta| {
+            delta
+                .upserts
+                .iter()
+                .map(|state| state.bytes().len())
+                .sum::<usize>()
+                <= 64 << 10
         })
     }
 

@@ -7,6 +7,7 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, Subcommand};
 use pennon_raft_store::command::ObjectKind;
 
+use super::autopilot::AutopilotVerb;
 use super::experiment::ExperimentVerb;
 use super::flag::FlagVerb;
 use super::metric::MetricVerb;
@@ -58,6 +59,7 @@ pub(crate) enum ObjectCommand {
         env: Option<String>,
         verb: Verb,
     },
+    Autopilot(AutopilotVerb),
     Flag(FlagVerb),
     Segment(SegmentVerb),
     StaleFlags(StaleArgs, Option<String>),
@@ -116,6 +118,7 @@ fn kind_command(spec: &KindSpec) -> Command {
         ObjectKind::Experiment => ExperimentVerb::augment_subcommands(generic),
         ObjectKind::Segment => SegmentVerb::augment_subcommands(generic),
         ObjectKind::Metric => MetricVerb::augment_subcommands(generic),
+        ObjectKind::Autopilot => AutopilotVerb::augment_subcommands(generic),
         ObjectKind::Retention => generic.after_help(RETENTION_HELP),
         ObjectKind::Setting => generic.after_help(SETTING_HELP),
         ObjectKind::Token => TokenCommand::augment_subcommands(empty()),
@@ -197,6 +200,9 @@ impl FromArgMatches for ObjectCommand {
             }
             ObjectKind::Experiment if ExperimentVerb::has_subcommand(verb) => {
                 Self::Experiment(ExperimentVerb::from_arg_matches(matches)?)
+            }
+            ObjectKind::Autopilot if AutopilotVerb::has_subcommand(verb) => {
+                Self::Autopilot(AutopilotVerb::from_arg_matches(matches)?)
             }
             ObjectKind::Metric if MetricVerb::has_subcommand(verb) => {
                 Self::Metric(MetricVerb::from_arg_matches(matches)?)

@@ -249,8 +249,10 @@ async fn list_values(asking: &Asking, path: &str, kind: ObjectKind) -> Result<()
 async fn list_tokens(asking: &Asking, path: &str) -> Result<(), Failure> {
     let header = [
         "TOKEN",
+        "NAME",
         "KIND",
         "ENVIRONMENTS",
+        "RESTRICTIONS",
         "UPDATED",
         "BY",
         "DESCRIPTION",
@@ -259,10 +261,25 @@ async fn list_tokens(asking: &Asking, path: &str) -> Result<(), Failure> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let environments = item.value["environments"].as_array();
         let environments: Vec<String> = environments.into_iter().flatten().map(text).collect();
+        let restrictions = [
+            item.value["application"]
+                .as_str()
+                .map(|app| format!("app {app}")),
+            item.value["expires_at"]
+                .as_str()
+                .map(|time| format!("until {time}")),
+            item.value["rate_limit"]
+                .as_u64()
+                .map(|rate| format!("{rate}/s")),
+        ];
         vec![
             key.into(),
+            text(&item.value["name"]).into(),
             text(&item.value["kind"]).into(),
             cut(&environments.join(", "), TEXT_CHARS_MAX).into(),
+            Vec::from_iter(restrictions.into_iter().flatten())
+                .join(", ")
+                .into(),
             updated(item),
             item.updated_by.as_deref().unwrap_or_default().into(),
             description(item),
@@ -280,6 +297,7 @@ pub(crate) async fn history(asking: &Asking, place: &Place) -> Result<(), Failur
     let history: HistoryPage = decode(&body)?;
     let rows = history.items.into_iter().map(|line| {
         let value = match line.value {
+            None if line.op == "put" => Cell::painted("(large value)", Paint::Dim),
             None => Cell::painted("deleted", Paint::Warn),
             Some(value) => cut(&value.to_string(), TEXT_CHARS_MAX).into(),
         };

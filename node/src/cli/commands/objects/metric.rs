@@ -1,12 +1,12 @@
 //! `pennon metric create`.
 
 use clap::Subcommand;
-use jiff::{Span, SpanRelativeTo};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
 use crate::cli::commands::write::{self, ReasonArgs};
 use crate::cli::failure::Failure;
+use crate::cli::input::values::seconds;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::place::Place;
 
@@ -63,16 +63,4 @@ impl MetricVerb {
         )
         .await
     }
-}
-
-fn seconds(text: &str) -> Result<u32, &'static str> {
-    let duration = text
-        .parse::<Span>()
-        .and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
-    let seconds = duration
-        .ok()
-        .and_then(|duration| u32::try_from(duration.as_secs()).ok());
-    seconds
-        .filter(|seconds| *seconds > 0)
-        .ok_or("expected a duration such as 30m, 72h or 7d")
 }

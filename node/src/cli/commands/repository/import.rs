@@ -1,4 +1,4 @@
-//! `pennon import`: previews another vendor's flags, then writes them as one change set or as files.
+//! `pennon import`: previews another vendor's flags, then writes them to the cluster or as files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,9 @@ use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::files::{self, Files};
+use crate::cli::commands::change_sets::{ChangeSets, Write};
 use crate::cli::commands::delivery;
-use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::commands::write::ReasonArgs;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::document::read_file;
 use crate::cli::input::values::EnvArgs;
@@ -100,22 +101,20 @@ impl ImportCommand {
             _ if changes.is_empty() => "nothing to change".into(),
             Some(root) => save(root, &changes)?,
             None => {
+                let writes = changes.iter().map(|(object, value)| Write {
+                    object,
+                    version: stored.get(object).map_or(0, |(version, _)| *version),
+                    before: None,
+                    after: Some(value),
+                });
+                let sets = ChangeSets::new(writes.collect());
+                sets.announce(asking);
                 if !self.yes {
                     agree("Import?", "nothing was changed; use --yes to import")?;
                 }
-                let writes = changes.iter().map(|(id, value)| {
-                    let mut write = crate::http::named(id);
-                    (write["op"], write["value"]) = ("put".into(), value.clone());
-                    write["expected_version"] =
-                        stored.get(id).map_or(0, |(version, _)| *version).into();
-                    write
-                });
-                let answer = write::post(
-                    asking,
-                    &writes.collect(),
-                    &self.why.beginning(&self.reason()),
-                )
-                .await;
+                let answer = sets
+                    .post(asking, &self.why.beginning(&self.reason()), false)
+                    .await;
                 let name = |pointer: &str| {
                     changes
                         .keys()
@@ -123,7 +122,7 @@ impl ImportCommand {
                         .map(ToString::to_string)
                 };
                 let mut written: ChangesWritten =
-                    decode(answer.map_err(|failure| failure.with_places(name))?.body())?;
+                    decode(&answer.map_err(|failure| failure.with_places(name))?)?;
                 (report["version"], report["warnings"], delivered) = (
                     json!(written.version),
                     json!(written.warnings),

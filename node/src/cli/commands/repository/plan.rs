@@ -18,6 +18,7 @@ use serde_json::{Map, Value, json};
 use super::cluster::{Cluster, Held, Past, who};
 use super::files::{Exported, Files};
 use super::{ASKED_MAX, SHOWN_MAX, is_applied};
+use crate::cli::commands::change_sets::{ChangeSets, Write};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::differ::{self, print_lines};
 use crate::cli::output::terminal::{Paint, shown};
@@ -188,9 +189,8 @@ impl Plan {
         &self.kept
     }
 
-    /// The change set.
-    pub(super) fn writes(&self) -> Value {
-        self.differences.iter().map(Difference::write).collect()
+    pub(super) fn change_sets(&self) -> ChangeSets<'_> {
+        ChangeSets::new(self.differences.iter().map(Difference::write).collect())
     }
 
     /// A refusal with the files in the place of numbers.
@@ -305,17 +305,13 @@ impl Difference {
         self.now.as_ref().map(|held| &held.value) != self.then.as_ref()
     }
 
-    fn write(&self) -> Value {
-        let mut write = named(&self.object);
-        write["expected_version"] = self.now.as_ref().map_or(0, |held| held.version).into(); // I2
-        match &self.then {
-            Some(value) => {
-                write["op"] = "put".into();
-                write["value"] = value.clone();
-            }
-            None => write["op"] = "delete".into(),
+    fn write(&self) -> Write<'_> {
+        Write {
+            object: &self.object,
+            version: self.now.as_ref().map_or(0, |held| held.version),
+            before: self.now.as_ref().map(|held| &held.value),
+            after: self.then.as_ref(),
         }
-        write
     }
 
     async fn done_by_hand(&self, asking: &Asking) -> Result<Vec<ByHand>, Failure> {

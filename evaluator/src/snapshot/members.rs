@@ -1,0 +1,135 @@
+//! Edits the subject lists of an encoded segment without decoding it.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::encoding::EncodedState;
+use crate::model::ids::{StateKind, Version};
+
+/// What to do with subject keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum MemberAction {
+    /// Include them, and lift their exclusion.
+    Add,
+    /// Take them out of both lists.
+    Remove,
+    /// Exclude them, and take them out of the included list.
+    Exclude,
+}
+
+/// An edit of a segment's `included` and `excluded` lists.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MemberEdit {
+    /// What to do.
+    pub action: MemberAction,
+    /// The subject keys.
+    pub ids: Vec<String>,
+}
+
+/// The effect of an edit on one list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ListEdit<'a> {
+    /// `included` or `excluded`.
+    pub name: &'static str,
+    /// Whether the list gains the keys; otherwise it loses them.
+    pub grows: bool,
+    /// The keys for which that is a change, sorted.
+    pub keys: Vec<&'a str>,
+    /// The length of the list afterwards.
+    pub len: usize,
+}
+
+impl EncodedState {
+    /// The segment that compiling the edited source at `version` would give, and what changed. `None` for a flag.
+    pub fn with_members<'a>(
+        &self,
+        edit: &'a MemberEdit,
+        version: Version,
+    ) -> Option<(Bytes, [ListEdit<'a>; 2])> {
+        if self.kind() != StateKind::Segment {
+            return None;
+        }
+        let mut ids: Vec<&str> = edit.ids.iter().map(String::as_str).collect();
+        ids.sort_unstable();
+        ids.dedup();
+        // Format, tag and key; then the versions of the policy and of the state.
+        let (head, rest) = self.bytes().split_at_checked(13 + self.key().len())?;
+        let mut rest = rest.get(16..)?;
+        let mut out = Vec::with_capacity(
+            self.bytes().len() + ids.iter().map(|id| 8 + id.len()).sum::<usize>(),
+        );
+        out.extend_from_slice(head);
+        out.extend([version.get().to_le_bytes(); 2].as_flattened());
+        let mut list = |name, action| merge(name, edit.action == action, &ids, &mut rest, &mut out);
+        let lists = [
+            list("included", MemberAction::Add)?,
+            list("excluded", MemberAction::Exclude)?,
+        ];
+        out.extend_from_slice(rest);
+        Some((out.into(), lists))
+    }
+}
+
+fn take_len(bytes: &mut &[u8]) -> Option<usize> {
+    let (len, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    usize::try_from(u64::from_le_bytes(*len)).ok()
+}
+
+/// Moves one sorted list from `rest` to `out`, with or without the sorted `ids`.
+fn merge<'a>(
+    name: &'static str,
+    grows: bool,
+    ids: &[&'a str],
+    rest: &mut &[u8],
+    out: &mut Vec<u8>,
+) -> Option<ListEdit<'a>> {
+    let (count, count_at) = (take_len(rest)?, out.len());
+    out.extend([0; 8]);
+    let (mut left, mut keys) = (count, Vec::new());
+    // Unchanged entries are copied in runs.
+    let mut run = *rest;
+    for id in ids {
+        let mut found = None;
+        while left > 0 {
+            let mut entry = *rest;
+            let len = take_len(&mut entry)?;
+            let (key, next) = entry.split_at_checked(len)?;
+            if key >= id.as_bytes() {
+                found = (key == id.as_bytes()).then_some(next);
+                break;
+            }
+            (*rest, left) = (next, left - 1);
+        }
+        if found.is_some() == grows {
+            continue;
+        }
+        keys.push(*id);
+        out.extend_from_slice(&run[..run.len() - rest.len()]);
+        match found {
+            Some(next) => (*rest, left) = (next, left - 1),
+            None => out.extend((id.len() as u64).to_le_bytes().iter().chain(id.as_bytes())),
+        }
+        run = *rest;
+    }
+    for _ in 0..left {
+        let len = take_len(rest)?;
+        *rest = rest.get(len..)?;
+    }
+    out.extend_from_slice(&run[..run.len() - rest.len()]);
+    let len = if grows {
+        count + keys.len()
+    } else {
+        count - keys.len()
+    };
+    out[count_at..count_at + 8].copy_from_slice(&(len as u64).to_le_bytes());
+    Some(ListEdit {
+        name,
+        grows,
+        keys,
+        len,
+    })
+}

@@ -1,0 +1,247 @@
+//! Writes that may not fit into one change set, for `apply`, `import` and `restore`.
+//!
+//! What fits is sent as one change set. Anything larger is ordered so that each change set finds what it refers to.
+
+use std::collections::BTreeMap;
+
+use http::Method;
+use pennon_client::admin::Answer;
+use pennon_evaluator::DEPTH_MAX;
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::plan::WRITES_MAX;
+use serde_json::{Value, json};
+
+use super::write::{self, ReasonArgs};
+use crate::cli::failure::Failure;
+use crate::cli::remote::connection::Asking;
+use crate::editing::{list, segments_of};
+use crate::http::named;
+
+/// The most JSON bytes that are sent as the only change set.
+const SINGLE_BYTES_MAX: usize = 15 << 20;
+/// The size of one of several change sets. The leader decides nothing else meanwhile, so they are small.
+const PART_WRITES: usize = 2_000;
+const PART_BYTES: usize = 2 << 20;
+
+/// One conditional write.
+pub(crate) struct Write<'a> {
+    pub(crate) object: &'a ObjectId,
+    /// The current version, or 0.
+    pub(crate) version: u64,
+    pub(crate) before: Option<&'a Value>,
+    /// `None` deletes.
+    pub(crate) after: Option<&'a Value>,
+}
+
+pub(crate) struct ChangeSets<'a> {
+    writes: Vec<Write<'a>>,
+    /// Indexes into `writes`.
+    sets: Vec<Vec<usize>>,
+}
+
+impl<'a> ChangeSets<'a> {
+    pub(crate) fn new(writes: Vec<Write<'a>>) -> Self {
+        let size = |write: &Write<'_>| {
+            write.after.map_or(0, |value| value.to_string().len()) + write.object.key().len() + 100
+        };
+        let sizes = Vec::from_iter(writes.iter().map(size));
+        if writes.len() <= WRITES_MAX && sizes.iter().sum::<usize>() <= SINGLE_BYTES_MAX {
+            return Self {
+                sets: vec![(0..writes.len()).collect()],
+                writes,
+            };
+        }
+        let depths = [depths(&writes, false), depths(&writes, true)];
+        let place = |at: &usize| {
+            let (node, deletes) = (node(writes[*at].object), writes[*at].after.is_none());
+            let order = (
+                i16::from(node.0),
+                i16::from(
+                    depths[usize::from(deletes)]
+                        .get(&node)
+                        .copied()
+                        .unwrap_or(0),
+                ),
+            );
+            (
+                deletes,
+                if deletes { (-order.0, -order.1) } else { order },
+                node,
+            )
+        };
+        let mut order = Vec::from_iter(0..writes.len());
+        order.sort_by_cached_key(place);
+        let (mut sets, mut bytes) = (Vec::<Vec<usize>>::new(), 0);
+        for group in order.chunk_by(|a, b| place(a) == place(b)) {
+            let size: usize = group.iter().map(|at| sizes[*at]).sum();
+            bytes += size;
+            match sets
+                .last_mut()
+                .filter(|set| set.len() + group.len() <= PART_WRITES && bytes <= PART_BYTES)
+            {
+                Some(set) => set.extend(group),
+                None => {
+                    sets.push(group.to_vec());
+                    bytes = size;
+                }
+            }
+        }
+        Self { writes, sets }
+    }
+
+    pub(crate) fn is_atomic(&self) -> bool {
+        self.sets.len() == 1
+    }
+
+    /// Says so if there are several. Call it before asking for confirmation.
+    pub(crate) fn announce(&self, asking: &Asking) {
+        if !self.is_atomic() {
+            asking.terminal.note(format!("{} writes need {} change sets. Each is atomic, but clients see the states in between.", self.writes.len(), self.sets.len()));
+        }
+    }
+
+    /// Sends the change sets in order, and returns the last response with the results and warnings of all. Pointers in
+    /// it, and in a failure, start with an index into the writes.
+    pub(crate) async fn post(
+        &self,
+        asking: &Asking,
+        why: &ReasonArgs,
+        restores: bool,
+    ) -> Result<Value, Failure> {
+        let (mut body, mut results, mut warnings) = (Value::Null, Vec::new(), Vec::new());
+        for (done, set) in self.sets.iter().enumerate() {
+            let relocated = |pointer: &str| {
+                let pointer = pointer.strip_prefix('/')?;
+                let (at, rest) = pointer.split_at(pointer.find('/').unwrap_or(pointer.len()));
+                Some(format!("/{}{rest}", set.get(at.parse::<usize>().ok()?)?))
+            };
+            let is_last = done + 1 == self.sets.len();
+            let why = if is_last {
+                why.clone()
+            } else {
+                why.committed()
+            };
+            body = match self.send(asking, set, &why, restores).await.map_err(|failure| failure.with_places(relocated)) {
+                Ok(answer) => answer.into_body(),
+                Err(failure) if done == 0 => return Err(failure),
+                Err(failure) => return Err(failure.hint(format!("{done} of {} change sets were written before this one. Run the command again for the rest.", self.sets.len()))),
+            };
+            if self.is_atomic() {
+                return Ok(body);
+            }
+            results.extend(
+                body["results"]
+                    .as_array_mut()
+                    .map(std::mem::take)
+                    .unwrap_or_default(),
+            );
+            for mut warning in list(&body["warnings"]).iter().cloned() {
+                warning["pointer"] = warning["pointer"]
+                    .as_str()
+                    .and_then(relocated)
+                    .unwrap_or_default()
+                    .into();
+                warnings.push(warning);
+            }
+            asking.terminal.note(format!(
+                "change set {} of {}: version {}",
+                done + 1,
+                self.sets.len(),
+                body["version"]
+            ));
+        }
+        (body["results"], body["warnings"], body["change_sets"]) =
+            (results.into(), warnings.into(), self.sets.len().into());
+        Ok(body)
+    }
+
+    async fn send(
+        &self,
+        asking: &Asking,
+        set: &[usize],
+        why: &ReasonArgs,
+        restores: bool,
+    ) -> Result<Answer, Failure> {
+        let changes = set.iter().map(|at| {
+            let write = &self.writes[*at];
+            let mut change = named(write.object);
+            change["expected_version"] = write.version.into(); // I2
+            change["op"] = if write.after.is_some() {
+                "put"
+            } else {
+                "delete"
+            }
+            .into();
+            if let Some(value) = write.after {
+                change["value"] = value.clone();
+            }
+            change
+        });
+        let path = if restores {
+            "/v1/changes?restore=true"
+        } else {
+            "/v1/changes"
+        };
+        write::send(
+            asking,
+            Method::POST,
+            why.onto(asking, path.into()),
+            None,
+            Some(&json!(Vec::from_iter(changes))),
+        )
+        .await
+    }
+}
+
+/// What is written together: a rank, the environment of a segment, and a key. A flag includes its policies.
+type Node<'a> = (u8, Option<&'a str>, &'a str);
+
+const SEGMENTS: u8 = 2;
+const FLAGS: u8 = 3;
+
+fn node(object: &ObjectId) -> Node<'_> {
+    match object.kind() {
+        ObjectKind::Setting | ObjectKind::Environment => (0, None, object.key()),
+        ObjectKind::Segment => (
+            SEGMENTS,
+            object.environment().map(|key| key.as_str()),
+            object.key(),
+        ),
+        ObjectKind::Flag | ObjectKind::Policy => (FLAGS, None, object.key()),
+        ObjectKind::Experiment => (FLAGS + 1, None, object.key()),
+        _ => (1, None, object.key()),
+    }
+}
+
+/// The length of the longest chain of prerequisites or segments below each node that is put, or that is deleted.
+fn depths<'a>(writes: &[Write<'a>], deleted: bool) -> BTreeMap<Node<'a>, u8> {
+    let mut edges = Vec::new();
+    for write in writes
+        .iter()
+        .filter(|write| write.after.is_none() == deleted)
+    {
+        let (user, Some(value)) = (node(write.object), write.after.or(write.before)) else {
+            continue;
+        };
+        let used: Vec<&str> = match user.0 {
+            SEGMENTS => segments_of(value).collect(),
+            _ => list(&value["prerequisites"])
+                .iter()
+                .filter_map(|one| one["flag"].as_str())
+                .collect(),
+        };
+        edges.extend(used.into_iter().map(|key| (user, (user.0, user.1, key))));
+    }
+    let mut depths = BTreeMap::new();
+    for _ in 0..DEPTH_MAX {
+        let before = std::mem::take(&mut depths);
+        for (user, used) in &edges {
+            let depth = depths.entry(*user).or_insert(0);
+            *depth = (*depth).max(before.get(used).unwrap_or(&0) + 1);
+        }
+        if depths == before {
+            break;
+        }
+    }
+    depths
+}

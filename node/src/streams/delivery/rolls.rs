@@ -1,0 +1,140 @@
+//! The client lists of other members, kept to name the clients of one that dies or restarts.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use pennon_evaluator::EnvironmentKey;
+use pennon_raft_store::raft::MemberStatus;
+use tokio::time::Instant;
+
+use super::tally::keepers;
+use super::{Lost, Tracker};
+use crate::streams::hub::receipts::{Present, Roll};
+
+/// How often members are asked who is connected to them.
+const ROLL_CALL: Duration = Duration::from_secs(1);
+
+/// The longest wait for an answer to that.
+const ROLL_CALL_MAX: Duration = Duration::from_secs(1);
+
+/// Of so many calls one is answered whether or not somebody came or went.
+const ROLL_CALLS_WHOLE: u64 = 60;
+
+/// Who was connected to the other members when they last answered.
+#[derive(Default)]
+pub(crate) struct Rolls {
+    by_node: Mutex<BTreeMap<u64, Kept>>,
+}
+
+struct Kept {
+    newest: Roll,
+    /// The last one by an earlier start of the member, and when that was noticed.
+    before: Option<(Roll, Duration)>,
+}
+
+impl Kept {
+    fn of(roll: &Roll, environment: &EnvironmentKey) -> Present {
+        let mut here = roll.environments.iter();
+        let here = here.find(|(key, _)| key == environment);
+        here.map(|(_, here)| here.clone()).unwrap_or_default()
+    }
+}
+
+impl Rolls {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Kept>> {
+        self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn of(&self, node: u64, environment: &EnvironmentKey) -> Option<Present> {
+        self.lock()
+            .get(&node)
+            .map(|kept| Kept::of(&kept.newest, environment))
+    }
+
+    pub(super) fn lost(&self, node: u64, environment: &EnvironmentKey, now: Duration) -> Lost {
+        let kept = self.lock();
+        let before = kept.get(&node).and_then(|kept| kept.before.as_ref());
+        before.map_or_else(Lost::default, |(roll, noticed)| {
+            let passed = now.saturating_sub(*noticed).as_millis();
+            Lost {
+                present: Kept::of(roll, environment),
+                noticed_ms: u64::try_from(passed).unwrap_or(u64::MAX),
+            }
+        })
+    }
+
+    /// The greatest staleness bound that anybody may still go by who is, or was before a restart, connected to another
+    /// member.
+    pub(super) fn bound_ms(&self, environment: &EnvironmentKey, now: Duration) -> u64 {
+        let kept = self.lock();
+        let all = kept.values().flat_map(|kept| {
+            let newest = Kept::of(&kept.newest, environment).bound_ms;
+            let before = kept.before.iter().map(|(roll, noticed)| {
+                let bound = Kept::of(roll, environment).bound_ms;
+                let is_over = now.saturating_sub(*noticed) > Duration::from_millis(bound);
+                if is_over { 0 } else { bound }
+            });
+            before.chain([newest])
+        });
+        all.max().unwrap_or(0)
+    }
+
+    fn generation(&self, node: u64) -> Option<u64> {
+        self.lock().get(&node).map(|kept| kept.newest.generation)
+    }
+
+    /// Forgets who is no member any more.
+    fn retain(&self, members: &[MemberStatus]) {
+        self.lock()
+            .retain(|node, _| members.iter().any(|member| member.id == *node));
+    }
+
+    pub(super) fn keep(&self, node: u64, newest: Roll, now: Duration) {
+        let mut by_node = self.lock();
+        let before = by_node.remove(&node).and_then(|kept| {
+            let follows = newest.follows(&kept.newest);
+            match follows {
+                true => kept.before,
+                false => Some((kept.newest, now)),
+            }
+        });
+        by_node.insert(node, Kept { newest, before });
+    }
+}
+
+/// Asks the members whose keeper this node is now and then who is connected to them, until the node stops.
+pub(crate) async fn call_rolls(tracker: Weak<Tracker>) {
+    for round in 0_u64.. {
+        let due = Instant::now() + ROLL_CALL;
+        {
+            let Some(tracker) = tracker.upgrade() else {
+                return;
+            };
+            tracker.note_members();
+            let status = tracker.replica.raft.status();
+            tracker.rolls.retain(&status.members);
+            let ids = status.members.iter().map(|member| member.id).collect();
+            let keeps = |node| keepers(&ids, node).any(|id| id == tracker.replica.node);
+            // The list of a dead member stays when the ring changes, because its new keeper cannot get it.
+            let others = status
+                .members
+                .iter()
+                .filter(|member| keeps(member.id) || tracker.rolls.generation(member.id).is_some());
+            let calls = others.map(|member| async {
+                // Also what only ends with time is heard of: by which bound somebody may go.
+                let known = tracker.rolls.generation(member.id);
+                let known = known.filter(|_| !round.is_multiple_of(ROLL_CALLS_WHOLE));
+                let deadline = Instant::now() + ROLL_CALL_MAX;
+                match tracker.peers.roll(&member.member, known, deadline).await {
+                    Some(_) if !keeps(member.id) => drop(tracker.rolls.lock().remove(&member.id)),
+                    Some(Some(roll)) => tracker.rolls.keep(member.id, roll, tracker.replica.now()),
+                    Some(None) | None => {}
+                }
+            });
+            join_all(calls).await;
+        }
+        tokio::time::sleep_until(due).await;
+    }
+}

@@ -1,0 +1,139 @@
+//! Large segments, and more writes than one change set takes.
+
+use serde_json::json;
+
+use crate::support::Single;
+
+#[test]
+fn a_large_segment_is_edited_undone_and_listed_without_its_values() {
+    let (node, directory) = (crate::import::node(), tempfile::tempdir().unwrap());
+    let file = directory.path().join("ids.txt");
+    std::fs::write(
+        &file,
+        String::from_iter((0..5_000).map(|n| format!("user-{n}\n"))),
+    )
+    .unwrap();
+    node.run("env create e").exits(0);
+    node.run_with("segment add s -e e --from-file", &[file.to_str().unwrap()])
+        .exits(0);
+    let added = node
+        .run("segment add s -e e new user-1 -o json")
+        .exits(0)
+        .json();
+    assert_eq!(added["changes"][0]["op"], "members");
+    node.run("segment add s -e e new")
+        .exits(0)
+        .prints("nothing to change");
+    node.run("segment remove s -e e user-7 absent")
+        .exits(0)
+        .prints("user-7");
+    node.run("segment history s -e e")
+        .exits(0)
+        .prints("(large value)");
+    node.run("audit").exits(0).prints("segment s");
+    let lengths = |node: &Single| {
+        let history = node.run("segment history s -e e -o json").exits(0).json();
+        Vec::from_iter(
+            history["items"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|line| line["value"]["included"].as_array().unwrap().len()),
+        )
+    };
+    assert_eq!(lengths(&node), [5_000, 5_001, 5_000]);
+    node.run(&format!("segment revert s -e e --to {}", added["version"]))
+        .exits(0);
+    assert_eq!(lengths(&node.restart()), [5_001, 5_000, 5_001, 5_000]);
+}
+
+#[test]
+fn apply_and_restore_order_several_change_sets_by_dependency() {
+    let (node, directory) = (crate::import::node(), tempfile::tempdir().unwrap());
+    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
+    let write = |name: String, value: serde_json::Value| {
+        std::fs::create_dir_all(directory.path().join(&name).parent().unwrap()).unwrap();
+        std::fs::write(path(&name), value.to_string()).unwrap();
+    };
+    node.run("env create e").exits(0);
+    node.run_with("backup", &[&path("empty")]).exits(0);
+    node.run_with("export -f", &[&path("files")]).exits(0);
+    let (on, count) = (json!({"variant": "on"}), 5_001);
+    write(
+        "files/environments/e/segments/s.json".into(),
+        json!({"included": ["u"]}),
+    );
+    for n in 0..count {
+        // In the order of keys, a flag comes before its prerequisite.
+        let prerequisites = Vec::from_iter(
+            (n + 2_000 < count)
+                .then(|| json!({"flag": format!("f{:04}", n + 2_000), "variants": ["on"]})),
+        );
+        let rules = json!([{"when": [{"op": "in_segment", "values": ["s"]}], "serve": on}]);
+        write(
+            format!("files/flags/f{n:04}.json"),
+            json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"}),
+        );
+        write(
+            format!("files/environments/e/policies/f{n:04}.json"),
+            json!({"enabled": true, "prerequisites": prerequisites, "rules": rules, "default": {"variant": "off"}}),
+        );
+    }
+    node.run_with("apply --yes -f", &[&path("files")])
+        .exits(0)
+        .complains("10003 writes need 6 change sets")
+        .complains("change set 6 of 6");
+    node.run_with("backup", &[&path("full")]).exits(0);
+    node.run_with("restore --yes", &[&path("empty")])
+        .exits(0)
+        .prints("10003 deleted");
+    node.run_with("restore --yes", &[&path("full")])
+        .exits(0)
+        .prints("10003 created");
+    node.run_with("restore --dry-run", &[&path("full")])
+        .exits(0)
+        .prints("no differences");
+    assert_eq!(
+        node.run("eval f0000 -e e --subject u -o json").json()["variant"],
+        "on"
+    );
+}
+
+#[test]
+fn autopilot_goals_are_set_one_at_a_time_and_survive_a_restore() {
+    let (node, directory) = (crate::import::node(), tempfile::tempdir().unwrap());
+    let backup = directory.path().join("backup");
+    node.run("env create e").exits(0);
+    node.run("autopilot set --voters 3").exits(0);
+    node.run_with("backup", &[backup.to_str().unwrap()])
+        .exits(0);
+    node.run("autopilot set --voters 4").complains("--voters");
+    node.run("autopilot set --remove-after 1h").exits(0);
+    node.run_with("restore --yes", &[backup.to_str().unwrap()])
+        .exits(0)
+        .prints("no differences");
+    assert_eq!(
+        node.run("autopilot get cluster -o json").json()["value"],
+        json!({"voters": 3, "remove_after_seconds": 3600})
+    );
+}
+
+#[test]
+fn a_rate_limited_token_is_printed_alone_and_its_commands_wait() {
+    let node = crate::import::node();
+    let admin = node
+        .run("token create --kind admin --name ci --rate-limit 2 --ack applied")
+        .exits(0)
+        .out;
+    assert_eq!(admin.lines().count(), 1, "{admin}");
+    for n in 0..5 {
+        node.run(&format!("env create e{n} --token {}", admin.trim()))
+            .exits(0);
+    }
+    node.run(&format!("token list --token {}", admin.trim()))
+        .exits(0)
+        .prints("2/s");
+    node.run("token create --kind admin --expires 2001-01-01T00:00:00Z")
+        .exits(2)
+        .complains("has passed");
+}

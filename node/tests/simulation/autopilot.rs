@@ -1,0 +1,190 @@
+//! Autopilot with one command line on every node.
+
+use pennon_node::server::Extensions;
+use pennon_raft_store::command::ObjectKind;
+
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+async fn start(cluster: &mut Cluster, at: usize, learner: bool) {
+    let options = NodeOptions {
+        join: (0..3).map(peer).collect(),
+        expect: 3,
+        learner,
+        ..NodeOptions::single(format!("n{at}"))
+    };
+    let mut extensions = Extensions::default();
+    extensions.autopilot = true;
+    cluster
+        .start_extended(&format!("n{at}"), at, options, extensions)
+        .await;
+}
+
+async fn stop(cluster: &mut Cluster, at: usize) {
+    cluster.nodes[at].take().unwrap().shutdown().await;
+}
+
+async fn wipe(cluster: &mut Cluster, at: usize) {
+    stop(cluster, at).await;
+    cluster.disks[at] = MemoryDisk::new();
+}
+
+async fn leader(cluster: &Cluster) -> Arc<Core> {
+    cluster.core(cluster.leader().await).await
+}
+
+async fn set(cluster: &Cluster, voters: u32) {
+    let object = ObjectId::new(ObjectKind::Autopilot, None, "cluster").unwrap();
+    let value = format!(r#"{{"voters":{voters},"remove_after_seconds":20}}"#);
+    version_of(
+        &leader(cluster)
+            .await
+            .write(request(vec![put(object, &value, Expected::Any)]), WITHIN)
+            .await
+            .unwrap(),
+    );
+}
+
+/// Waits for these members; a learner is in lowercase. Running members have their current ids.
+async fn members(cluster: &Cluster, expected: &str) {
+    let mut found = String::new();
+    for _ in 0..60 {
+        tokio::time::sleep(SECOND).await;
+        let mut all = leader(cluster).await.cluster_view(SECOND).await.members;
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        let names = all
+            .iter()
+            .map(|one| match (one.said.is_some(), one.vote.counts()) {
+                (true, true) => one.name.to_uppercase(),
+                (true, false) => one.name.clone(),
+                (false, _) => "?".into(),
+            });
+        found = Vec::from_iter(names).join(" ");
+        if found == expected {
+            return;
+        }
+    }
+    panic!("members are {found}, not {expected}");
+}
+
+async fn three() -> Cluster {
+    let mut cluster = Cluster::start(0).await;
+    cluster.disks = (0..5).map(|_| MemoryDisk::new()).collect();
+    cluster.nodes = (0..5).map(|_| None).collect();
+    for at in 0..3 {
+        start(&mut cluster, at, false).await;
+    }
+    leader(&cluster)
+        .await
+        .write(first_writes(), WITHIN)
+        .await
+        .unwrap();
+    cluster
+}
+
+async fn five() -> Cluster {
+    let mut cluster = three().await;
+    start(&mut cluster, 3, false).await;
+    start(&mut cluster, 4, false).await;
+    members(&cluster, "N0 N1 N2 n3 n4").await;
+    set(&cluster, 5).await;
+    members(&cluster, "N0 N1 N2 N3 N4").await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_voter_in_turn_loses_its_volume_and_replaces_itself() {
+    let mut cluster = three().await;
+    for at in 0..3 {
+        let old = cluster.core(at).await.node();
+        wipe(&mut cluster, at).await;
+        start(&mut cluster, at, false).await;
+        members(&cluster, "N0 N1 N2").await;
+        let core = cluster.core(at).await;
+        assert_ne!(core.node(), old);
+        assert!(
+            core.confirmed(WITHIN)
+                .await
+                .unwrap()
+                .object(&ObjectId::flag("checkout"))
+                .is_some()
+        );
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn five_shrink_to_three_and_grow_again_with_their_old_volumes() {
+    let mut cluster = five().await;
+    leader(&cluster)
+        .await
+        .change_member(
+            cluster.core(4).await.node(),
+            pennon_raft_store::raft::MemberChange::Lead,
+            WITHIN,
+        )
+        .await
+        .unwrap();
+    set(&cluster, 3).await;
+    members(&cluster, "N0 N1 N2 n3 n4").await;
+    stop(&mut cluster, 3).await;
+    stop(&mut cluster, 4).await;
+    members(&cluster, "N0 N1 N2").await;
+    set(&cluster, 5).await;
+    start(&mut cluster, 3, false).await;
+    start(&mut cluster, 4, false).await;
+    members(&cluster, "N0 N1 N2 N3 N4").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_started_as_a_learner_never_replaces_a_dead_voter_but_a_spare_does() {
+    let mut cluster = three().await;
+    set(&cluster, 3).await;
+    start(&mut cluster, 3, true).await;
+    stop(&mut cluster, 2).await;
+    tokio::time::sleep(60 * SECOND).await;
+    members(&cluster, "N0 N1 ? n3").await;
+    start(&mut cluster, 4, false).await;
+    members(&cluster, "N0 N1 n3 N4").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn wiped_nodes_form_no_second_cluster_beside_survivors_outside_the_join_list() {
+    let mut cluster = five().await;
+    let id = leader(&cluster).await.cluster();
+    for at in 0..3 {
+        wipe(&mut cluster, at).await;
+    }
+    for at in 0..3 {
+        start(&mut cluster, at, false).await;
+    }
+    tokio::time::sleep(60 * SECOND).await;
+    for at in 0..3 {
+        let core = cluster.core(at).await;
+        assert_eq!((core.cluster(), core.status().members.len()), (id, 0));
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn wiped_and_new_nodes_form_no_cluster_while_the_survivor_is_down() {
+    let mut cluster = three().await;
+    stop(&mut cluster, 2).await;
+    wipe(&mut cluster, 0).await;
+    wipe(&mut cluster, 1).await;
+    for at in [0, 1, 3, 4] {
+        start(&mut cluster, at, false).await;
+    }
+    tokio::time::sleep(60 * SECOND).await;
+    assert!(
+        cluster
+            .nodes
+            .iter()
+            .flatten()
+            .all(|node| node.app().core().is_none())
+    );
+    cluster.stop().await;
+}
