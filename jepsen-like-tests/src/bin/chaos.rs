@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use jepsen_like_tests::chaos::run::{Ran, run};
+use jepsen_like_tests::chaos::run::{Ran, run_with};
 use jepsen_like_tests::chaos::settings::Settings;
 use jepsen_like_tests::checkers::judge::{Judgement, judge};
 use jepsen_like_tests::history::History;
@@ -13,10 +13,26 @@ fn main() -> ExitCode {
     tool::judge(whole)
 }
 
-async fn whole(settings: Settings) -> Result<Judgement> {
+/// Runs real nodes behind proxies, injects faults, and checks what clients observed
+#[derive(clap::Parser)]
+#[command(name = "scripts/chaos", bin_name = "scripts/chaos")]
+struct Arguments {
+    #[command(flatten)]
+    settings: Settings,
+    /// Runs autopilot on every node, instead of changing members as an operator
+    #[arg(long)]
+    autopilot: bool,
+}
+
+async fn whole(
+    Arguments {
+        settings,
+        autopilot,
+    }: Arguments,
+) -> Result<Judgement> {
     let directory = directory(&settings)?;
     say(format!("everything goes to {}", directory.display()));
-    let ran = run(&settings, &directory).await?;
+    let ran = run_with(&settings, &directory, autopilot).await?;
     let file = directory.join("history.jsonl");
     let history = History::read(&file).map_err(Failure::new)?;
     let report = judge(&history);

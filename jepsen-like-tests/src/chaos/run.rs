@@ -67,6 +67,14 @@ pub struct Ran {
 /// # Errors
 /// When the harness could not do its part; then there is no verdict.
 pub async fn run(settings: &Settings, directory: &Path) -> Result<Ran> {
+    run_with(settings, directory, false).await
+}
+
+/// As [`run`]. With `autopilot`, a node that loses its directory is only started again, and no operator changes members.
+///
+/// # Errors
+/// As [`run`].
+pub async fn run_with(settings: &Settings, directory: &Path, autopilot: bool) -> Result<Ran> {
     let mut parameters = Parameters::new(settings);
     // Before the nodes, so that these end first.
     let disks = small_disks(directory, &parameters)?;
@@ -74,6 +82,9 @@ pub async fn run(settings: &Settings, directory: &Path) -> Result<Ran> {
         parameters.kinds.retain(|kind| *kind != Kind::DiskFull);
     }
     let library = library(directory, &parameters)?;
+    parameters
+        .kinds
+        .retain(|kind| !autopilot || *kind != Kind::AddRemove);
     let planned = schedule_all(settings.seed, settings.seconds, &parameters.kinds);
     let binary = keep_binary(&binary::pennon()?, directory)?;
     let mut header = Header::new(
@@ -88,6 +99,7 @@ pub async fn run(settings: &Settings, directory: &Path) -> Result<Ran> {
     let (token, file) = admin_token(directory)?;
     let arguments = ["--min-free", MIN_FREE, "--admin-token-file", &file];
     let mut arguments: Vec<String> = arguments.map(str::to_owned).into();
+    arguments.extend(autopilot.then(|| "--autopilot".to_owned()));
     if parameters.encrypted {
         arguments.extend(certificates(directory)?);
     }

@@ -94,11 +94,31 @@ async fn replace(act: &mut Act) -> Result<()> {
 pub(super) async fn rejoin(act: &Act, at: usize) -> Result<u64> {
     let fleet = act.fleet();
     let name = fleet.name(at).to_owned();
+    if has_autopilot(fleet) {
+        let mut patience = Patience::new();
+        let old = loop {
+            if let Ok(cluster) = view(fleet).await {
+                break member(&cluster, &name).and_then(|member| member["id"].as_u64());
+            }
+            patience.wait(act, &name, "be looked at").await?;
+        };
+        fleet.wipe(at)?;
+        fleet.start(at)?;
+        return become_voter(act, &name, old).await;
+    }
     let old = leave_as(act, &name).await?;
     fleet.wipe(at)?;
     fleet.describe(at, true);
     fleet.start(at)?;
     become_voter(act, &name, old).await
+}
+
+fn has_autopilot(fleet: &Fleet) -> bool {
+    fleet
+        .layout()
+        .arguments
+        .iter()
+        .any(|one| one == "--autopilot")
 }
 
 /// Takes a member out; returns the id it had.
@@ -141,7 +161,9 @@ async fn become_voter(act: &Act, name: &str, old: Option<u64>) -> Result<u64> {
             if member["voter"] == true && member["changing"] == false {
                 return Ok(id);
             }
-            change(act.fleet(), &Call::post(&path, &Value::Null).text("")).await;
+            if !has_autopilot(act.fleet()) {
+                change(act.fleet(), &Call::post(&path, &Value::Null).text("")).await;
+            }
         }
         patience.wait(act, name, "get a vote").await?;
     }

@@ -60,6 +60,7 @@ fn calm() -> Parameters {
         lasts_ms: (0, 0),
         written: Some(Vec::new()),
         control: None,
+        autopilot: false,
     }
 }
 

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use pennon_evaluator::Digest;
 use pennon_node::http::App;
-use pennon_node::server::{Node, NodeOptions, Storage, Surroundings};
+use pennon_node::server::{Extensions, Node, NodeOptions, Storage, Surroundings};
+use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::disk::{Disk, MemoryDisk};
 use pennon_raft_store::raft::Role;
 use tokio_util::sync::CancellationToken;
@@ -65,6 +66,8 @@ pub(crate) struct Member {
     pub(crate) excused: bool,
     /// It has lost everything once, and joins the cluster without a vote.
     joins: bool,
+    /// Its node id when it was last seen.
+    id: Option<u64>,
     last_log: u64,
     snapshot: u64,
 }
@@ -85,6 +88,7 @@ impl Member {
 /// What was seen of the nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
+    cluster: Option<ClusterId>,
     leaders: BTreeMap<u64, usize>,
     states: BTreeMap<u64, (Digest, usize)>,
     /// What must never be.
@@ -98,6 +102,9 @@ pub(crate) struct Cluster {
     operator: Operator,
     /// A node that is to leave: and whether it is kept down until then.
     leaving: Option<(usize, bool)>,
+    /// What autopilot is given to do next.
+    next: Option<(usize, Step)>,
+    voter_target: usize,
     pub(crate) seen: Seen,
 }
 
@@ -118,6 +125,7 @@ impl Cluster {
             held: 0,
             excused: false,
             joins: false,
+            id: None,
             last_log: 0,
             snapshot: 0,
         });
@@ -129,6 +137,8 @@ impl Cluster {
             members,
             operator,
             leaving: None,
+            next: None,
+            voter_target: parameters.nodes,
             seen: Seen::default(),
         }
     }
@@ -186,6 +196,7 @@ impl Cluster {
         (member.start_at_ms, member.excused) = (None, is_new && is_short);
         (member.last_log, member.snapshot) = (u64::MAX, u64::MAX);
         let life = Life {
+            autopilot: parameters.autopilot,
             options,
             disk,
             wires: Wires {
@@ -264,7 +275,17 @@ impl Cluster {
 
     /// Begins to replace a node, if none is being replaced.
     pub(crate) fn replace(&mut self, at: usize, alive: bool, now_ms: u64) {
-        if self.leaving.is_some() || !self.is_whole() {
+        if !self.is_idle() {
+            return;
+        }
+        if self.parameters.autopilot && alive && self.members.len() == 5 {
+            self.voter_target = 8 - self.voter_target;
+            self.next = Some((at, Step::Resizes(self.voter_target)));
+            return;
+        } else if self.parameters.autopilot {
+            self.end(at, Power::NoProcess, now_ms);
+            self.members[at].memory = MemoryDisk::new();
+            self.next = Some((at, Step::Heals(self.members[at].id)));
             return;
         }
         if !alive {
@@ -276,12 +297,25 @@ impl Cluster {
 
     /// Whether nobody is on the way out of the cluster or into it.
     pub(crate) fn is_whole(&self) -> bool {
-        self.leaving.is_none() && self.operator.is_idle()
+        let has_all =
+            || Some(self.app(self.leader()?)?.core()?.status().members.len() == self.members.len());
+        self.is_idle() && (!self.parameters.autopilot || has_all() == Some(true))
+    }
+
+    fn is_idle(&self) -> bool {
+        self.leaving.is_none() && self.next.is_none() && self.operator.is_idle()
     }
 
     /// What the operator does: a node leaves, is wiped, and gets a vote as another member.
     fn operate(&mut self, now_ms: u64) -> Result<()> {
+        if let Some((at, step)) = self.next.take() {
+            self.operator.begin(at, step)?;
+        }
         match self.operator.tick() {
+            Some((_, Step::Resizes(_), _)) => {
+                self.universe.count("voter targets reached", 1);
+                Ok(())
+            }
             Some((at, Step::Leaves, old)) => {
                 self.end(at, Power::NoProcess, now_ms);
                 let member = &mut self.members[at];
@@ -291,7 +325,7 @@ impl Cluster {
                 }
                 self.operator.begin(at, Step::Joins(old))
             }
-            Some((at, Step::Joins(_), id)) => {
+            Some((at, Step::Joins(_) | Step::Heals(_), id)) => {
                 self.universe.note(format_args!("n{at} is member {id:?}"));
                 self.universe.count("fault members", 1);
                 Ok(())
@@ -363,6 +397,12 @@ impl Cluster {
             let Some(core) = self.app(at).and_then(|app| app.core()) else {
                 continue;
             };
+            self.members[at].id = Some(core.node());
+            if *self.seen.cluster.get_or_insert(core.cluster()) != core.cluster() {
+                self.seen
+                    .wrong
+                    .push(format!("n{at} is in a second cluster"));
+            }
             let status = core.status();
             if status.role == Role::Leader {
                 match self.seen.leaders.get(&status.term) {
@@ -425,6 +465,7 @@ impl Cluster {
 
 /// What one life of a node is given.
 struct Life {
+    autopilot: bool,
     options: NodeOptions,
     disk: SimDisk,
     wires: Wires,
@@ -443,7 +484,9 @@ impl Life {
             api: Box::new(self.wires.listen(API)),
             peer: Box::new(self.wires.listen(PEER)),
         };
-        let node = match Node::start(self.options, surroundings).await {
+        let mut extensions = Extensions::default();
+        extensions.autopilot = self.autopilot;
+        let node = match Node::start_with(self.options, surroundings, extensions).await {
             Ok(node) => node,
             Err(why) => {
                 self.handle.told().failed = Some(format!("it does not start: {why}"));

@@ -8,7 +8,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::host::Host;
 use super::network::Wires;
@@ -28,6 +28,10 @@ pub(crate) enum Step {
     Leaves,
     /// It was wiped and gets a vote under its new id; this was its old one.
     Joins(Option<u64>),
+    /// Autopilot brings it back under an id other than this one; the operator only waits.
+    Heals(Option<u64>),
+    /// The voter target becomes this.
+    Resizes(usize),
 }
 
 /// The operator, who does one thing at a time.
@@ -104,7 +108,22 @@ impl Work {
             if let Some((address, cluster)) = self.leader().await {
                 let is_over = cluster["changing"] == false;
                 let me = member(&cluster, &self.name);
+                let members = cluster["members"].as_array().into_iter().flatten();
+                let voters = members.filter(|member| member["voter"] == true).count();
                 match (step, me) {
+                    (Step::Heals(old), Some(me))
+                        if is_over && me["id"].as_u64() != old && voters % 2 == 1 =>
+                    {
+                        return me["id"].as_u64();
+                    }
+                    (Step::Resizes(target), _) if is_over && voters == target => return None,
+                    (Step::Resizes(target), _) => {
+                        let value = json!({"voters": target, "remove_after_seconds": 5});
+                        let change = json!([{"op": "put", "kind": "autopilot", "key": "cluster", "value": value}]);
+                        self.ask(&address, &Call::post("/v1/changes", &change))
+                            .await;
+                        tokio::time::sleep(5 * PAUSE).await;
+                    }
                     (Step::Leaves, None) if is_over => return id,
                     (Step::Leaves, Some(me)) => {
                         id = me["id"].as_u64();
@@ -117,7 +136,7 @@ impl Work {
                         let call = Call::post(self.path(":promote"), &Value::Null).text("");
                         self.ask(&address, &call).await;
                     }
-                    (Step::Leaves, None) | (Step::Joins(_), _) => {}
+                    (Step::Leaves, None) | (Step::Joins(_) | Step::Heals(_), _) => {}
                 }
             }
             tokio::time::sleep(PAUSE).await;

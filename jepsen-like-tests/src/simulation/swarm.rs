@@ -263,6 +263,8 @@ pub struct Parameters {
     pub(crate) written: Option<Vec<Planned>>,
     /// What is broken on purpose; no seed decides that.
     pub(crate) control: Option<Control>,
+    /// Whether autopilot changes the members instead of an operator.
+    pub(crate) autopilot: bool,
 }
 
 impl fmt::Display for Parameters {
@@ -366,6 +368,7 @@ impl Parameters {
             sync_ms: pick(random, &[(0, 0), (0, 0), (1, 3), (1, 20), (0, 60)], (0, 0)),
             written: None,
             control: None,
+            autopilot: false,
         }
     }
 
@@ -378,6 +381,16 @@ impl Parameters {
     #[must_use]
     pub fn with_control(self, control: Option<Control>) -> Parameters {
         Parameters { control, ..self }
+    }
+
+    /// The same with autopilot on every node. Nodes lose their volumes, and five change between three and five voters.
+    #[must_use]
+    pub fn with_autopilot(mut self) -> Parameters {
+        self.kinds.insert(Kind::Members);
+        Parameters {
+            autopilot: true,
+            ..self
+        }
     }
 
     /// How old an answer called FRESH can be by true time, in milliseconds: the bound, a step of the

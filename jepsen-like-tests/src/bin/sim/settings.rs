@@ -31,6 +31,9 @@ pub(crate) struct Settings {
     /// Kinds of faults that may occur, all or none
     #[arg(long = "faults", value_name = "LIST", default_value = "all", value_parser = kinds)]
     kinds: BTreeSet<Kind>,
+    /// Runs autopilot on every node, while volumes are lost and the voter target changes
+    #[arg(long, conflicts_with = "control")]
+    autopilot: bool,
     /// Leaves planned faults out, by number
     #[arg(long, value_name = "N,…", value_delimiter = ',')]
     pub(crate) without: Vec<usize>,
@@ -74,6 +77,9 @@ impl Settings {
     pub(crate) fn parameters(&self, seed: u64) -> Parameters {
         let parameters = match self.control.filter(|_| self.is_case()) {
             Some(control) => control.case(),
+            None if self.autopilot => {
+                Parameters::new(seed, self.seconds, &self.kinds).with_autopilot()
+            }
             None => Parameters::new(seed, self.seconds, &self.kinds),
         };
         parameters.with_control(self.control.filter(|_| !self.kept))
@@ -94,6 +100,9 @@ impl Settings {
         }
         if let Some(control) = self.control {
             arguments.extend(["--control".to_owned(), control.as_str().to_owned()]);
+        }
+        if self.autopilot {
+            arguments.push("--autopilot".to_owned());
         }
         if self.kept {
             arguments.push("--kept".to_owned());
