@@ -242,7 +242,7 @@ fn kind_and_format_are_checked_behind_the_crc() {
         pulled(&bytes)
     };
     assert_eq!(with(8, 4), Err(FrameError::Kind { header: 4, body: 3 }));
-    assert_eq!(with(9, 2), Err(FrameError::Format { found: 2 }));
+    assert_eq!(with(9, 3), Err(FrameError::Format { found: 3 }));
     assert!(matches!(with(26, 9), Err(FrameError::Body { .. })));
 }
 

@@ -150,6 +150,8 @@ async fn released_responses_keep_their_fields() {
             .await
             .unwrap();
     }
+    // This default was raised.
+    found.retain(|difference| !difference.ends_with("/subjects was 100000 and is 1000000"));
     assert!(found.is_empty(), "{found:#?}");
     for node in nodes {
         node.shutdown().await;

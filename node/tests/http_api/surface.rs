@@ -15,7 +15,13 @@ async fn every_route_answers_as_documented() {
     api.create("/v1/settings/limits", json!({"rules": 5})).await;
     let shop = json!({"tags": ["checkout"], "description": "the shop"});
     api.create("/v1/applications/shop%2Fweb", shop).await;
+    api.upgraded().await;
+    api.create("/v1/autopilots/cluster", json!({"voters": 1}))
+        .await;
     for path in [
+        "/v1/autopilots",
+        "/v1/autopilots/cluster",
+        "/v1/autopilots/cluster/history",
         "/v1/applications",
         "/v1/applications/shop%2Fweb",
         "/v1/applications/shop%2Fweb/history",
@@ -116,6 +122,7 @@ async fn every_route_answers_as_documented() {
     }
     for path in [
         "/v1/flags/a",
+        "/v1/autopilots/cluster",
         "/v1/settings/limits",
         "/v1/applications/shop%2Fweb",
     ] {
