@@ -167,6 +167,24 @@ impl Caller {
         (token.hash == hash).then(|| Self::Holder(token.clone())) // I12
     }
 
+    /// The credential in the URL of an OFREP event stream, where a browser can send no header. It is derived from a
+    /// token, opens only that stream, and ends with the token.
+    pub(crate) fn channel(&self, environment: &str) -> Option<String> {
+        let Self::Holder(token) = self else {
+            return None;
+        };
+        let secret = SecretHash::of(&format!("ofrep-stream {environment} {}", token.hash));
+        Some(format!("{}.{secret}", token.id))
+    }
+
+    /// The caller that a channel was made for.
+    pub(crate) fn of_channel(channel: &str, environment: &str, view: &View) -> Option<Self> {
+        let (id, _) = channel.split_once('.')?;
+        let caller = Self::Holder(view.token(id)?.clone());
+        // Hashes compare in constant time.
+        (SecretHash::of(&caller.channel(environment)?) == SecretHash::of(channel)).then_some(caller) // I12
+    }
+
     /// Whether they would still be let in by what is in a view. What is given to them is no newer than such a
     /// view: so it does not matter how late this node hears that a token was revoked.
     pub(crate) fn stands(&self, view: &Machine) -> bool {

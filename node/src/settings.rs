@@ -171,6 +171,15 @@ pub(crate) struct Additional {
     )]
     allowed_host: Vec<String>,
 
+    /// Origin of web pages that may use OFREP and send events, such as `https://shop.example.com`, or `*` for all
+    #[arg(
+        long,
+        env = "PENNON_CORS_ORIGIN",
+        value_name = "ORIGIN,…",
+        value_delimiter = ','
+    )]
+    cors_origin: Vec<String>,
+
     /// TOML file of the ClickHouse, Kafka and file sinks that receive events. Use the same one on every node
     #[arg(long, env = "PENNON_SINKS_FILE", value_name = "FILE")]
     pub(crate) sinks_file: Option<PathBuf>,
@@ -194,7 +203,51 @@ pub(crate) enum LogFormat {
     Json,
 }
 
+/// Which hosts and origins the requests of browsers may name.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WebAccess {
+    pub(crate) allowed_hosts: Vec<String>,
+    pub(crate) cors_origins: Vec<String>,
+}
+
+/// Normalizes an origin to the form that browsers send.
+fn cors_origin(given: &str) -> Result<String, SettingsError> {
+    let origin = given
+        .strip_suffix('/')
+        .unwrap_or(given)
+        .to_ascii_lowercase();
+    let is_host =
+        |host: &str| !host.contains(['*', '@']) && host.parse::<http::uri::Authority>().is_ok();
+    let default_port = match origin.split_once("://") {
+        None if origin == "*" => "",
+        Some(("http", host)) if is_host(host) => ":80",
+        Some(("https", host)) if is_host(host) => ":443",
+        // Such as capacitor://localhost, in a mobile web view.
+        Some((scheme, host)) if !scheme.is_empty() && is_host(host) => "",
+        _ => {
+            return refused(format!(
+                "invalid --cors-origin {given:?}: expected * or an origin without a path, such as https://shop.example.com"
+            ));
+        }
+    };
+    Ok(origin.strip_suffix(default_port).unwrap_or(&origin).into())
+}
+
 impl Additional {
+    /// The hosts and origins given here, or else in `below`.
+    pub(crate) fn web_access(self, below: Additional) -> Result<WebAccess, SettingsError> {
+        let origins = match self.cors_origin.is_empty() {
+            true => &below.cors_origin,
+            false => &self.cors_origin,
+        };
+        let origins = origins.iter().map(|origin| origin.trim());
+        let origins = origins.filter(|origin| !origin.is_empty()).map(cors_origin);
+        Ok(WebAccess {
+            cors_origins: origins.collect::<Result<_, _>>()?,
+            allowed_hosts: self.allowed_hosts(below)?,
+        })
+    }
+
     /// The allowed hosts given here, or else in `below`.
     pub(crate) fn allowed_hosts(self, below: Additional) -> Result<Vec<String>, SettingsError> {
         let given = if self.allowed_host.is_empty() {
@@ -222,6 +275,7 @@ pub(crate) fn read_file(file: &Path) -> Result<(Given, Additional), SettingsErro
 fn parse_file(text: &str) -> Result<(Given, Additional), SettingsError> {
     let parsed = toml::de::DeTable::parse(text).and_then(|mut table| {
         table.get_mut().remove("allowed-host");
+        table.get_mut().remove("cors-origin");
         table.get_mut().remove("sinks-file");
         table.get_mut().remove("autopilot");
         table.get_mut().remove("log-format");
@@ -731,6 +785,25 @@ mod tests {
         ] {
             let why = resolved(&text).unwrap_err();
             assert!(why.contains(said), "{text}: {why}");
+        }
+    }
+
+    #[test]
+    fn cors_origins_are_normalized_or_rejected() {
+        let read = |origin: &str| {
+            let (_, file) = parse_file(&format!("cors-origin = [{origin:?}]")).unwrap();
+            let access = Additional::default().web_access(file);
+            access.map(|access| access.cors_origins.concat())
+        };
+        for (given, expected) in [
+            ("*", "*"),
+            ("https://Shop.Example:443/", "https://shop.example"),
+            ("http://[::1]:8080", "http://[::1]:8080"),
+        ] {
+            assert_eq!(read(given).unwrap(), expected);
+        }
+        for wrong in ["shop.example", "https://a/b", "https://*.a", "https://"] {
+            assert!(read(wrong).unwrap_err().0.contains("--cors-origin"));
         }
     }
 }

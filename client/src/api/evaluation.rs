@@ -102,6 +102,25 @@ api_types! {
     struct OpenFeatureEvaluations {
         /// One per flag that is not archived, ordered by key.
         flags: Vec<OpenFeatureEvaluation>,
+        /// Where a provider learns of changes without polling.
+        #[serde(rename = "eventStreams")]
+        event_streams?: Vec<OpenFeatureEventStream>,
+    }
+
+    /// An OFREP stream of change notifications.
+    struct OpenFeatureEventStream {
+        /// Always `sse`.
+        #[serde(rename = "type")]
+        kind: String,
+        /// Its address, on the origin of the provider's base URL.
+        endpoint: OpenFeatureEndpoint,
+    }
+
+    /// The address of an OFREP event stream.
+    struct OpenFeatureEndpoint {
+        /// The path and query.
+        #[serde(rename = "requestUri")]
+        request_uri: String,
     }
 
     /// A page of compiled states.

@@ -15,6 +15,7 @@ mod openapi;
 mod routes;
 pub mod serve;
 
+pub(crate) use self::framework::cors::CorsOrigins;
 pub(crate) use self::framework::hosts::AllowedHosts;
 pub(crate) use self::handlers::health;
 pub(crate) use self::openapi::json_schema;
@@ -35,6 +36,7 @@ pub struct App {
     metrics: Metrics,
     rate_limits: framework::rate_limit::RateLimits,
     pub(crate) allowed_hosts: Option<AllowedHosts>,
+    pub(crate) cors_origins: CorsOrigins,
 }
 
 impl App {
@@ -49,6 +51,7 @@ impl App {
             metrics: Metrics::default(),
             rate_limits: Default::default(),
             allowed_hosts: None,
+            cors_origins: CorsOrigins::default(),
         }
     }
 

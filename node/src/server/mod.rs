@@ -32,7 +32,7 @@ use crate::exposures::recorder::Recorder;
 use crate::exposures::retention::{DAY, DAYS_DEFAULT};
 use crate::exposures::sharing::{self, Sharing};
 use crate::exposures::usage::Usage;
-use crate::http::{AllowedHosts, App};
+use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::net::Connect;
 use crate::peer::{Greeter, PeerClient};
 use crate::sinks::{Sink, Sinks};
@@ -131,6 +131,7 @@ impl Node {
     ) -> Result<Self, NodeError> {
         let Extensions {
             allowed_hosts,
+            cors_origins,
             autopilot,
             sinks,
         } = extensions;
@@ -160,6 +161,7 @@ impl Node {
         let stop = CancellationToken::new();
         let mut app = App::new(options.name.clone(), options.admin_tokens.clone());
         app.allowed_hosts = AllowedHosts::new(&api.address(), &member.api, &allowed_hosts);
+        app.cors_origins = CorsOrigins(cors_origins);
         let shared = Arc::new(Shared {
             app: Arc::new(app),
             greeter: Greeter::new(connect.clone(), options.admin_tokens.clone()),

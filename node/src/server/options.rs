@@ -94,6 +94,8 @@ impl NodeOptions {
 pub struct Extensions {
     /// The names of `--allowed-host`.
     pub allowed_hosts: Vec<String>,
+    /// The normalized origins of `--cors-origin`.
+    pub cors_origins: Vec<String>,
     /// Whether the node joins by itself and, as the leader, repairs the membership.
     pub autopilot: bool,
     pub(crate) sinks: Vec<Sink>,

@@ -32,7 +32,7 @@ use crate::cli::remote::pages::read_list;
 use crate::cli::signals::Signals;
 use crate::net::TcpConnect;
 use crate::server::{Node, NodeOptions};
-use crate::settings::Additional;
+use crate::settings::{Additional, WebAccess};
 
 /// Nodes of a dev cluster at most.
 const NODES_MAX: u16 = 9;
@@ -175,10 +175,10 @@ impl Made {
 pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), Failure> {
     let made = Made::decide(&command, Made::read(&command.data)?)?;
     serve::start_logging(&command.log, Default::default())?;
-    let hosts = command
+    let web = command
         .additional
         .clone()
-        .allowed_hosts(Additional::default())?;
+        .web_access(Additional::default())?;
     serve::take_files();
     let mut signals = Signals::take()?;
     let listeners = listen(made).await?;
@@ -187,7 +187,7 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
         .iter()
         .map(|(api, _)| format!("http://{}", serve::address(api)))
         .collect();
-    let nodes = start(&command, listeners, &hosts).await?;
+    let nodes = start(&command, listeners, &web).await?;
     terminal.note(format!("starting {} …", counted(nodes.len(), "node")));
     let life = async {
         tokio::select! {
@@ -233,7 +233,7 @@ async fn listen(made: Made) -> Result<Vec<(TcpListener, TcpListener)>, Failure> 
 async fn start(
     command: &DevCommand,
     listeners: Vec<(TcpListener, TcpListener)>,
-    hosts: &[String],
+    web: &WebAccess,
 ) -> Result<Vec<Node>, Failure> {
     let join: Vec<String> = listeners
         .iter()
@@ -260,7 +260,8 @@ async fn start(
             command.data.join(&name),
             wires,
             crate::server::Extensions {
-                allowed_hosts: hosts.to_vec(),
+                allowed_hosts: web.allowed_hosts.clone(),
+                cors_origins: web.cors_origins.clone(),
                 sinks,
                 ..Default::default()
             },

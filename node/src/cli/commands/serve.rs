@@ -83,8 +83,10 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
         .log_format
         .or(additional.log_format)
         .unwrap_or_default();
+    let web = command.additional.web_access(additional)?;
     let extensions = Extensions {
-        allowed_hosts: command.additional.allowed_hosts(additional)?,
+        allowed_hosts: web.allowed_hosts,
+        cors_origins: web.cors_origins,
         autopilot,
         sinks,
     };

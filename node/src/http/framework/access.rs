@@ -81,6 +81,11 @@ fn named_environment(call: &Call) -> Option<&str> {
 }
 
 async fn identify(call: &Call) -> Result<Caller, Problem> {
+    if let Some(channel) = call.param("channel") {
+        let environment = call.named_environment().unwrap_or_default();
+        return Caller::of_channel(channel, environment, &call.core()?.view())
+            .ok_or_else(|| Problem::unauthenticated(UNKNOWN));
+    }
     let tokens = call.app.admin_tokens();
     let shown = bearer(call)?;
     let known = |view: Option<&View>| shown.and_then(|text| Caller::of(text, tokens, view));

@@ -25,6 +25,7 @@ use super::access;
 use super::answer::Answer;
 use super::bare::Switch;
 use super::call::Call;
+use super::cors::{CorsOrigins, is_for_browsers};
 use super::parse;
 use super::problem::{Problem, Slug};
 use super::route::{Permission, Route, Verb};
@@ -84,6 +85,9 @@ fn pattern(template: &str) -> String {
 
 async fn serve(app: Arc<App>, rows: Rows, request: Request) -> Response {
     let head = request.method() == Method::HEAD;
+    let cors = app
+        .cors_origins
+        .headers(&rows, request.method(), request.headers());
     let (began, asked) = (Instant::now(), OnceLock::new());
     let answered = AssertUnwindSafe(answer(app.clone(), &rows, request, &asked))
         .catch_unwind()
@@ -98,6 +102,7 @@ async fn serve(app: Arc<App>, rows: Rows, request: Request) -> Response {
         .into_answer(),
     };
     let mut response = answer.into_response(&app);
+    response.headers_mut().extend(cors);
     if let Some(operation) = asked.get() {
         let metrics = app.metrics();
         metrics.answered(operation, response.status(), began.elapsed());
@@ -153,7 +158,7 @@ async fn answer(
         ));
     };
     asked.get_or_init(|| route.operation);
-    check_site(route, &parts.headers)?;
+    check_site(route, &parts.headers, &app.cors_origins)?;
     let query = parts.uri.query().unwrap_or_default();
     let mut call = Call::read(app.clone(), route, &segments, query, parts.headers)?;
     call.switch = switch.filter(|_| parts.method == Method::GET);
@@ -222,11 +227,12 @@ fn allowed(rows: &[&'static Route]) -> String {
 
 /// Browsers say when a page of another site makes a request. Such a page must not change anything
 /// through the browser of somebody who reaches this node, which may ask for no token (I12).
-fn check_site(route: &Route, headers: &HeaderMap) -> Result<(), Problem> {
+fn check_site(route: &Route, headers: &HeaderMap, cors: &CorsOrigins) -> Result<(), Problem> {
     let cross_site = headers
         .get("sec-fetch-site")
         .is_some_and(|site| site == "cross-site");
-    if cross_site && route.is_change() {
+    let is_allowed = || is_for_browsers(route) && cors.allowed(headers).is_some();
+    if cross_site && route.is_change() && !is_allowed() {
         return Err(Problem::new(
             Slug::Forbidden,
             "cross-site writes are not allowed; use the CLI, an API client or this node's console",

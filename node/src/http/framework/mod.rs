@@ -4,6 +4,7 @@ pub(super) mod access;
 pub(super) mod answer;
 pub(super) mod bare;
 pub(super) mod call;
+pub(super) mod cors;
 pub(super) mod dispatch;
 pub(crate) mod gzip;
 pub(super) mod hosts;

@@ -13,6 +13,7 @@ pub(crate) mod health;
 pub(super) mod history;
 pub(crate) mod ingest;
 pub(super) mod objects;
+pub(super) mod ofrep_stream;
 pub(super) mod openfeature;
 pub(crate) mod preview;
 pub(super) mod receipts;

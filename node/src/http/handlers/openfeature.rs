@@ -20,6 +20,7 @@ use pennon_evaluator::{
 use serde_json::{Map, Value};
 
 use super::evaluate::{self, Asked};
+use super::ofrep_stream;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -71,6 +72,12 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
 /// Evaluates every flag that is not archived, for those who then decide by themselves. They ask again now and then, and hear
 /// whether anything is different.
 pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
+    // The event may have come from a node that is ahead of this one.
+    if let Some(Ok(version)) = call.param("flagConfigEtag").map(str::parse) {
+        let reached = call.core()?.at_least(version, call.wait()?).await;
+        reached.map_err(|why| told(Problem::read(&why), GENERAL, None))?;
+    }
+    let event_streams = ofrep_stream::advertised(&call);
     let decide = move |asked: Asked<'_>| {
         let flags = asked.snapshot.flags().filter_map(|flag| {
             let evaluation = asked.evaluate(flag.as_str());
@@ -80,7 +87,8 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
                 .then(|| value_of(flag, &evaluation, asked.freshness, as_float))
         });
         json::text(&build!(api::OpenFeatureEvaluations {
-            flags: flags.collect()
+            flags: flags.collect(),
+            event_streams
         }))
     };
     let answered = decided(&call, decide).await;

@@ -19,8 +19,8 @@ use crate::http::framework::dispatch;
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Body, Conditions, Gives, Permission, Route, Verb};
 use crate::http::handlers::{
-    audit, backup, changes, cluster, console, evaluate, health, objects, openfeature, receipts,
-    settings, snapshots, states, stream,
+    audit, backup, changes, cluster, console, evaluate, health, objects, ofrep_stream, openfeature,
+    receipts, settings, snapshots, states, stream,
 };
 use crate::http::openapi;
 use crate::kinds::KINDS;
@@ -262,6 +262,19 @@ static OTHER_ROUTES: &[Route] = &[
         "openFeatureFlagsByHeader",
         |call| Box::pin(openfeature::all(call)),
     ),
+    Route {
+        permission: Permission::Evaluate,
+        query: &[CHANNEL],
+        min_version: false,
+        conditions: Conditions::Nothing,
+        gives: Gives::Bytes(pennon_evaluator::wire::MEDIA_TYPE_EVENTS),
+        ..derived(
+            "/v1/environments/{environment}/ofrep/v1/stream",
+            "openFeatureStream",
+            "Stream OFREP's `refetchEvaluation` events.",
+            |call| Box::pin(ofrep_stream::open(call)),
+        )
+    },
     Route {
         permission: Permission::Read,
         gives: json("Cluster"),

@@ -254,6 +254,25 @@ pub(super) const EXPOSURE_ERRORS: &[Slug] = &[
     Slug::NotReady,
 ];
 
+pub(super) const REFETCH: &[Param] = &[
+    param(
+        "flagConfigEtag",
+        ParamKind::Text { max: 256 },
+        "The `etag` of the event that caused this request. The node waits up to ?wait= for that change.",
+    ),
+    param(
+        "flagConfigLastModified",
+        ParamKind::Text { max: 256 },
+        "Defined by OFREP; ignored.",
+    ),
+];
+
+pub(super) const CHANNEL: &[Param] = &[param(
+    "channel",
+    ParamKind::Text { max: 256 },
+    "The credential from `eventStreams` in a bulk evaluation, instead of a token.",
+)];
+
 pub(super) const PURPOSE: &[Param] = &[param(
     "for",
     ParamKind::Word(&health::PURPOSES),

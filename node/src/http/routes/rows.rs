@@ -124,6 +124,7 @@ pub(super) const fn openfeature_all(
     let schema = "OpenFeatureEvaluations";
     Route {
         body: Some(OPENFEATURE_CONTEXT),
+        query: &[READ, REFETCH],
         summary: "Evaluate all flags that are not archived over OFREP.",
         conditions: Conditions::Read,
         gives: Gives::Json { schema, etag: true },

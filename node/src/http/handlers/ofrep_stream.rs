@@ -1,0 +1,121 @@
+//! OFREP's event stream: tells a web provider when to evaluate again. It carries versions only.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use http::StatusCode;
+use http::header::{CACHE_CONTROL, HeaderValue};
+use pennon_client::api;
+use pennon_evaluator::wire::MEDIA_TYPE_EVENTS;
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::machine::View;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use crate::auth::Caller;
+use crate::core::Core;
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::problem::Problem;
+use crate::http::framework::read::{self, Consistency};
+
+/// The least time between two events. Providers wait for a pause of 50 ms before they fetch.
+const GAP: Duration = Duration::from_millis(200);
+/// How often a comment keeps proxies from closing the stream, and the node's freshness is checked.
+const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// The longest time between two events. Providers do not retry a failed fetch, and rules on `$now` change by themselves.
+const REPEAT: Duration = Duration::from_secs(60);
+
+/// Describes the stream for a bulk response. A caller with the node's admin token file gets none.
+pub(super) fn advertised(call: &Call) -> Option<Vec<api::OpenFeatureEventStream>> {
+    let environment = call.environment().ok()?;
+    let query = match call.caller {
+        Caller::Anybody => String::new(),
+        _ => format!("?channel={}", call.caller.channel(environment.as_str())?),
+    };
+    let prefix = call.header("X-Forwarded-Prefix").ok().flatten();
+    let prefix = prefix.filter(|prefix| prefix.starts_with('/') && !prefix.starts_with("//"));
+    let request_uri = format!(
+        "{}/v1/environments/{}/ofrep/v1/stream{query}",
+        prefix.unwrap_or_default().trim_end_matches('/'),
+        environment.as_str().replace('/', "%2F"),
+    );
+    Some(vec![build!(api::OpenFeatureEventStream {
+        kind: "sse".into(),
+        endpoint: build!(api::OpenFeatureEndpoint { request_uri })
+    })])
+}
+
+/// Opens the stream. The first event comes at once, for changes since the provider's last fetch.
+pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
+    let read = read::environment(&call, Consistency::LastGood, None).await?;
+    let core = call.core()?.clone();
+    let notifier = Notifier {
+        views: core.views(),
+        core,
+        caller: call.caller.clone(),
+        environment: read.key,
+        announced: None,
+        sent: Instant::now(),
+    };
+    let events = futures_util::stream::unfold(notifier, |mut notifier| async move {
+        Some((Ok::<_, Infallible>(notifier.next().await?), notifier))
+    });
+    let answer = Answer::new(StatusCode::OK, MEDIA_TYPE_EVENTS, Body::from_stream(events));
+    Ok(answer
+        .decided(read.decided)
+        .header(CACHE_CONTROL, HeaderValue::from_static("no-store"))
+        .named("x-accel-buffering", "no"))
+}
+
+struct Notifier {
+    core: Arc<Core>,
+    views: watch::Receiver<View>,
+    caller: Caller,
+    environment: EnvironmentKey,
+    /// The version in the last event, and when that was sent.
+    announced: Option<(Version, Instant)>,
+    /// When anything was sent last.
+    sent: Instant,
+}
+
+impl Notifier {
+    /// The next event or comment; `None` ends the stream, and the browser reconnects.
+    async fn next(&mut self) -> Option<String> {
+        loop {
+            if let Some((_, at)) = self.announced {
+                sleep_until(at + GAP).await;
+            }
+            let view = self.views.borrow_and_update().clone();
+            let version = view.compiled(&self.environment)?.changed_at();
+            let bound = Core::environment(&view, &self.environment)?.staleness_bound();
+            if !self.caller.stands(&view) {
+                return None; // I12
+            }
+            drop(view);
+            let now = Instant::now();
+            if self
+                .announced
+                .is_none_or(|(last, at)| last != version || now >= at + REPEAT)
+            {
+                (self.announced, self.sent) = (Some((version, now)), now);
+                return Some(format!(
+                    "retry: 1000\ndata: {{\"type\":\"refetchEvaluation\",\"etag\":\"{version}\"}}\n\n"
+                ));
+            }
+            if now >= self.sent + KEEP_ALIVE {
+                self.sent = now;
+                // A stale node hears of no changes, so the browser should try another.
+                let is_fresh = self.core.staleness().is_some_and(|age| age <= bound);
+                return is_fresh.then(|| ":\n\n".to_owned());
+            }
+            tokio::select! {
+                changed = self.views.changed() => changed.ok()?,
+                () = sleep_until(self.sent + KEEP_ALIVE) => {}
+                () = self.core.draining().cancelled() => return None,
+            }
+        }
+    }
+}
