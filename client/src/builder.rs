@@ -10,12 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderValue;
-use pennon_evaluator::{EnvironmentKey, FlagKey, Version};
+use pennon_client_core::settings;
+use pennon_evaluator::Version;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use crate::blocking::BlockingClient;
 use crate::broken::Broken;
 use crate::cache::{self, Cache, Identity};
 use crate::error::Error;
@@ -25,10 +27,11 @@ use crate::eval::status::Report;
 use crate::exposures::{self, Exposures};
 use crate::net::endpoint::{Connector, Endpoint, TcpConnector};
 use crate::net::http1;
+use crate::net::proxy::ProxyConnector;
 use crate::platform::clock::{BootClock, Clock};
 use crate::platform::process::{Instance, host_name};
-use crate::session::{Counters, Polling, Session, Settings};
-use crate::snapshot::held::Source;
+use crate::session::{Counters, Event, Polling, Session, Settings};
+use crate::snapshot::held::{Restored, Source};
 use crate::transport::bare::Offers;
 use crate::transport::receipts::Receipts;
 use crate::transport::{Driver, Link, OnVersion};
@@ -37,8 +40,6 @@ use crate::transport::{Driver, Link, OnVersion};
 pub const CONNECT_DEADLINE_DEFAULT: Duration = Duration::from_secs(10);
 /// How long a client that has a state already waits for a node.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(1);
-/// The longest client id, in bytes.
-const CLIENT_ID_LEN_MAX: usize = 256;
 
 /// Describes a client. See [`Client::builder`].
 #[must_use]
@@ -56,6 +57,8 @@ pub struct ClientBuilder {
     client_id: Option<String>,
     cache_file: Option<PathBuf>,
     bootstrap: Option<Vec<u8>>,
+    inherited: Option<Restored>,
+    proxy: Option<String>,
     polling: Polling,
     on_version: Option<OnVersion>,
     exposures: Exposures,
@@ -76,7 +79,7 @@ impl Client {
     }
 
     /// Connects as the environment variables say: `PENNON_URL` (URLs with commas between them),
-    /// `PENNON_ENV`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
+    /// `PENNON_ENV`, `PENNON_PROXY`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
     /// `PENNON_CA_FILE`, whom to trust in the place of those that the system trusts.
     ///
     /// # Errors
@@ -106,6 +109,8 @@ impl ClientBuilder {
             client_id: None,
             cache_file: None,
             bootstrap: None,
+            inherited: None,
+            proxy: None,
             polling: Polling::default(),
             on_version: None,
             exposures: Exposures::default(),
@@ -137,7 +142,8 @@ impl ClientBuilder {
             (None, None) => None,
         };
         let builder = ClientBuilder::new(urls.split(',').map(str::trim));
-        let builder = builder.environment(environment.trim());
+        let mut builder = builder.environment(environment.trim());
+        builder.proxy = set("PENNON_PROXY");
         #[cfg(feature = "tls")]
         let builder = match set("PENNON_CA_FILE") {
             Some(path) => builder.root_certificate(std::fs::read(&path).map_err(|e| {
@@ -198,6 +204,25 @@ impl ClientBuilder {
     /// Sets how connections are opened; over TCP unless set.
     pub fn connector(mut self, connector: impl Connector) -> ClientBuilder {
         self.connector = Arc::new(connector);
+        self
+    }
+
+    /// Connects through an HTTP proxy, `http://[user:password@]host[:port]`; see [`ProxyConnector`].
+    pub fn proxy(mut self, url: impl Into<String>) -> ClientBuilder {
+        self.proxy = Some(url.into());
+        self
+    }
+
+    /// Starts from the snapshot of a client of the same environment and application, typically the one that a
+    /// forked process inherited. The snapshot is STALE until a node confirms it, and nothing older is accepted.
+    pub fn inherit(mut self, client: &Client) -> ClientBuilder {
+        self.inherited = client.held().map(|held| Restored {
+            snapshot: held.snapshot.clone(),
+            cluster_id: held.cluster_id.clone(),
+            bound: held.environment_bound(),
+            source: Source::Bootstrap,
+            written: None,
+        });
         self
     }
 
@@ -321,10 +346,7 @@ impl ClientBuilder {
     pub async fn connect(self) -> Result<Client, Error> {
         let deadline = self.connect_deadline;
         let client = self.start()?;
-        client.ready(deadline).await?;
-        if client.status().source != Some(Source::Node) {
-            client.settled(SETTLE_TIME_MAX.min(deadline)).await;
-        }
+        connected(&client, deadline).await?;
         Ok(client)
     }
 
@@ -334,18 +356,45 @@ impl ClientBuilder {
     /// # Errors
     /// `is_settings()` when the description is wrong, or when there is no tokio runtime.
     pub fn start(self) -> Result<Client, Error> {
-        let endpoints = self.endpoints()?;
-        let environment = self.environment.as_deref();
-        let environment =
-            environment.ok_or_else(|| Error::settings("no environment is configured"))?;
-        let environment = EnvironmentKey::try_from(environment)
-            .map_err(|e| Error::settings(format!("environment {environment:?}: {e}")))?;
-        let application = self.application.clone();
-        if let Some(application) = &application {
-            // Applications are named as flags are.
-            FlagKey::try_from(application.as_str())
-                .map_err(|e| Error::settings(format!("application {application:?}: {e}")))?;
+        let driver = self.prepare()?;
+        let runtime = Handle::try_current().map_err(|_| {
+            Error::settings(
+                "a client must be started inside a tokio runtime; without one, use connect_blocking",
+            )
+        })?;
+        let shared = Arc::clone(&driver.shared);
+        let (alive, gone) = oneshot::channel();
+        let guard = TaskGuard(Arc::downgrade(&shared));
+        runtime.spawn(driver.run(gone, guard));
+        Ok(Client::new(shared, alive))
+    }
+
+    /// As [`ClientBuilder::connect`], for programs without tokio: the client runs on its own thread.
+    ///
+    /// # Errors
+    /// As [`ClientBuilder::connect`].
+    pub fn connect_blocking(self) -> Result<BlockingClient, Error> {
+        let deadline = self.connect_deadline;
+        let client = self.start_blocking()?;
+        client.wait(async move |client| connected(&client, deadline).await)?;
+        Ok(client)
+    }
+
+    /// As [`ClientBuilder::start`], for programs without tokio.
+    ///
+    /// # Errors
+    /// `is_settings()` when the description is wrong, or no thread can be started.
+    pub fn start_blocking(self) -> Result<BlockingClient, Error> {
+        BlockingClient::start(self.prepare()?)
+    }
+
+    /// Validates the description, and makes the background task.
+    fn prepare(mut self) -> Result<Driver, Error> {
+        if let Some(url) = &self.proxy {
+            self.connector = Arc::new(ProxyConnector::over(url, self.connector)?);
         }
+        let endpoints = self.endpoints()?;
+        let identity = settings::identity(self.environment.as_deref(), self.application.clone())?;
         let token = self.token.as_deref().map(http1::bearer).transpose()?;
         let seed = self
             .seed
@@ -354,26 +403,24 @@ impl ClientBuilder {
             .client_id
             .clone()
             .unwrap_or_else(|| default_id(self.seed.is_none(), seed));
-        if client_id.is_empty() || client_id.len() > CLIENT_ID_LEN_MAX {
-            let why = format!("a client id must be 1 to {CLIENT_ID_LEN_MAX} bytes");
-            return Err(Error::settings(why));
-        }
-        let identity = Identity {
-            environment: environment.clone(),
-            application,
-        };
+        settings::check_client_id(&client_id)?;
         let bootstrap = self.bootstrap.as_deref();
         let bootstrap = bootstrap.map(|bytes| cache::bootstrap_of(bytes, &identity));
         let bootstrap = bootstrap.transpose()?;
-        let runtime = Handle::try_current()
-            .map_err(|_| Error::settings("a client must be started inside a tokio runtime"))?;
+        let inherited = self.inherited.take();
+        if let Some(found) = inherited.as_ref().map(|held| held.snapshot.environment())
+            && *found != identity.environment
+        {
+            let why = format!("cannot inherit from a client of environment {found}");
+            return Err(Error::settings(why));
+        }
         let mut driver = self.driver(endpoints, identity, token, client_id, seed);
         driver.bootstrap = bootstrap;
-        let shared = Arc::clone(&driver.shared);
-        let (alive, gone) = oneshot::channel();
-        let guard = TaskGuard(Arc::downgrade(&shared));
-        runtime.spawn(driver.run(gone, guard));
-        Ok(Client::new(shared, alive))
+        if let Some(inherited) = inherited {
+            // At once, so that no evaluation falls between the two clients.
+            driver.tell(Event::Restored(inherited));
+        }
+        Ok(driver)
     }
 
     fn endpoints(&self) -> Result<Arc<[Endpoint]>, Error> {
@@ -454,6 +501,15 @@ impl ClientBuilder {
             failing: Default::default(),
         }
     }
+}
+
+/// Waits for the first snapshot, and briefly for a node if it came from elsewhere.
+async fn connected(client: &Client, deadline: Duration) -> Result<(), Error> {
+    client.ready(deadline).await?;
+    if client.status().source != Some(Source::Node) {
+        client.settled(SETTLE_TIME_MAX.min(deadline)).await;
+    }
+    Ok(())
 }
 
 /// Makes the randomness that ids of exposures are from: all 128 bits of it unless a simulation asks for
@@ -571,7 +627,10 @@ mod tests {
     fn clients_without_a_name_get_one_that_people_can_place() {
         let (one, other) = (default_id(true, 1 << 40), default_id(true, 2 << 40));
         assert!(one != other && one.contains(&format!("-{}-", std::process::id())));
-        assert!((1..=CLIENT_ID_LEN_MAX).contains(&one.len()), "{one}");
+        assert!(
+            (1..=settings::CLIENT_ID_LEN_MAX).contains(&one.len()),
+            "{one}"
+        );
         assert_eq!(default_id(false, 7), default_id(false, 7));
     }
 

@@ -26,7 +26,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! It needs a tokio runtime (features `macros` and `rt-multi-thread` for `#[tokio::main]`). Without a node:
+//! It needs a tokio runtime (features `macros` and `rt-multi-thread` for `#[tokio::main]`), unless it is a
+//! [`BlockingClient`]. Without a node:
 //!
 //! ```
 //! use pennon_client::{Client, Reason, Subject};
@@ -51,6 +52,7 @@
 
 pub mod admin;
 pub mod api;
+mod blocking;
 mod builder;
 mod cache;
 mod eval;
@@ -66,6 +68,7 @@ mod states;
 pub mod testing;
 mod transport;
 
+pub use blocking::BlockingClient;
 pub use builder::{CONNECT_DEADLINE_DEFAULT, ClientBuilder};
 pub use cache::{CacheFault, CacheStatus, CacheWarning};
 pub use error::{Error, Problem};
@@ -74,6 +77,7 @@ pub use eval::flags::{Client, Pinned};
 pub use eval::status::{Status, StatusWatch};
 pub use exposures::{EXPOSURE_WINDOW, ExposureCounters, ExposureEvent, Exposures, OutcomeEvent};
 pub use net::endpoint::{Connecting, Connector, ENDPOINTS_MAX, Endpoint, Io, TcpConnector};
+pub use net::proxy::ProxyConnector;
 #[doc(hidden)]
 pub use pennon_client_core::broken;
 use pennon_client_core::{error, session};

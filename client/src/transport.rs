@@ -147,7 +147,7 @@ impl Driver {
     }
 
     /// Tells the session of an event, and returns when that was.
-    fn tell(&mut self, event: Event) -> Duration {
+    pub(crate) fn tell(&mut self, event: Event) -> Duration {
         let now = self.shared.clock.now(); // I5: before the request is written
         let requested = matches!(event, Event::Requested { .. });
         // Bytes of a message to come are nothing to report.

@@ -23,10 +23,14 @@ use serde_json::Value;
 const CLIENT_TREE_MAX: usize = 75;
 
 /// Each crate of the workspace with those it may depend on.
-const ARROWS: [(&str, &[&str]); 8] = [
+const ARROWS: [(&str, &[&str]); 9] = [
     ("pennon-evaluator", &[]),
     ("pennon-raft-store", &["pennon-evaluator"]),
     ("pennon-client-core", &["pennon-evaluator"]),
+    (
+        "pennon-client-wasm",
+        &["pennon-client-core", "pennon-evaluator"],
+    ),
     ("pennon-client", &["pennon-client-core", "pennon-evaluator"]),
     (
         "pennon-node",
@@ -320,7 +324,7 @@ fn files(directory: &Path, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        let data = name == "pennon-dev" || name == "pennon-data";
+        let data = ["pennon-dev", "pennon-data", "node_modules"].contains(&name.as_str());
         if path.is_symlink() || name == ".git" || name == "target" || data {
             continue;
         }

@@ -15,6 +15,7 @@ pub mod platform;
 pub mod request;
 pub mod response;
 pub mod session;
+pub mod settings;
 pub mod snapshot;
 #[cfg(test)]
 #[path = "../../tests/client/common/states.rs"]

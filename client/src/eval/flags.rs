@@ -151,7 +151,8 @@ fn renew<T>(value: &watch::Sender<T>, change: impl FnOnce(&mut T) -> bool) -> bo
 /// Decides flags inside the application.
 ///
 /// Cloning is cheap and clones share everything; the stream ends when the last one is dropped.
-/// A client inherited through `fork` reports STALE: create a new one in the child process.
+/// A client inherited through `fork` reports STALE: create a new one in the child process, with
+/// [`ClientBuilder::inherit`](crate::ClientBuilder::inherit).
 ///
 /// ```no_run
 /// use pennon_client::{Client, Subject};
@@ -180,6 +181,10 @@ impl Client {
             shared,
             _task: Arc::new(task),
         }
+    }
+
+    pub(crate) fn held(&self) -> Option<Arc<Held>> {
+        self.shared.current.get()
     }
 
     /// Decides a flag for a subject.

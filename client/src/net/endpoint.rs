@@ -13,7 +13,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::Uri;
+pub use pennon_client_core::settings::ENDPOINTS_MAX;
+use pennon_client_core::settings::{Address, check_count};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -25,16 +26,10 @@ use crate::error::Error;
 use crate::net::socket::Socket;
 use crate::net::tls::Tls;
 
-/// The most endpoints one client takes; beyond it the list is refused.
-pub const ENDPOINTS_MAX: usize = 64;
-
 /// The address of one node: host, port, and a path in front of `/v1` if there is one.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Endpoint {
-    authority: Arc<str>,
-    host_len: usize,
-    port: u16,
-    prefix: Arc<str>,
+    address: Address,
     /// How its connections are encrypted, if they are.
     tls: Option<Tls>,
 }
@@ -52,31 +47,8 @@ impl Endpoint {
                        or use http:// and a local proxy";
             return Err(Error::settings(format!("{url:?}: {why}")));
         }
-        if !secure && !url.starts_with("http://") {
-            return Err(Error::settings(format!(
-                "{url:?} does not start with http://"
-            )));
-        }
-        let uri: Uri = url
-            .parse()
-            .map_err(|e| Error::settings(format!("{url:?}: {e}")))?;
-        let host = uri.host().unwrap_or("");
-        let user = uri
-            .authority()
-            .is_some_and(|authority| authority.as_str().contains('@'));
-        if host.is_empty() || user || uri.query().is_some() {
-            let why = "is not of the form http://host[:port][/prefix]";
-            return Err(Error::settings(format!("{url:?} {why}")));
-        }
-        let port = uri.port_u16().unwrap_or(if secure { 443 } else { 7400 });
-        let authority = format!("{host}:{port}");
-        let prefix = uri.path().trim_end_matches('/');
-        let (host_len, authority) = (host.len(), Arc::from(authority));
         Ok(Endpoint {
-            authority,
-            host_len,
-            port,
-            prefix: Arc::from(prefix),
+            address: Address::parse(url)?,
             tls: secure.then(Tls::of_the_system),
         })
     }
@@ -96,10 +68,7 @@ impl Endpoint {
     /// An endpoint that stands for none: port 1 of a name that no resolver knows.
     pub(crate) fn nowhere() -> Endpoint {
         Endpoint {
-            authority: Arc::from("nowhere.invalid:1"),
-            host_len: "nowhere.invalid".len(),
-            port: 1,
-            prefix: Arc::from(""),
+            address: Address::nowhere(),
             tls: None,
         }
     }
@@ -118,42 +87,34 @@ impl Endpoint {
             .map(|url| Endpoint::parse(url.as_ref().trim()))
             .collect();
         let endpoints = parsed?;
-        match endpoints.len() {
-            0 => Err(Error::settings("no endpoint is configured")),
-            n if n > ENDPOINTS_MAX => Err(Error::settings(format!(
-                "too many endpoints: {n}, at most {ENDPOINTS_MAX}"
-            ))),
-            _ => Ok(endpoints.into()),
-        }
+        check_count(endpoints.len())?;
+        Ok(endpoints.into())
     }
 
     /// Returns the host: a name or an address, an IPv6 address without its brackets.
     pub fn host(&self) -> &str {
-        self.authority[..self.host_len]
-            .trim_start_matches('[')
-            .trim_end_matches(']')
+        self.address.host()
     }
 
     /// Returns the port.
     pub fn port(&self) -> u16 {
-        self.port
+        self.address.port
     }
 
     /// Returns `host:port`, as it goes into the `Host` header.
     pub fn authority(&self) -> &str {
-        &self.authority
+        &self.address.authority
     }
 
     /// Returns the path in front of `/v1`, empty or beginning with a slash.
     pub fn prefix(&self) -> &str {
-        &self.prefix
+        &self.address.prefix
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        write!(f, "{scheme}://{}{}", self.authority, self.prefix)
+        self.address.fmt(f)
     }
 }
 
@@ -257,7 +218,7 @@ impl Connector for TcpConnector {
             let stream = connect_to(endpoint.host(), endpoint.port()).await?;
             // A request is one small write that waits for its answer.
             stream.set_nodelay(true)?;
-            Ok(Box::new(Socket(stream)) as Box<dyn Io>)
+            Ok(Box::new(Socket::new(stream)) as Box<dyn Io>)
         })
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod endpoint;
 pub(crate) mod http1;
+pub(crate) mod proxy;
 pub(crate) mod refusal;
 mod socket;
 pub(crate) mod tls;

@@ -12,8 +12,26 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use crate::platform::process::Process;
+
 /// The connection.
-pub(crate) struct Socket(pub(crate) TcpStream);
+pub(crate) struct Socket(TcpStream, #[cfg_attr(not(unix), allow(dead_code))] Process);
+
+impl Socket {
+    pub(crate) fn new(stream: TcpStream) -> Socket {
+        Socket(stream, Process::default())
+    }
+}
+
+/// Forked children hold copies of the descriptor. Closing ours alone would leave the node a stream that never sends a receipt.
+#[cfg(unix)]
+impl Drop for Socket {
+    fn drop(&mut self) {
+        if !self.1.has_forked() {
+            let _ = rustix::net::shutdown(&self.0, rustix::net::Shutdown::Both);
+        }
+    }
+}
 
 impl AsyncRead for Socket {
     fn poll_read(
@@ -72,7 +90,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connect = TcpStream::connect(listener.local_addr().unwrap());
         let (stream, accepted) = tokio::join!(connect, listener.accept());
-        let (mut here, mut there) = (Socket(stream.unwrap()), accepted.unwrap().0);
+        let (mut here, mut there) = (Socket::new(stream.unwrap()), accepted.unwrap().0);
         assert!(tcp_quickack(&here.0).unwrap(), "as the kernel does");
         there.write_all(b"news").await.unwrap();
         let mut news = [0; 4];
@@ -84,5 +102,21 @@ mod tests {
         let mut all = String::new();
         there.read_to_string(&mut all).await.unwrap();
         assert_eq!(all, "thanks");
+    }
+
+    #[tokio::test]
+    async fn a_copy_of_the_descriptor_does_not_keep_the_connection_open() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connect = TcpStream::connect(listener.local_addr().unwrap());
+        let (stream, accepted) = tokio::join!(connect, listener.accept());
+        let here = Socket::new(stream.unwrap());
+        let _copy = rustix::io::dup(&here.0).unwrap();
+        drop(here);
+        let mut there = accepted.unwrap().0;
+        let end = tokio::time::timeout(std::time::Duration::from_secs(20), there.read_u8()).await;
+        assert_eq!(
+            end.unwrap().unwrap_err().kind(),
+            io::ErrorKind::UnexpectedEof
+        );
     }
 }

@@ -8,6 +8,7 @@ mod admin;
 mod application;
 mod bad_frames;
 mod bare;
+mod blocking;
 mod cache;
 mod common;
 mod exposures;
@@ -15,6 +16,7 @@ mod no_allocation;
 #[cfg(feature = "openfeature")]
 mod openfeature;
 mod polling;
+mod proxy;
 mod receipts;
 mod stream;
 mod tcp;

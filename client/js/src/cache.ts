@@ -1,0 +1,53 @@
+// The cache file. Its content is the core's.
+
+import { randomUUID } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { open, rename, rm } from 'node:fs/promises';
+import { resolve } from 'node:path';
+
+export class Cache {
+  readonly #path: string;
+  #writable = true;
+  #writing = Promise.resolve(true);
+
+  constructor(
+    path: string,
+    private readonly warn: (message: string) => void,
+  ) {
+    this.#path = resolve(path);
+  }
+
+  /** A damaged file is replaced later. One of another environment or a newer release is left alone. */
+  load(restore: (bytes: Buffer) => void): void {
+    try {
+      restore(readFileSync(this.#path));
+    } catch (error) {
+      const { code, message } = error as NodeJS.ErrnoException;
+      if (code === 'ENOENT') return;
+      this.#writable = message.startsWith('damaged');
+      this.warn(`the flag cache is not used: ${this.#path}: ${message}`);
+    }
+  }
+
+  /** Replaces the file atomically, after any earlier write. Resolves to whether that needs no retry. */
+  save(encode: () => Buffer): Promise<boolean> {
+    this.#writing = this.#writing.then(() => this.#replace(encode)).then(() => true, (error: Error) => {
+      this.warn(`the flag cache was not written: ${this.#path}: ${(error as NodeJS.ErrnoException).code ?? error.message}`);
+      return false;
+    });
+    return this.#writing;
+  }
+
+  async #replace(encode: () => Buffer): Promise<void> {
+    const bytes = this.#writable ? encode() : undefined;
+    if (!bytes?.length) return;
+    const aside = `${this.#path}.${randomUUID()}.new`;
+    const file = await open(aside, 'wx', 0o600);
+    try {
+      await file.writeFile(bytes).then(() => file.sync()).finally(() => file.close());
+      await rename(aside, this.#path);
+    } finally {
+      await rm(aside, { force: true });
+    }
+  }
+}

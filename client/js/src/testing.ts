@@ -1,0 +1,77 @@
+import { Client } from './client.js';
+import type { Reply } from './core.js';
+import type { JsonValue, Options } from './types.js';
+
+export interface Exposure {
+  flag: string;
+  subjectKey: string;
+  variant: string;
+}
+
+export interface Outcome {
+  metric: string;
+  subjectKey: string;
+  value?: number;
+}
+
+/** A `Client` for application tests. It evaluates real snapshots of flags that are set from code, and connects to nothing. */
+export class TestClient extends Client {
+  readonly #exposures: Exposure[] = [];
+  readonly #outcomes: Outcome[] = [];
+  #flags = new Map<string, object>();
+  #stale = false;
+
+  constructor(flags: Record<string, JsonValue> = {}, options: Pick<Options, 'stalePolicy' | 'logger'> = {}) {
+    super(null, options);
+    this.#publish(this.#flags);
+    for (const [flag, value] of Object.entries(flags)) this.set(flag, value);
+  }
+
+  /** Replaces a flag. `subjects` gives other values by subject key, and with `track` evaluations record exposures. */
+  set(flag: string, value: JsonValue, { subjects = {}, track = false }: { subjects?: Record<string, JsonValue>; track?: boolean } = {}): this {
+    const definition = structuredClone({ value, bySubject: subjects, track, changedAt: (this.version ?? 0) + 1 });
+    return this.#publish(new Map(this.#flags).set(flag, definition));
+  }
+
+  remove(flag: string): this {
+    return this.#publish(new Map([...this.#flags].filter(([key]) => key !== flag)));
+  }
+
+  setStale(stale: boolean): this {
+    this.#stale = stale;
+    return this.#publish(this.#flags);
+  }
+
+  get exposures(): Exposure[] {
+    this.status();
+    return [...this.#exposures];
+  }
+
+  get outcomes(): Outcome[] {
+    this.status();
+    return [...this.#outcomes];
+  }
+
+  /** @internal */
+  protected override send(message: object): Reply {
+    const reply = super.send(message);
+    for (const event of reply.events ?? []) {
+      const subjectKey = event.subject_key;
+      if ('flag' in event) this.#exposures.push({ flag: event.flag, subjectKey, variant: event.variant });
+      else this.#outcomes.push({ metric: event.metric, subjectKey, ...('value' in event && { value: event.value }) });
+    }
+    return reply;
+  }
+
+  #publish(flags: Map<string, object>): this {
+    const before = this.#flags;
+    this.#flags = flags;
+    try {
+      this.send({ op: 'setFlags', flags: Object.fromEntries(flags), version: (this.version ?? 0) + 1, stale: this.#stale });
+    } catch (error) {
+      this.#flags = before;
+      throw error;
+    }
+    return this;
+  }
+}

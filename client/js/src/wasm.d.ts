@@ -1,0 +1,2 @@
+/** The WebAssembly module, written by build.mjs. */
+export const base64: string;

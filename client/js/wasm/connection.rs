@@ -1,0 +1,421 @@
+//! Turns the effects of the session and the exposure queue into HTTP requests, and responses into events.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use pennon_client_core::cache::{self, Identity};
+use pennon_client_core::error::Error;
+use pennon_client_core::exposures::uploads::{Answer, UploadId, Uploads};
+use pennon_client_core::platform::clock::Clock;
+use pennon_client_core::request::{self, Outgoing, Requests};
+use pennon_client_core::response::{self, Refusal};
+use pennon_client_core::session::{Attempt, Effect, Event, ReceiptId, Session, Settings};
+use pennon_client_core::settings::{self, Address};
+use pennon_client_core::usage::UsedFlags;
+use pennon_evaluator::wire::{FRAME_LEN_MAX_DEFAULT, FrameDecoder, HEADER_USAGE};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use serde_json::{Value, json};
+
+use crate::clock::{HostClock, from_ms, to_ms};
+use crate::flags::Flags;
+use crate::messages::{Command, Io, Options};
+
+/// The longest response body other than a snapshot.
+const BODY_LEN_MAX: usize = 1 << 20;
+/// How soon the exposure queue is read again, and how soon if it was found busy.
+const LOOK: Duration = Duration::from_secs(1);
+const LOOK_BUSY: Duration = Duration::from_millis(50);
+
+enum Purpose {
+    Stream(Attempt, FrameDecoder),
+    Poll(Attempt),
+    Receipt(ReceiptId),
+    Upload(UploadId),
+    Usage(Vec<String>),
+}
+
+/// A request in flight.
+struct Exchange {
+    purpose: Purpose,
+    endpoint: usize,
+    path: String,
+    is_written: bool,
+    status: Option<StatusCode>,
+    headers: HeaderMap,
+    body: Vec<u8>,
+}
+
+pub(crate) struct Connection {
+    pub(crate) identity: Identity,
+    addresses: Vec<Address>,
+    client_id: String,
+    instance: u64,
+    token: Option<HeaderValue>,
+    session: Session,
+    uploads: Uploads,
+    usage: UsedFlags,
+    takes_usage: bool,
+    exchanges: BTreeMap<u32, Exchange>,
+    last_id: u32,
+    commands: Vec<Command>,
+    look_at: Duration,
+    is_closed: bool,
+}
+
+impl Connection {
+    pub(crate) fn new(options: Options) -> Result<Connection, Error> {
+        let addresses = options.urls.iter().map(|url| Address::parse(url.trim()));
+        let addresses: Vec<Address> = addresses.collect::<Result<_, _>>()?;
+        settings::check_count(addresses.len())?;
+        settings::check_client_id(&options.client_id)?;
+        let identity = settings::identity(options.environment.as_deref(), options.application)?;
+        let mut rng = StdRng::from_seed(options.seed);
+        Ok(Connection {
+            session: Session::new(Settings {
+                environment: identity.environment.clone(),
+                endpoints: addresses.iter().map(ToString::to_string).collect(),
+                staleness_max: options.staleness_max_ms.map(from_ms),
+                polling: options.polling.into(),
+                broken: None,
+                seed: rng.random(),
+            }),
+            instance: rng.random(),
+            uploads: Uploads::new(addresses.len(), rng),
+            token: options.token.as_deref().map(request::bearer).transpose()?,
+            client_id: options.client_id,
+            identity,
+            addresses,
+            usage: UsedFlags::default(),
+            takes_usage: false,
+            exchanges: BTreeMap::new(),
+            last_id: 0,
+            commands: Vec::new(),
+            look_at: Duration::ZERO,
+            is_closed: false,
+        })
+    }
+
+    /// Fails only for bytes to start from.
+    pub(crate) fn handle(&mut self, io: Io, bytes: &[u8], flags: &mut Flags) -> Result<(), String> {
+        let event = match io {
+            Io::Cache => match cache::decode(bytes, &self.identity) {
+                Ok(restored) => Some(Event::Restored(restored)),
+                Err(warning) => return Err(warning.to_string()),
+            },
+            Io::Bootstrap => match cache::bootstrap_of(bytes, &self.identity) {
+                Ok(restored) => Some(Event::Restored(restored)),
+                Err(error) => return Err(error.to_string()),
+            },
+            Io::Start => {
+                self.tell(Event::Caching, flags);
+                Some(Event::Start)
+            }
+            Io::Tick => Some(Event::Tick),
+            Io::Flush | Io::Close => {
+                if matches!(io, Io::Close) {
+                    self.disconnect();
+                    self.is_closed = true;
+                    self.report_usage(Duration::MAX);
+                }
+                self.uploads.hurry();
+                None
+            }
+            Io::Saved { done } => Some(Event::Saved { done }),
+            Io::Reached { id } => self.attempt(id).map(|attempt| Event::Reached { attempt }),
+            Io::Requested { id } => {
+                self.exchanges.entry(id).and_modify(|e| e.is_written = true);
+                self.attempt(id).map(|attempt| Event::Requested { attempt })
+            }
+            Io::Head {
+                id,
+                status,
+                headers,
+            } => self.on_head(id, status, &headers),
+            Io::Data { id } => self.on_data(id, bytes, flags),
+            Io::End { id } => self.finish(id, None),
+            Io::Failed { id, message } => self.finish(id, Some(Error::unreachable(message))),
+        };
+        if let Some(event) = event {
+            self.tell(event, flags);
+        }
+        self.upload(flags);
+        if !self.is_closed {
+            self.report_usage(HostClock.now());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn describe(&mut self, reply: &mut Value) {
+        let (session, status) = (&self.session, &mut reply["status"]);
+        status["endpoint"] = json!(self.addresses[session.endpoint()].to_string());
+        status["connected"] = json!(session.connected_since().is_some() && !self.is_closed);
+        status["polling"] = json!(session.is_polling());
+        status["acknowledged"] = json!(session.acknowledged());
+        status["failures"] = json!(session.counters().failures);
+        status["lastError"] = json!(session.last_error().map(ToString::to_string));
+        reply["httpStatus"] = json!(session.last_error().and_then(Error::status));
+        let wake = session.wake_at(HostClock.now()).filter(|_| !self.is_closed);
+        let wake = wake.into_iter().chain(self.uploads.wake_at());
+        reply["wakeAt"] = json!(to_ms(wake.fold(self.look_at, Duration::min)));
+        reply["idle"] = json!(self.exchanges.is_empty() && self.uploads.are_empty());
+        reply["commands"] = json!(std::mem::take(&mut self.commands));
+    }
+
+    fn tell(&mut self, event: Event, flags: &mut Flags) {
+        if self.is_closed {
+            return;
+        }
+        let before = self.session.connected_since();
+        for effect in self.session.on_event(event, HostClock.now()) {
+            self.perform(effect, flags);
+        }
+        if before.is_none() && self.session.connected_since().is_some() {
+            self.uploads.connected();
+        }
+    }
+
+    fn perform(&mut self, effect: Effect, flags: &mut Flags) {
+        match effect {
+            Effect::Disconnect => self.disconnect(),
+            Effect::Connect {
+                attempt,
+                endpoint,
+                since,
+                cluster_id,
+            } => {
+                let request = self.requests().stream(since, cluster_id.as_deref());
+                let purpose = Purpose::Stream(attempt, FrameDecoder::default());
+                self.send(purpose, endpoint, request);
+            }
+            Effect::Poll {
+                attempt,
+                endpoint,
+                since,
+                cluster_id,
+            } => {
+                let request = self.requests().poll(since, cluster_id.as_deref());
+                self.send(Purpose::Poll(attempt), endpoint, request);
+            }
+            Effect::Publish => {
+                flags.held = self.session.held().cloned();
+                if let Some(held) = &flags.held {
+                    let snapshots = self.session.counters().snapshots;
+                    self.usage.follow(&held.snapshot, snapshots);
+                }
+            }
+            Effect::Acknowledge {
+                receipt,
+                endpoint,
+                version,
+            } => {
+                self.abort(|purpose| matches!(purpose, Purpose::Receipt(_)));
+                let request = self.requests().receipt(version);
+                self.send(Purpose::Receipt(receipt), endpoint, request);
+            }
+            Effect::Save => self.commands.push(Command::Save),
+        }
+    }
+
+    fn upload(&mut self, flags: &mut Flags) {
+        let now = HostClock.now();
+        let is_busy = flags.queue.len() > flags.queue.max_capacity() / 8;
+        self.look_at = now + if is_busy { LOOK_BUSY } else { LOOK };
+        while self.uploads.have_room()
+            && let Ok(event) = flags.queue.try_recv()
+        {
+            self.uploads.add(&event, now);
+        }
+        let next = self.uploads.next(now);
+        if next.is_some() || !self.uploads.are_sending() {
+            self.abort(|purpose| matches!(purpose, Purpose::Upload(_)));
+        }
+        if let Some(upload) = next {
+            let (purpose, endpoint) = (Purpose::Upload(upload.id), upload.endpoint);
+            let environment = self.identity.environment.as_str();
+            let request = request::upload(environment, self.token.as_ref(), upload);
+            self.send(purpose, endpoint, request);
+        }
+        flags.recorder.follow(&self.uploads);
+    }
+
+    fn report_usage(&mut self, now: Duration) {
+        let used = match self.takes_usage {
+            true => self.usage.take(now),
+            false => Vec::new(),
+        };
+        if !used.is_empty() {
+            self.abort(|purpose| matches!(purpose, Purpose::Usage(_)));
+        }
+        for request in self.requests().usage(&used) {
+            let endpoint = self.session.endpoint();
+            self.send(Purpose::Usage(used.clone()), endpoint, request);
+        }
+    }
+
+    fn requests(&self) -> Requests<'_> {
+        Requests {
+            environment: self.identity.environment.as_str(),
+            application: self.identity.application.as_deref(),
+            client_id: &self.client_id,
+            instance: self.instance,
+            token: self.token.as_ref(),
+        }
+    }
+
+    fn send(&mut self, purpose: Purpose, endpoint: usize, request: Outgoing) {
+        let address = &self.addresses[endpoint];
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let headers = request.headers.iter();
+        let headers = headers.map(|(name, value)| (name.to_string(), text(value.as_bytes())));
+        self.last_id = self.last_id.wrapping_add(1);
+        self.commands.push(Command::Send {
+            id: self.last_id,
+            host: address.host().to_owned(),
+            port: address.port,
+            secure: address.secure,
+            method: request.method.to_string(),
+            path: format!("{}{}", address.prefix, request.path),
+            headers: headers.collect(),
+            body: text(&request.body),
+            pooled: !matches!(purpose, Purpose::Stream(..) | Purpose::Poll(_)),
+        });
+        let exchange = Exchange {
+            purpose,
+            endpoint,
+            path: request.path,
+            is_written: false,
+            status: None,
+            headers: HeaderMap::new(),
+            body: Vec::new(),
+        };
+        self.exchanges.insert(self.last_id, exchange);
+    }
+
+    fn disconnect(&mut self) {
+        self.abort(|purpose| !matches!(purpose, Purpose::Upload(_) | Purpose::Usage(_)));
+    }
+
+    fn abort(&mut self, which: impl Fn(&Purpose) -> bool) {
+        for (id, exchange) in self.exchanges.extract_if(.., |_, e| which(&e.purpose)) {
+            self.commands.push(Command::Abort { id });
+            if let Purpose::Usage(used) = exchange.purpose {
+                self.usage.put_back(used);
+            }
+        }
+    }
+
+    fn attempt(&self, id: u32) -> Option<Attempt> {
+        match self.exchanges.get(&id)?.purpose {
+            Purpose::Stream(attempt, _) | Purpose::Poll(attempt) => Some(attempt),
+            _ => None,
+        }
+    }
+
+    fn on_head(&mut self, id: u32, status: u16, headers: &[String]) -> Option<Event> {
+        let is_session = self.attempt(id).is_some();
+        let exchange = self.exchanges.get_mut(&id)?;
+        let header = |[name, value]: &[String; 2]| {
+            Some((name.parse::<HeaderName>().ok()?, value.parse().ok()?))
+        };
+        exchange.headers = headers.as_chunks().0.iter().filter_map(header).collect();
+        exchange.status = StatusCode::from_u16(status).ok();
+        if is_session {
+            self.takes_usage = exchange.headers.contains_key(HEADER_USAGE);
+        }
+        let is_stream = status == 200 && matches!(exchange.purpose, Purpose::Stream(..));
+        let wrong = response::expect_frames(&exchange.headers).err();
+        let wrong = wrong.filter(|_| is_stream)?;
+        self.finish(id, Some(wrong))
+    }
+
+    fn on_data(&mut self, id: u32, mut bytes: &[u8], flags: &mut Flags) -> Option<Event> {
+        loop {
+            // A message can make the session close this stream.
+            let exchange = self.exchanges.get_mut(&id)?;
+            let len_max = match (&mut exchange.purpose, exchange.status?) {
+                (Purpose::Stream(attempt, decoder), StatusCode::OK) => {
+                    decoder.push(std::mem::take(&mut bytes));
+                    match response::pull(*attempt, decoder) {
+                        Some(event @ Event::Message { .. }) => self.tell(event, flags),
+                        other => return other.or(Some(Event::Bytes { attempt: *attempt })),
+                    }
+                    continue;
+                }
+                (Purpose::Poll(_), StatusCode::OK) => FRAME_LEN_MAX_DEFAULT as usize,
+                _ => BODY_LEN_MAX,
+            };
+            if exchange.body.len() + bytes.len() > len_max {
+                let why = format!("the response is longer than {len_max} bytes");
+                return self.finish(id, Some(Error::protocol(why)));
+            }
+            exchange.body.extend_from_slice(bytes);
+            return None;
+        }
+    }
+
+    /// Ends an exchange, with its response or a failure.
+    fn finish(&mut self, id: u32, failure: Option<Error>) -> Option<Event> {
+        let exchange = self.exchanges.remove(&id)?;
+        let (headers, body) = (&exchange.headers, &exchange.body[..]);
+        let status = match (failure, exchange.status) {
+            (None, Some(status)) if status.is_success() || status == 304 => Ok(status),
+            (None, Some(status)) => Err(Refusal::read(status, headers, body, &exchange.path)),
+            (failure, _) => {
+                self.commands.push(Command::Abort { id });
+                let invalid = || Error::protocol("invalid HTTP status");
+                Err(Refusal::no_answer(failure.unwrap_or_else(invalid)))
+            }
+        };
+        match exchange.purpose {
+            Purpose::Stream(attempt, _) => {
+                let ended = Error::unreachable("the node ended the stream unexpectedly");
+                Some(
+                    status
+                        .err()
+                        .unwrap_or(Refusal::no_answer(ended))
+                        .of(attempt),
+                )
+            }
+            Purpose::Poll(attempt) => {
+                let polled = status.and_then(|status| {
+                    let body = Some(body).filter(|_| status != 304);
+                    let polled = response::polled(headers, body, &self.identity.environment);
+                    polled.map_err(Refusal::no_answer)
+                });
+                Some(match polled {
+                    Ok(polled) => Event::Polled { attempt, polled },
+                    Err(refusal) => refusal.of(attempt),
+                })
+            }
+            Purpose::Receipt(receipt) => {
+                let outcome = status.map(drop).map_err(|refusal| refusal.error);
+                Some(Event::Receipt { receipt, outcome })
+            }
+            Purpose::Upload(upload) => {
+                let read = |_| response::outcomes(body).map_err(Refusal::no_answer);
+                let answer = match status.and_then(read) {
+                    Ok(outcomes) => Answer::Outcomes(outcomes),
+                    Err(refusal) => {
+                        let at = &self.addresses[exchange.endpoint];
+                        let message = format!("exposure upload failed: {} [{at}]", refusal.error);
+                        self.commands.push(Command::Warn { message });
+                        refusal.final_upload_answer().unwrap_or(Answer::Later {
+                            retry_after: refusal.retry_after,
+                            unsent: refusal.is_unsent() || !exchange.is_written,
+                        })
+                    }
+                };
+                self.uploads.landed(upload, answer, HostClock.now());
+                None
+            }
+            Purpose::Usage(used) => {
+                if status.is_err() {
+                    self.usage.put_back(used);
+                }
+                None
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Handles the JSON messages, and describes the client in each reply.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::sync::Arc;
+
+use pennon_client_core::cache;
+use pennon_client_core::platform::clock::Clock;
+use pennon_client_core::snapshot::changes::Change;
+use pennon_client_core::snapshot::held::Held;
+use pennon_client_core::testing::{Flag, State};
+use pennon_evaluator::{FlagKey, Freshness};
+use serde_json::{Value, json};
+
+use crate::clock::{HostClock, to_ms};
+use crate::connection::Connection;
+use crate::flags::Flags;
+use crate::messages::{Message, TestFlag};
+
+pub(crate) struct Host {
+    pub(crate) flags: Flags,
+    /// None in a test client.
+    connection: Option<Connection>,
+}
+
+pub(crate) fn handle(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Vec<u8> {
+    let reply = reply(host, message, payload);
+    let reply = reply.unwrap_or_else(|why| json!({ "error": why.to_string() }));
+    reply.to_string().into_bytes()
+}
+
+fn reply(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Result<Value, Box<dyn Error>> {
+    let message = match serde_json::from_slice(message)? {
+        Message::New {
+            exposures,
+            policy,
+            connection,
+        } => {
+            let connection = connection.map(|options| Connection::new(*options));
+            let new = host.insert(Host {
+                flags: Flags::new(policy.into(), exposures.into()),
+                connection: connection.transpose()?,
+            });
+            return Ok(new.describe(None));
+        }
+        message => message,
+    };
+    let host = host.as_mut().ok_or("the client was not created")?;
+    let before = host.flags.held.clone();
+    let flags = &mut host.flags;
+    match (message, &mut host.connection) {
+        (Message::Pin { pin }, _) => flags.pins.extend(before.clone().map(|held| (pin, held))),
+        (Message::Unpin { pin }, _) => drop(flags.pins.remove(&pin)),
+        (
+            Message::SetFlags {
+                flags: set,
+                version,
+                stale,
+            },
+            None,
+        ) => flags.held = Some(Arc::new(compile(set, version, stale)?)),
+        (Message::Io { event }, Some(connection)) => connection.handle(event, payload, flags)?,
+        _ => {}
+    }
+    Ok(host.describe(before.as_ref()))
+}
+
+fn compile(flags: BTreeMap<String, TestFlag>, version: u64, stale: bool) -> Result<Held, String> {
+    let mut state = State {
+        version,
+        stale,
+        ..State::default()
+    };
+    for (key, flag) in flags {
+        let valid = FlagKey::try_from(key.as_str());
+        state.flags.insert(
+            valid.map_err(|why| format!("invalid flag key {key:?}: {why}"))?,
+            Flag {
+                value: flag.value,
+                by_subject: flag.by_subject,
+                track: flag.track,
+                changed_at: flag.changed_at,
+            },
+        );
+    }
+    Ok(state.hold(state.load()?))
+}
+
+impl Host {
+    pub(crate) fn encode_cache(&self) -> Option<Vec<u8>> {
+        let (held, identity) = (
+            self.flags.held.as_ref()?,
+            &self.connection.as_ref()?.identity,
+        );
+        cache::encode(held, identity, HostClock.time_of_day()?)
+    }
+
+    /// `Reply` in `src/core.ts`.
+    fn describe(&mut self, before: Option<&Arc<Held>>) -> Value {
+        let (held, now) = (self.flags.held.as_ref(), HostClock.now());
+        let change = held
+            .filter(|held| before.is_none_or(|before| !before.has_content_of(held)))
+            .and_then(|held| Change::between(before.map(|old| &old.snapshot), &held.snapshot));
+        let counters = self.flags.recorder.counters();
+        let mut reply = json!({
+            "status": {
+                "version": held.map(|held| held.snapshot.version()),
+                "fresh": held.is_some_and(|held| held.freshness(now).1 == Freshness::Fresh),
+                "ageMs": held.and_then(|held| held.age_max(now)).map(to_ms),
+                "exposures": {
+                    "recorded": counters.recorded,
+                    "sent": counters.sent,
+                    "rejected": counters.rejected,
+                    "dropped": counters.dropped,
+                },
+            },
+            "published": held.map(Arc::as_ptr) != before.map(Arc::as_ptr),
+            "change": change.map(|change| json!({"version": change.version(), "flags": change.flags()})),
+            "settled": self.flags.recorder.settled(),
+        });
+        match &mut self.connection {
+            Some(connection) => connection.describe(&mut reply),
+            None => {
+                let queued = std::iter::from_fn(|| self.flags.queue.try_recv().ok());
+                reply["events"] = json!(queued.map(|(event, _)| event).collect::<Vec<_>>());
+            }
+        }
+        reply
+    }
+}

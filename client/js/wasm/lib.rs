@@ -1,0 +1,132 @@
+//! The exports of the WebAssembly module. One instance is one client; it has no imports.
+//!
+//! JavaScript writes a request to [`input`], calls a function, and reads the result at [`output`]. Evaluations use a
+//! compact encoding (`subject.rs`); everything else is JSON (`messages.rs`). Times are milliseconds.
+
+#![allow(unsafe_code, reason = "only the no_mangle attributes")]
+
+mod clock;
+mod connection;
+mod flags;
+mod host;
+mod messages;
+mod subject;
+
+use std::cell::RefCell;
+
+use pennon_evaluator::Subject;
+
+use crate::flags::Flags;
+use crate::host::Host;
+
+/// Buffers that grew beyond this are freed after use.
+const BUFFER_KEPT_MAX: usize = 1 << 20;
+
+#[derive(Default)]
+struct Instance {
+    input: Vec<u8>,
+    output: Vec<u8>,
+    host: Option<Host>,
+}
+
+thread_local! {
+    static INSTANCE: RefCell<Instance> = RefCell::default();
+}
+
+/// Grows the input buffer to at least `len` bytes, keeps its content, and returns its address.
+#[unsafe(no_mangle)]
+pub extern "C" fn input(len: usize) -> *mut u8 {
+    INSTANCE.with_borrow_mut(|instance| {
+        instance.input.resize(len.max(instance.input.len()), 0);
+        instance.input.as_mut_ptr()
+    })
+}
+
+/// The address of the last result.
+#[unsafe(no_mangle)]
+pub extern "C" fn output() -> *const u8 {
+    INSTANCE.with_borrow(|instance| instance.output.as_ptr())
+}
+
+/// Handles a JSON message that is followed by a payload. Returns the length of the reply.
+#[unsafe(no_mangle)]
+pub extern "C" fn call(len: usize, payload_len: usize, now: f64, unix: f64) -> usize {
+    clock::set(now, unix);
+    INSTANCE.with_borrow_mut(|instance| {
+        let (message, payload) = instance.input[..len + payload_len].split_at(len);
+        instance.output = host::handle(&mut instance.host, message, payload);
+        if instance.input.len() > BUFFER_KEPT_MAX {
+            instance.input = Vec::new();
+        }
+        instance.output.len()
+    })
+}
+
+/// Encodes the cache file. Returns its length, or 0 if there is nothing to cache.
+#[unsafe(no_mangle)]
+pub extern "C" fn cache() -> usize {
+    INSTANCE.with_borrow_mut(|instance| {
+        let bytes = instance.host.as_ref().and_then(Host::encode_cache);
+        instance.output = bytes.unwrap_or_default();
+        instance.output.len()
+    })
+}
+
+/// Evaluates a flag on a pinned snapshot, or with `pin` 0 on the current one. Returns 0 for the caller's default, -1 for
+/// `false`, -2 for `true`, or the length of a JSON value.
+#[unsafe(no_mangle)]
+pub extern "C" fn value(len: usize, now: f64, unix: f64, pin: u32) -> isize {
+    with_subject(len, now, unix, |flags, flag, subject, output| {
+        let evaluation = flags.page(pin).evaluate(flag, subject);
+        let Some(value) = evaluation.value() else {
+            return 0;
+        };
+        match value.as_bool() {
+            Some(value) => -1 - isize::from(value),
+            None => write(output, value.as_json()),
+        }
+    })
+}
+
+/// Evaluates a flag, and with `record` records an exposure in any case. Returns the length of the details.
+#[unsafe(no_mangle)]
+pub extern "C" fn details(len: usize, now: f64, unix: f64, pin: u32, record: u32) -> isize {
+    with_subject(len, now, unix, |flags, flag, subject, output| {
+        write(output, &flags.details(pin, flag, subject, record != 0))
+    })
+}
+
+/// Records an outcome. The metric takes the place of the flag.
+#[unsafe(no_mangle)]
+pub extern "C" fn track(len: usize, now: f64, unix: f64, has_value: u32, value: f64) -> isize {
+    with_subject(len, now, unix, |flags, metric, subject, _| {
+        let value = (has_value != 0).then_some(value);
+        flags.recorder.track(metric, subject, value);
+        0
+    })
+}
+
+#[inline(always)]
+fn with_subject(
+    len: usize,
+    now: f64,
+    unix: f64,
+    run: impl FnOnce(&Flags, &str, &Subject, &mut Vec<u8>) -> isize,
+) -> isize {
+    clock::set(now, unix);
+    INSTANCE.with_borrow_mut(|instance| {
+        let mut reader = subject::Reader(&instance.input[..len]);
+        let (Some(host), Some(flag), Some(key)) = (&instance.host, reader.text(), reader.text())
+        else {
+            return 0;
+        };
+        let subject = Subject::borrowed(key, reader);
+        run(&host.flags, flag, &subject, &mut instance.output)
+    })
+}
+
+fn write(output: &mut Vec<u8>, text: &str) -> isize {
+    output.clear();
+    output.extend_from_slice(text.as_bytes());
+    output.len() as isize
+}

@@ -1,0 +1,127 @@
+//! A client with its own thread, for programs without tokio.
+
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::time::Duration;
+
+use pennon_evaluator::Version;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+
+use crate::error::Error;
+use crate::eval::flags::{Client, TaskGuard};
+use crate::platform::process::Process;
+use crate::transport::Driver;
+
+/// A [`Client`] that runs on its own thread. It dereferences to one for evaluations, and its waiting methods block.
+///
+/// Updates stop when it is closed or dropped, also for clones of the inner client. Only [`BlockingClient::close`]
+/// waits for the last exposures to be sent.
+///
+/// ```no_run
+/// use pennon_client::{Client, Subject};
+/// let builder = Client::builder(["http://127.0.0.1:7400"]).environment("production");
+/// let flags = builder.connect_blocking()?;
+/// println!("{}", flags.is_enabled("checkout.new-ui", &Subject::new("user-42")));
+/// flags.close();
+/// # Ok::<(), pennon_client::Error>(())
+/// ```
+#[derive(Debug)]
+pub struct BlockingClient {
+    client: Client,
+    runtime: Handle,
+    process: Process,
+    /// The thread, which ends when the sender is dropped.
+    running: Mutex<Option<(oneshot::Sender<()>, std::thread::JoinHandle<()>)>>,
+}
+
+impl BlockingClient {
+    pub(crate) fn start(driver: Driver) -> Result<BlockingClient, Error> {
+        let failed = |e| Error::settings(format!("cannot start the client's thread: {e}"));
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(failed)?;
+        let (handle, shared) = (runtime.handle().clone(), Arc::clone(&driver.shared));
+        let (alive, gone) = oneshot::channel();
+        let guard = TaskGuard(Arc::downgrade(&shared));
+        let thread = std::thread::Builder::new().name("pennon".to_owned());
+        let thread = thread.spawn(move || {
+            runtime.block_on(driver.run(gone, guard));
+            // Does not wait for a name lookup that hangs.
+            runtime.shutdown_background();
+        });
+        Ok(BlockingClient {
+            client: Client::new(shared, oneshot::channel().0),
+            runtime: handle,
+            process: Process::default(),
+            running: Mutex::new(Some((alive, thread.map_err(failed)?))),
+        })
+    }
+
+    /// Runs a wait on the client's thread, so that it also works inside another runtime.
+    pub(crate) fn wait<T, F>(&self, wait: impl FnOnce(Client) -> F) -> Result<T, Error>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        if self.process.has_forked() {
+            return Err(Error::forked());
+        }
+        let (done, result) = mpsc::channel();
+        let waiting = wait(self.client.clone());
+        self.runtime.spawn(async move { done.send(waiting.await) });
+        result.recv().unwrap_or_else(|_| Err(Error::stopped()))
+    }
+
+    /// Waits for the first snapshot.
+    ///
+    /// # Errors
+    /// As [`Client::ready`].
+    pub fn ready(&self, timeout: Duration) -> Result<(), Error> {
+        self.wait(async move |client| client.ready(timeout).await)
+    }
+
+    /// Waits for a snapshot within the staleness bound.
+    ///
+    /// # Errors
+    /// As [`Client::fresh`].
+    pub fn fresh(&self, timeout: Duration) -> Result<(), Error> {
+        self.wait(async move |client| client.fresh(timeout).await)
+    }
+
+    /// Waits for this version or a later one.
+    ///
+    /// # Errors
+    /// As [`Client::wait_for`].
+    pub fn wait_for(&self, version: Version, timeout: Duration) -> Result<Version, Error> {
+        self.wait(async move |client| client.wait_for(version, timeout).await)
+    }
+
+    /// Sends the exposures and outcomes recorded so far.
+    ///
+    /// # Errors
+    /// As [`Client::flush_exposures`].
+    pub fn flush_exposures(&self, timeout: Duration) -> Result<(), Error> {
+        self.wait(async move |client| client.flush_exposures(timeout).await)
+    }
+
+    /// Disconnects, writes the cache and sends the remaining events. Without a node, it gives up after five seconds.
+    pub fn close(&self) {
+        if self.process.has_forked() {
+            return;
+        }
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((alive, thread)) = running.take() {
+            drop(alive);
+            // A panic of the thread is reported by the status.
+            let _ = thread.join();
+        }
+    }
+}
+
+impl Deref for BlockingClient {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.client
+    }
+}
