@@ -1,0 +1,190 @@
+"""The connected client and its life cycle."""
+
+import atexit
+import os
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any, Literal
+
+from . import _native
+from ._flags import Flags
+from ._listener import Listener
+from ._types import Change, StalePolicy, Status
+
+# How long a client that starts from a cache waits for a node, in seconds.
+SETTLE_MAX = 1.0
+
+_open: set["Client"] = set()
+
+
+class Client(Flags):
+    """Streams a snapshot on a background thread, and evaluates on the calling thread.
+
+    Create one per process and share it. It reconnects by itself after a fork, and
+    sends its remaining events at exit. Times are in seconds.
+
+    The constructor waits up to `connect_timeout` for the first snapshot, and raises
+    ConnectionError without one. With None it returns at once, and evaluations give
+    their defaults until the snapshot arrives. Invalid options raise ValueError.
+    """
+
+    def __init__(
+        self,
+        urls: str | Sequence[str],
+        *,
+        environment: str,
+        token: str | None = None,
+        application: str | None = None,
+        client_id: str | None = None,
+        ca_file: str | os.PathLike[str] | None = None,
+        proxy: str | None = None,
+        cache_file: str | os.PathLike[str] | None = None,
+        bootstrap: bytes | None = None,
+        staleness_max: float | None = None,
+        stale_policy: StalePolicy = "serve-last-good",
+        polling: Literal["auto", "never", "only"] = "auto",
+        exposures: Literal["automatic", "explicit", "off"] = "automatic",
+        connect_timeout: float | None = 10.0,
+    ) -> None:
+        urls = urls.split(",") if isinstance(urls, str) else list(urls)
+        options: dict[str, object] = {
+            "urls": urls,
+            "environment": environment,
+            "token": token,
+            "application": application,
+            "client_id": client_id,
+            "ca": Path(ca_file).read_bytes() if ca_file else None,
+            "proxy": proxy,
+            "cache_file": os.path.abspath(cache_file) if cache_file else None,
+            "bootstrap": bootstrap,
+            "staleness_max": staleness_max,
+            "stale_policy": stale_policy,
+            "polling": polling,
+            "exposures": exposures,
+        }
+        self._listener = Listener()
+        super().__init__(_native.Flags(options, self._listener))
+        _open.add(self)
+        try:
+            if connect_timeout is not None:
+                self._connect(connect_timeout, len(urls))
+        except BaseException:
+            self.close()
+            raise
+
+    @staticmethod
+    def from_env(**options: Any) -> "Client":
+        """Connects with the PENNON_* variables. Arguments take precedence."""
+        names = {
+            "urls": "PENNON_URL",
+            "environment": "PENNON_ENV",
+            "token": "PENNON_TOKEN",
+            "ca_file": "PENNON_CA_FILE",
+            "proxy": "PENNON_PROXY",
+        }
+        for option, name in names.items():
+            if value := os.environ.get(name, "").strip():
+                options.setdefault(option, value)
+            elif option in ("urls", "environment") and option not in options:
+                raise ValueError(f"{name} is not set")
+        if "token" not in options and (path := os.environ.get("PENNON_TOKEN_FILE")):
+            data = Path(path).read_bytes()
+            is_utf16 = data[:2] in (b"\xff\xfe", b"\xfe\xff")
+            options["token"] = data.decode("utf-16" if is_utf16 else "utf-8")
+        return Client(**options)
+
+    def _connect(self, timeout: float, endpoints: int) -> None:
+        def is_decided() -> bool:
+            status = self.status()
+            # One of several URLs could be wrong, so each gets a try.
+            is_refused = status.last_http_status in (401, 403, 404)
+            return status.version is not None or (
+                is_refused and status.failures >= endpoints
+            )
+
+        _until(is_decided, timeout)
+        if self.version is None:
+            why = self.status().last_error or f"no response within {timeout} s"
+            raise ConnectionError(f"cannot get flags from Pennon: {why}")
+        _until(
+            lambda: (status := self.status()).fresh or status.failures > 0,
+            min(timeout, SETTLE_MAX),
+        )
+
+    def pin(self) -> Flags:
+        """The current snapshot, so that one request sees one version."""
+        return Flags(self._native.pin())
+
+    def track(self, metric: str, subject_key: str, value: float | None = None) -> None:
+        """Queues an outcome for experiments. An invalid one counts as dropped."""
+        self._native.track(metric, subject_key, value)
+
+    def wait_for(self, version: int, timeout: float = 10.0) -> None:
+        """Blocks until this version or a later one is applied, or raises TimeoutError."""
+        if not _until(
+            lambda: (v := self.version) is not None and v >= version, timeout
+        ):
+            raise TimeoutError(
+                f"version {version} did not arrive within {timeout} s; "
+                f"the client has {self.version}"
+            )
+
+    def wait_until_fresh(self, timeout: float = 10.0) -> None:
+        """Blocks until the snapshot is fresh, or raises TimeoutError."""
+        if not _until(lambda: self.status().fresh, timeout):
+            why = self.status().last_error or "no response"
+            raise TimeoutError(f"no fresh snapshot within {timeout} s: {why}")
+
+    def on_change(self, callback: Callable[[Change], object]) -> Callable[[], None]:
+        """Calls back on a background thread. Returns a function that unsubscribes."""
+        return self._listener.changes.add(callback)
+
+    def on_freshness(self, callback: Callable[[bool], object]) -> Callable[[], None]:
+        """As `on_change`, when the snapshot becomes fresh (True) or stale (False)."""
+        return self._listener.freshness.add(callback)
+
+    def status(self) -> Status:
+        return Status(**self._native.status())
+
+    def flush(self, timeout: float = 5.0) -> None:
+        """Blocks until the queued events are sent, or raises TimeoutError."""
+        self._native.flush(timeout)
+
+    def close(self) -> None:
+        """Disconnects, writes the cache and sends the remaining events."""
+        self._native.close()
+        _open.discard(self)
+
+    def __enter__(self) -> "Client":  # noqa: PYI034 (Self needs Python 3.11)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+def _until(condition: Callable[[], bool], timeout: float) -> bool:
+    """Sleeps in Python, where signals and gevent can interrupt."""
+    deadline, pause = time.monotonic() + timeout, 0.0005
+    while not condition():
+        if time.monotonic() >= deadline:
+            return False
+        time.sleep(pause)
+        pause = min(pause * 2, 0.01)
+    return True
+
+
+@atexit.register
+def _close_all() -> None:
+    for client in list(_open):
+        client.close()
+
+
+def _reconnect_all() -> None:
+    # Any call reconnects. An idle worker should send receipts too.
+    for client in list(_open):
+        client.status()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_reconnect_all)

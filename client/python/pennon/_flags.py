@@ -1,0 +1,96 @@
+"""Evaluation, shared by clients and pinned snapshots."""
+
+from typing import Any
+
+from . import _native
+from ._types import Attributes, Details
+
+
+class Flags:
+    """Evaluates flags. No method does IO or waits, and no subject makes one raise.
+
+    A getter returns its default if the flag is missing, has another type, or must not
+    be served while stale.
+    """
+
+    def __init__(self, native: _native.Flags) -> None:
+        self._native = native
+
+    def is_enabled(
+        self, flag: str, subject_key: str = "", attributes: Attributes = None
+    ) -> bool:
+        """Whether a boolean flag is true for the subject."""
+        return self._native.value(flag, subject_key, attributes) is True
+
+    def get_bool(
+        self,
+        flag: str,
+        subject_key: str = "",
+        attributes: Attributes = None,
+        *,
+        default: bool,
+    ) -> bool:
+        value = self._native.value(flag, subject_key, attributes)
+        return value if type(value) is bool else default
+
+    def get_str(
+        self,
+        flag: str,
+        subject_key: str = "",
+        attributes: Attributes = None,
+        *,
+        default: str,
+    ) -> str:
+        value = self._native.value(flag, subject_key, attributes)
+        return value if type(value) is str else default
+
+    def get_int(
+        self,
+        flag: str,
+        subject_key: str = "",
+        attributes: Attributes = None,
+        *,
+        default: int,
+    ) -> int:
+        value = self._native.value(flag, subject_key, attributes)
+        return value if type(value) is int else default
+
+    def get_float(
+        self,
+        flag: str,
+        subject_key: str = "",
+        attributes: Attributes = None,
+        *,
+        default: float,
+    ) -> float:
+        value = self._native.value(flag, subject_key, attributes)
+        return float(value) if type(value) in (int, float) else default
+
+    def get_json(
+        self,
+        flag: str,
+        subject_key: str = "",
+        attributes: Attributes = None,
+        *,
+        default: Any,
+    ) -> Any:
+        """The value of a flag of any type. Objects and lists are fresh copies."""
+        value = self._native.value(flag, subject_key, attributes)
+        return default if value is None else value
+
+    def details(
+        self, flag: str, subject_key: str = "", attributes: Attributes = None
+    ) -> Details:
+        """The value with its variant, reason, version and freshness."""
+        return Details(**self._native.details(flag, subject_key, attributes, False))
+
+    def record_exposure(
+        self, flag: str, subject_key: str, attributes: Attributes = None
+    ) -> Details:
+        """As `details`, and records an exposure even if the flag asks for none."""
+        return Details(**self._native.details(flag, subject_key, attributes, True))
+
+    @property
+    def version(self) -> int | None:
+        """The version of the snapshot; None before the first one."""
+        return self._native.version()

@@ -1,0 +1,73 @@
+"""A client for application tests. It evaluates real snapshots and connects to nothing."""
+
+import json
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from . import _native
+from ._client import Client
+from ._flags import Flags
+from ._listener import Listener
+from ._types import StalePolicy
+
+
+class Exposure(NamedTuple):
+    flag: str
+    subject_key: str
+    variant: str
+
+
+class Outcome(NamedTuple):
+    metric: str
+    subject_key: str
+    value: float | None
+
+
+class TestClient(Client):
+    """A `Client` whose flags are set from code. Callbacks run before a setter returns."""
+
+    __test__ = False
+
+    def __init__(
+        self,
+        flags: Mapping[str, Any] | None = None,
+        *,
+        stale_policy: StalePolicy = "serve-last-good",
+    ) -> None:
+        self._test = _native.TestFlags(stale_policy)
+        Flags.__init__(self, self._test.flags())
+        self._listener = Listener()
+        self._listener.status_changed(self._native.status())
+        for flag, value in (flags or {}).items():
+            self.set(flag, value)
+
+    def set(
+        self,
+        flag: str,
+        value: Any,
+        *,
+        subjects: Mapping[str, Any] | None = None,
+        track: bool = False,
+    ) -> None:
+        """Replaces a flag. `subjects` gives other values by subject key, and with
+        `track` evaluations record exposures. An invalid flag raises ValueError."""
+        self._replace(flag, json.dumps([value, dict(subjects or {}), track]))
+
+    def remove(self, flag: str) -> None:
+        self._replace(flag, None)
+
+    def set_stale(self, stale: bool) -> None:
+        self._test.set_stale(stale)
+        self._listener.status_changed(self._native.status())
+
+    @property
+    def exposures(self) -> list[Exposure]:
+        return [Exposure(*event) for event in self._test.exposures()]
+
+    @property
+    def outcomes(self) -> list[Outcome]:
+        return [Outcome(*event) for event in self._test.outcomes()]
+
+    def _replace(self, flag: str, definition: str | None) -> None:
+        if change := self._test.replace(flag, definition):
+            self._listener.changed(*change)

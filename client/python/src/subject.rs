@@ -1,0 +1,78 @@
+//! Builds a subject from Python values. Anything unusual is first made plain by `pennon/_subject.py`.
+
+use pennon_client::{Attribute, AttributeValue, Scalar, Subject};
+use pyo3::exceptions::PyTypeError;
+use pyo3::prelude::*;
+use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString};
+use smallvec::SmallVec;
+
+/// Calls `run` with the flag key and the subject.
+#[inline]
+pub(crate) fn with_subject<'py, T>(
+    flag: &Bound<'py, PyAny>,
+    key: &Bound<'py, PyAny>,
+    attributes: &Bound<'py, PyAny>,
+    run: impl FnOnce(&str, &Subject) -> T,
+) -> PyResult<T> {
+    if let (Some(flag), Some(subject)) = (text(flag), plain_subject(key, attributes)) {
+        return Ok(run(flag, &subject));
+    }
+    let module = flag.py().import("pennon._subject")?;
+    let plain = module.call_method1("normalize", (flag, key, attributes))?;
+    let [flag, key, attributes]: [Bound<'py, PyAny>; 3] = plain.extract()?;
+    match (text(&flag), plain_subject(&key, &attributes)) {
+        (Some(flag), Some(subject)) => Ok(run(flag, &subject)),
+        _ => Err(PyTypeError::new_err("the subject could not be converted")),
+    }
+}
+
+/// Runs no Python code, so nothing can change the dictionary meanwhile.
+#[inline(always)]
+fn plain_subject(key: &Bound<'_, PyAny>, attributes: &Bound<'_, PyAny>) -> Option<Subject> {
+    let mut items: SmallVec<[_; 8]> = SmallVec::new();
+    if !attributes.is_none() {
+        let attributes = attributes.cast_exact::<PyDict>().ok()?;
+        items.extend(attributes.iter().filter(|(_, value)| !value.is_none()));
+    }
+    let mut is_plain = true;
+    let values = items.iter().map_while(|(name, value)| {
+        let found = text(name).zip(attribute(value));
+        is_plain = found.is_some();
+        found
+    });
+    let subject = Subject::borrowed(text(key)?, values);
+    is_plain.then_some(subject)
+}
+
+#[inline]
+fn text<'a>(value: &'a Bound<'_, PyAny>) -> Option<&'a str> {
+    value.cast_exact::<PyString>().ok()?.to_str().ok()
+}
+
+#[inline]
+fn attribute<'a>(value: &'a Bound<'_, PyAny>) -> Option<AttributeValue<'a>> {
+    if let Some(text) = text(value) {
+        Some(text.into())
+    } else if value.is_exact_instance_of::<PyInt>() {
+        let signed = value.extract::<i64>().map(Into::into);
+        signed
+            .or_else(|_| value.extract::<u64>().map(Into::into))
+            .ok()
+    } else if let Ok(list) = value.cast_exact::<PyList>() {
+        let items: Option<_> = list.iter().map(|item| scalar(&item)).collect();
+        Some(Attribute::Many(items?).into())
+    } else {
+        Some(Attribute::One(scalar(value)?).into())
+    }
+}
+
+fn scalar(value: &Bound<'_, PyAny>) -> Option<Scalar> {
+    if let Ok(value) = value.cast_exact::<PyBool>() {
+        Some(value.is_true().into())
+    } else if value.is_exact_instance_of::<PyFloat>() || value.is_exact_instance_of::<PyInt>() {
+        let number = value.extract::<f64>().ok()?;
+        number.is_finite().then(|| number.into())
+    } else {
+        text(value).map(Scalar::from)
+    }
+}
