@@ -14,7 +14,8 @@ use super::settings::{Parameters, Settings};
 use crate::failure::Result;
 use crate::http1::Dial;
 use crate::workloads::{
-    Site, access, backups, ended, evaluations, exposures, hostile, ofrep, pairs, registers, streams,
+    Site, access, backups, ended, evaluations, exposures, hostile, ofrep, pairs, programs,
+    registers, streams,
 };
 
 /// Who writes change sets.
@@ -191,6 +192,10 @@ impl Clients {
                 .others
                 .push(evaluations::start(&reading, &list(&numbers.applications))?);
             clients.others.push(ofrep::start(&reading, numbers.ofrep));
+            let ways = list(&numbers.applications);
+            clients
+                .others
+                .push(programs::start(&reading, &settings.programs, &ways));
         }
         if clients.exposures {
             let senders = list(&numbers.senders);

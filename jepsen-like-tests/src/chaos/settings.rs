@@ -66,6 +66,9 @@ pub struct Settings {
     /// What clients do: registers, pairs, streams, evaluations, exposures, backups, hostile, access, or all
     #[arg(long = "workload", value_name = "W,…", default_value = "all", value_parser = workloads)]
     pub workloads: Box<[String]>,
+    /// An application in another language that joins the workload evaluations; see scripts/sdks
+    #[arg(long = "program", value_name = "FILE")]
+    pub programs: Vec<PathBuf>,
     /// Kinds or families of faults, all, or none [default: most of them, by the seed]
     #[arg(long = "nemesis", value_name = "N,…", value_parser = kinds)]
     pub kinds: Option<Box<[Kind]>>,

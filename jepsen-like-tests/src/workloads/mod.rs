@@ -7,6 +7,7 @@ pub mod exposures;
 pub mod hostile;
 pub mod ofrep;
 pub mod pairs;
+pub mod programs;
 pub mod registers;
 pub mod streams;
 
