@@ -123,6 +123,7 @@ def test_connect_says_what_is_wrong(cluster, connect):
         ([url], {"token": browser}, ConnectionError, "needs a server or writer token"),
         ([f"{url}/x"], {"token": token}, ConnectionError, "404"),
         ([f"http://{closed}"], {"connect_timeout": 1}, ConnectionError, closed),
+        ([url], {"token": "€", "connect_timeout": 1}, ConnectionError, "token|invalid"),
         ([closed], {}, ValueError, "does not start with http://"),
         ([], {}, ValueError, "no endpoint"),
         ([url], {"environment": "a b"}, ValueError, "environment"),

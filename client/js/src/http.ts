@@ -58,7 +58,13 @@ export class Http {
         });
       },
     };
-    const outgoing = request(options);
+    let outgoing: ClientRequest;
+    try {
+      outgoing = request(options);
+    } catch (error) {
+      // Such as a header that Node.js refuses to send.
+      return void setImmediate(() => this.tell({ kind: 'failed', id, message: `invalid request: ${(error as Error).message}` }));
+    }
     this.#aborts.set(id, () => [outgoing, ...opening].forEach((part) => part.destroy()));
     outgoing.on('error', fail('the connection failed'));
     outgoing.on('socket', (socket) => {

@@ -4,6 +4,8 @@ from typing_extensions import Self
 
 from ._listener import Listener
 
+__all__ = ["Flags", "TestFlags"]
+
 @final
 class Flags:
     def __new__(cls, options: dict[str, object], listener: Listener) -> Self: ...

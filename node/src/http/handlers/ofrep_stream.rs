@@ -91,7 +91,8 @@ impl Notifier {
             let view = self.views.borrow_and_update().clone();
             let version = view.compiled(&self.environment)?.changed_at();
             let bound = Core::environment(&view, &self.environment)?.staleness_bound();
-            if !self.caller.stands(&view) {
+            let clock = &*self.core.replica.clock;
+            if !self.caller.stands(&view) || self.caller.is_expired(clock, &view) {
                 return None; // I12
             }
             drop(view);
