@@ -1,0 +1,19 @@
+# From the repository root: docker build -f node/deploy/Dockerfile -t pennon .
+FROM rust:1.95-bookworm AS build
+WORKDIR /src
+COPY . .
+RUN --mount=type=cache,target=/usr/local/cargo/registry \
+    --mount=type=cache,target=/src/target \
+    cargo build --locked --profile dist && cp target/dist/pennon /pennon
+
+FROM debian:bookworm-slim
+# Sinks use the system's CA certificates, Compose's health check uses curl, and the Helm hook uses jq.
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends ca-certificates curl jq \
+    && rm -rf /var/lib/apt/lists/* \
+    && install -d -o 10001 -g 10001 -m 700 /var/lib/pennon
+COPY --from=build /pennon /usr/local/bin/pennon
+USER 10001:10001
+WORKDIR /var/lib/pennon
+EXPOSE 7400 7500
+ENTRYPOINT ["pennon"]

@@ -1,0 +1,66 @@
+# Three nodes on one machine, with authentication and without TLS. See docs/deployment.md.
+name: pennon
+
+x-node: &node
+  build:
+    context: ../..
+    dockerfile: node/deploy/Dockerfile
+  command: [serve]
+  secrets: [operator-token]
+  restart: unless-stopped
+  stop_grace_period: 30s
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  ulimits:
+    nofile: 65536
+  healthcheck:
+    test: [CMD, curl, --fail, --silent, "http://127.0.0.1:7400/readyz"]
+    interval: 5s
+    start_period: 1m
+
+x-settings: &settings
+  PENNON_AUTOPILOT: "true"
+  PENNON_JOIN: n1:7500,n2:7500,n3:7500
+  PENNON_LISTEN: 0.0.0.0:7400
+  PENNON_PEER_LISTEN: 0.0.0.0:7500
+  PENNON_DATA: /var/lib/pennon/data
+  PENNON_ADMIN_TOKEN_FILE: /run/secrets/operator-token
+
+services:
+  n1:
+    <<: *node
+    environment:
+      <<: *settings
+      PENNON_NAME: n1
+      PENNON_ADVERTISE: n1:7400
+      PENNON_PEER_ADVERTISE: n1:7500
+    ports: ["127.0.0.1:7400:7400"]
+    volumes: ["n1:/var/lib/pennon"]
+  n2:
+    <<: *node
+    environment:
+      <<: *settings
+      PENNON_NAME: n2
+      PENNON_ADVERTISE: n2:7400
+      PENNON_PEER_ADVERTISE: n2:7500
+    ports: ["127.0.0.1:7401:7400"]
+    volumes: ["n2:/var/lib/pennon"]
+  n3:
+    <<: *node
+    environment:
+      <<: *settings
+      PENNON_NAME: n3
+      PENNON_ADVERTISE: n3:7400
+      PENNON_PEER_ADVERTISE: n3:7500
+    ports: ["127.0.0.1:7402:7400"]
+    volumes: ["n3:/var/lib/pennon"]
+
+volumes:
+  n1:
+  n2:
+  n3:
+
+secrets:
+  operator-token:
+    file: ${PENNON_TOKEN_FILE:?set it to the absolute path of the operator token file}
