@@ -1,0 +1,30 @@
+# Stores the voter target. When the cluster shrinks, it returns only after the pods that go have lost their votes.
+set -u
+
+retry() {
+    local failure=$1
+    shift
+    until "$@"; do
+        if ((SECONDS >= DEADLINE_SECONDS)); then
+            pennon cluster status
+            echo "error: $failure; see Scale in docs/deployment.md" >&2
+            exit 1
+        fi
+        sleep 1
+    done
+}
+
+# Tests a jq condition. The status command exits with 7 while any member is down, so only its output counts.
+holds() {
+    pennon cluster status -o json | jq -en --arg set "$STATEFULSET" --argjson count "$VOTERS" '
+        input
+        | [range($count) | "\($set)-\(.)"] as $staying
+        | ([.members[] | select(.voter) | .name] - $staying) as $leaving
+        | ($staying - [.members[] | select(.voter and .answers) | .name]) as $missing
+        | .leader != null and (.changing | not) and ('"$1"')' >/dev/null
+}
+
+# Autopilot demotes unreachable voters first, which would leave a vote with a pod that goes.
+retry "the cluster has no leader, or a pod that stays is not a reachable voter" holds '$leaving == [] or $missing == []'
+retry "the voter target could not be stored" pennon autopilot set --voters "$VOTERS" --remove-after "$REMOVE_AFTER"
+retry "a pod that goes still has a vote" holds '$leaving == []'

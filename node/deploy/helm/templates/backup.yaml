@@ -1,0 +1,33 @@
+{{- if .Values.backup.claimName }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ .Release.Name }}-backup
+  labels: {{- include "pennon.labels" . | nindent 4 }}
+spec:
+  schedule: {{ quote .Values.backup.schedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      # A stuck job would block all later ones.
+      activeDeadlineSeconds: 1800
+      template:
+        spec:
+          restartPolicy: Never
+          {{- include "pennon.pod" . | nindent 10 }}
+            - name: backups
+              persistentVolumeClaim: {claimName: {{ quote .Values.backup.claimName }}}
+          containers:
+            - name: backup
+              {{- include "pennon.container" . | nindent 14 }}
+                - {name: backups, mountPath: /backups}
+              workingDir: /backups
+              command: [bash, -c, {{ .Files.Get "files/backup.sh" | toJson }}]
+              env:
+                {{- include "pennon.clientEnv" . | nindent 16 }}
+                - {name: PREFIX, value: {{ quote .Release.Name }}}
+                - {name: KEEP, value: {{ quote .Values.backup.keep }}}
+              # Verification loads the whole configuration, as a node does.
+              resources: {{ toJson .Values.resources }}
+{{- end }}

@@ -1,0 +1,119 @@
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,39}$" .Release.Name) }}
+{{- fail "the release name is part of DNS names: use at most 40 lowercase letters, digits and hyphens, starting with a letter" }}
+{{- end }}
+{{- $domain := include "pennon.domain" . }}
+{{- range $role, $replicas := dict "voter" .Values.voters "learner" .Values.learners }}
+{{- with $ }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}{{ if eq $role "learner" }}-learner{{ end }}
+  labels: {{- include "pennon.labels" . | nindent 4 }}
+spec:
+  replicas: {{ $replicas }}
+  serviceName: {{ .Release.Name }}-nodes
+  # Nodes become ready only after they find each other.
+  podManagementPolicy: Parallel
+  # Lets a node that lost its volume regain its vote before a rolling update stops the next one.
+  minReadySeconds: 15
+  selector:
+    matchLabels:
+      {{- include "pennon.labels" . | nindent 6 }}
+      app.kubernetes.io/component: {{ $role }}
+  template:
+    # Nothing here depends on the number of nodes, so scaling restarts no pod.
+    metadata:
+      labels:
+        {{- include "pennon.labels" . | nindent 8 }}
+        app.kubernetes.io/component: {{ $role }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      {{- include "pennon.pod" . | nindent 6 }}
+        {{- with .Values.sinksSecret }}
+        - name: sinks
+          secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
+      affinity:
+        {{- if .Values.affinity }}
+        {{- toYaml .Values.affinity | nindent 8 }}
+        {{- else }}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: {{ . }}
+                labelSelector:
+                  matchLabels:
+                    {{- include "pennon.labels" $ | nindent 20 }}
+                    app.kubernetes.io/component: {{ $role }}
+            {{- end }}
+        {{- end }}
+      containers:
+        - name: pennon
+          {{- include "pennon.container" . | nindent 10 }}
+            - {name: data, mountPath: /var/lib/pennon}
+            {{- if .Values.sinksSecret }}
+            - {name: sinks, mountPath: /etc/pennon/sinks, readOnly: true}
+            {{- end }}
+          command: [pennon, serve]
+          args:
+            - --autopilot
+            {{- if eq $role "learner" }}
+            - --learner
+            {{- end }}
+            - --name=$(POD_NAME)
+            - --data=/var/lib/pennon/data
+            - --listen=0.0.0.0:7400
+            - --peer-listen=0.0.0.0:7500
+            - --advertise=$(POD_NAME).{{ $domain }}:7400
+            - --peer-advertise=$(POD_NAME).{{ $domain }}:7500
+            - --join={{ include "pennon.seeds" (list . "%s:7500") }}
+            - --admin-token-file=/etc/pennon/token/operator.token
+            - --tls-cert=/etc/pennon/tls/tls.crt
+            - --tls-key=/etc/pennon/tls/tls.key
+            - --peer-ca=/etc/pennon/tls/ca.crt
+            - --log-format=json
+            {{- if .Values.sinksSecret }}
+            - --sinks-file=/etc/pennon/sinks/sinks.toml
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            # For the CLI in kubectl exec.
+            {{- include "pennon.clientEnv" . | nindent 12 }}
+            {{- range $name, $value := .Values.env }}
+            - {name: {{ quote $name }}, value: {{ quote $value }}}
+            {{- end }}
+          ports:
+            - {name: api, containerPort: 7400}
+            - {name: peer, containerPort: 7500}
+          # A new pod gets up to an hour to catch up. Until then it receives no traffic and holds back a rolling update.
+          startupProbe:
+            httpGet: {scheme: HTTPS, port: api, path: /readyz}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 1800
+          readinessProbe:
+            httpGet: {scheme: HTTPS, port: api, path: {{ quote .Values.readinessPath }}}
+            periodSeconds: 5
+            timeoutSeconds: 3
+          livenessProbe:
+            httpGet: {scheme: HTTPS, port: api, path: /livez}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          resources: {{ toJson .Values.resources }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.storage.size }}
+{{- end }}
+{{- end }}

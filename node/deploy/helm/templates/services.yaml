@@ -1,0 +1,23 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "pennon.labels" . | nindent 4 }}
+spec:
+  selector: {{- include "pennon.labels" . | nindent 4 }}
+  ports:
+    - {name: api, port: 7400, targetPort: api, appProtocol: https}
+---
+# Gives each pod a DNS name, also before it is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-nodes
+  labels: {{- include "pennon.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "pennon.labels" . | nindent 4 }}
+  ports:
+    - {name: api, port: 7400, targetPort: api}
+    - {name: peer, port: 7500, targetPort: peer}

@@ -1,0 +1,32 @@
+{{- if not (regexMatch "^(([5-9]|[1-9][0-9]+)s|[1-9][0-9]*[mh])$" .Values.removeAfter) }}
+{{- fail (printf "removeAfter must be a duration of at least 5s, such as 30s, 10m or 2h, not %q" .Values.removeAfter) }}
+{{- end }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ .Release.Name }}-set-voters
+  labels: {{- include "pennon.labels" . | nindent 4 }}
+  annotations:
+    # Before the StatefulSet changes, so that pods lose their votes before they stop.
+    helm.sh/hook: post-install,pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  # The script has its own deadline, which keeps the pod and its log. This one covers a pod that cannot start.
+  activeDeadlineSeconds: {{ add .Values.hookDeadlineSeconds 50 }}
+  template:
+    spec:
+      restartPolicy: Never
+      {{- include "pennon.pod" . | nindent 6 }}
+      containers:
+        - name: set-voters
+          {{- include "pennon.container" . | nindent 10 }}
+          command: [bash, -c, {{ .Files.Get "files/set-voters.sh" | toJson }}]
+          env:
+            {{- include "pennon.clientEnv" . | nindent 12 }}
+            - {name: STATEFULSET, value: {{ quote .Release.Name }}}
+            - {name: VOTERS, value: {{ quote .Values.voters }}}
+            - {name: REMOVE_AFTER, value: {{ quote .Values.removeAfter }}}
+            - {name: DEADLINE_SECONDS, value: {{ int .Values.hookDeadlineSeconds | quote }}}
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}

@@ -1,0 +1,48 @@
+# Required: the image that you built from node/deploy/Dockerfile, with its tag or digest.
+image: ""
+imagePullSecrets: []
+
+# Required: a Secret with the key operator.token.
+tokenSecret: ""
+# Required: a Secret with the keys tls.crt, tls.key and ca.crt.
+tlsSecret: ""
+# A Secret with the key sinks.toml and the files that it names. It is mounted at /etc/pennon/sinks.
+sinksSecret: ""
+
+# 3, 5, 7 or 9.
+voters: 3
+# Nodes that serve clients and never vote.
+learners: 0
+# Time after which autopilot removes an unreachable learner; at least 5s.
+removeAfter: 10m
+# Time for which the hook waits for the cluster before it fails the release.
+hookDeadlineSeconds: 240
+
+# The default keeps nodes in the Service while quorum is lost, so that they serve their last state.
+# /readyz removes a node that is stale or has no leader.
+readinessPath: /readyz?for=ofrep
+clusterDomain: cluster.local
+
+# Per node. Kubernetes does not allow changes to these after installation.
+storage:
+  size: 10Gi
+  className: ""
+
+backup:
+  # An existing PersistentVolumeClaim. Setting it turns backups on.
+  claimName: ""
+  schedule: "17 * * * *"
+  # Number of backups to keep.
+  keep: 168
+
+# More node settings, for example PENNON_MIN_FREE: 1GiB.
+env: {}
+resources:
+  requests:
+    cpu: 250m
+    memory: 512Mi
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+# Replaces the default, which prefers a different machine and zone for each voter.
+affinity: {}
