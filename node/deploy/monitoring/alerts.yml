@@ -1,0 +1,176 @@
+# Prometheus rules. The job label identifies a cluster.
+groups:
+  - name: pennon
+    rules:
+      # Nodes that have a leader and reach a majority. A node that is cut off sees all other members as down,
+      # so alerts about members use only these.
+      - record: pennon:in_quorum
+        expr: pennon_has_leader == 1 and pennon_failure_tolerance >= 0
+
+      - alert: PennonClusterDown
+        expr: max by (job) (up{job=~"pennon.*"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus reaches no node of {{ $labels.job }}"
+          runbook: docs/runbook.md#pennonclusterdown
+
+      - alert: PennonQuorumLost
+        expr: count by (job) (pennon_node_info) unless on (job) pennon:in_quorum
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has no quorum and accepts no writes"
+          runbook: docs/runbook.md#pennonquorumlost
+
+      - alert: PennonSplitCluster
+        expr: count by (job) (count by (job, cluster) (pennon_node_info{cluster!=""})) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The nodes of {{ $labels.job }} belong to {{ $value }} different clusters"
+          runbook: docs/runbook.md#pennonsplitcluster
+
+      - alert: PennonNoFailureTolerance
+        expr: >-
+          max by (job) (pennon_failure_tolerance and on (job, instance) pennon:in_quorum) == 0
+          and max by (job) (pennon_voters) > 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} loses quorum if one more voter fails"
+          runbook: docs/runbook.md#pennonnofailuretolerance
+
+      - alert: PennonVoterUnreachable
+        expr: max by (job, member) (pennon_member_reachable{role="voter"} and on (job, instance) pennon:in_quorum) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Voter {{ $labels.member }} is unreachable"
+          runbook: docs/runbook.md#pennonvoterunreachable
+
+      - alert: PennonLearnerUnreachable
+        expr: max by (job, member) (pennon_member_reachable{role="learner"} and on (job, instance) pennon:in_quorum) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Learner {{ $labels.member }} is unreachable"
+          runbook: docs/runbook.md#pennonlearnerunreachable
+
+      - alert: PennonVotersOffTarget
+        expr: >-
+          max by (job) (pennon_voters and on (job, instance) pennon:in_quorum)
+          != max by (job) (pennon_autopilot_voter_target)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value }} voters, which is not its target"
+          runbook: docs/runbook.md#pennonvotersofftarget
+
+      - alert: PennonNodeNotReady
+        expr: pennon_ready{for="stream"} == 0 and on (job) pennon:in_quorum
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is stale or has not joined the cluster"
+          runbook: docs/runbook.md#pennonnodenotready
+
+      - alert: PennonMemberLagging
+        expr: min by (job, member) (pennon_member_lag_versions and on (job, instance) pennon:in_quorum) > 100
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} is {{ $value }} versions behind"
+          runbook: docs/runbook.md#pennonmemberlagging
+
+      - alert: PennonSlowPropagation
+        expr: histogram_quantile(0.99, rate(pennon_propagation_seconds_bucket[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Changes take {{ $value | humanizeDuration }} to reach the streams of {{ $labels.instance }}"
+          runbook: docs/runbook.md#pennonslowpropagation
+
+      - alert: PennonDiskFull
+        expr: pennon_disk_free_bytes < pennon_disk_kept_bytes
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B free, less than --min-free"
+          runbook: docs/runbook.md#pennondiskfull
+
+      - alert: PennonDiskLow
+        expr: >-
+          pennon_disk_free_bytes < 4 * pennon_disk_kept_bytes
+          and pennon_disk_free_bytes >= pennon_disk_kept_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Free space on {{ $labels.instance }} is less than four times --min-free"
+          runbook: docs/runbook.md#pennondisklow
+
+      - alert: PennonSlowDisk
+        expr: pennon_log_slow_writes_ratio > 0.01
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of log writes on {{ $labels.instance }} take over 100 ms"
+          runbook: docs/runbook.md#pennonslowdisk
+
+      - alert: PennonInternalError
+        expr: pennon_complains == 1 unless pennon_disk_free_bytes < pennon_disk_kept_bytes
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} detected an internal error"
+          runbook: docs/runbook.md#pennoninternalerror
+
+      - alert: PennonCertificateExpiring
+        expr: pennon_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: docs/runbook.md#pennoncertificateexpiring
+
+      - alert: PennonRateLimited
+        expr: sum by (job, operation) (rate(pennon_http_requests_total{status="429"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} rejects {{ $labels.operation }} requests with status 429"
+          runbook: docs/runbook.md#pennonratelimited
+
+      - alert: PennonSinkStalled
+        expr: max by (job, sink, environment) (pennon_sink_stalled_seconds and on (job, instance) pennon:in_quorum) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Sink {{ $labels.sink }} accepts no events of {{ $labels.environment }}"
+          runbook: docs/runbook.md#pennonsinkstalled
+
+      - alert: PennonSinkGap
+        expr: >-
+          max by (job, sink, environment) (pennon_sink_gap) == 1
+          unless max by (job, sink, environment) (max_over_time(pennon_sink_gap[1h] offset 1d)) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Events of {{ $labels.environment }} were evicted before sink {{ $labels.sink }} received them"
+          runbook: docs/runbook.md#pennonsinkgap
+
+      - alert: PennonEventsNearLimit
+        expr: max by (job, environment) (pennon_events_retained / pennon_events_limit) > 0.75
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.environment }} holds {{ $value | humanizePercentage }} of its event limit"
+          runbook: docs/runbook.md#pennoneventsnearlimit
+
+      - alert: PennonExposuresDropped
+        expr: increase(pennon_exposures_dropped_total[5m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} could not record some exposures"
+          runbook: docs/runbook.md#pennonexposuresdropped
