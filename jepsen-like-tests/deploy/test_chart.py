@@ -142,7 +142,7 @@ class ReleaseTest(unittest.TestCase):
 
     def grow(self):
         before = [self.pods[name] for name in names(3)]
-        self.helm("upgrade --wait", "voters=5")
+        self.helm("upgrade", "voters=5")
         self.settle(5)
         self.assertEqual([self.pods[name] for name in names(3)], before)
 
@@ -180,13 +180,13 @@ class ReleaseTest(unittest.TestCase):
                 votes[pod.name] = sorted(member["name"] for member in voters)
 
         self.pods.before_stop = before_stop
-        self.helm("upgrade --wait", "voters=3")
+        self.helm("upgrade", "voters=3")
         self.settle(3)
         self.assertEqual(votes, {"pennon-3": names(3), "pennon-4": names(3)})
 
     def roll_back(self):
         """Revision 3 had five voters. The two pods return with their old volumes."""
-        cli("helm rollback pennon 3 --wait --timeout 2m")
+        cli("helm rollback pennon 3 --timeout 2m")
         self.settle(5)
 
     def back_up(self):

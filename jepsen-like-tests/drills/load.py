@@ -29,7 +29,7 @@ class Load:
         cluster.pennon("flag enable checkout --env production")
         cluster.pennon("token create --kind admin")
         create = "token create --kind server --env production --ack applied"
-        self.token = cluster.pennon(create).stdout.splitlines()[0]
+        self.token = cluster.pennon(create).stdout.strip()
         self.watched = cluster.directory / "watch.log"
         with self.watched.open("w") as output:
             self.watch = subprocess.Popen(
