@@ -126,7 +126,7 @@ pub use model::policy::{
 };
 pub use model::retention::Retention;
 pub use model::text::{EncodingError, decode_text};
-pub use model::token::{SecretHash, Token, TokenId, TokenIdError, TokenKind};
+pub use model::token::{SecretHash, Token, TokenId, TokenIdError, TokenKind, TokenRole};
 pub use operators::bucket::bucket;
 pub use operators::ranges;
 pub use operators::scheme::Scheme;

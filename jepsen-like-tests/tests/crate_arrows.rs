@@ -69,7 +69,20 @@ const OWNED: [(&str, &[&str]); 3] = [
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
 /// rest on it; above all not how old a state is (I5).
-const TIME_OF_DAY: [(&str, &str); 14] = [
+const TIME_OF_DAY: [(&str, &str); 18] = [
+    (
+        "node/src/releases/scheduler.rs",
+        "decides when a scheduled change is due",
+    ),
+    ("node/src/releases/webhooks.rs", "stamps deliveries"),
+    (
+        "node/src/http/handlers/pending.rs",
+        "refuses a time that has passed",
+    ),
+    (
+        "node/src/http/handlers/sign_in.rs",
+        "says when a sign-in ends",
+    ),
     ("client/core/src/evaluation.rs", "supplies $now"),
     (
         "client/src/platform/clock.rs",

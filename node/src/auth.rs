@@ -15,10 +15,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use pennon_evaluator::{SecretHash, Token, TokenId, TokenKind};
+use pennon_evaluator::{SecretHash, Token, TokenId, TokenKind, TokenRole};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Ask, AskedWrite};
+use pennon_raft_store::values::PendingScope;
 use tokio::time::Instant;
 
 use crate::clock::Clock;
@@ -224,6 +225,11 @@ impl Caller {
             (TokenKind::Server | TokenKind::Browser, _) => false,
             (TokenKind::Writer, kind) if KindSpec::of(kind).is_admin_only() => false,
             (TokenKind::Writer, ObjectKind::Environment) => token.covers(object.key()),
+            (TokenKind::Writer, ObjectKind::Pending) => match PendingScope::of(object.key()) {
+                PendingScope::Shared => true,
+                PendingScope::Environment(environment) => token.covers(environment),
+                PendingScope::Several => token.covers_all(),
+            },
             (TokenKind::Writer, _) => {
                 let environment = object.environment();
                 environment.is_none_or(|environment| token.covers(environment.as_str()))
@@ -242,10 +248,31 @@ impl Caller {
             (TokenKind::Writer, kind) if KindSpec::of(kind).write_requires_admin(object.key()) => {
                 false
             }
-            (TokenKind::Writer, _) => match object.environment() {
-                Some(environment) => token.covers(environment.as_str()),
-                None => token.covers_all(),
-            },
+            (TokenKind::Writer, ObjectKind::Environment | ObjectKind::Retention) => {
+                self.is_editor("*") && self.is_editor(object.key())
+            }
+            (TokenKind::Writer, _) => {
+                self.is_editor(object.environment().map_or("*", |key| key.as_str()))
+            }
+        }
+    }
+
+    /// Their role in an environment or, for `*`, in what all environments share.
+    pub(crate) fn role(&self, environment: &str) -> Option<TokenRole> {
+        self.token()
+            .map_or(Some(TokenRole::Admin), |token| token.role(environment))
+    }
+
+    pub(crate) fn is_editor(&self, environment: &str) -> bool {
+        self.role(environment) >= Some(TokenRole::Editor)
+    }
+
+    /// Tells people apart for approvals. Without authentication, there is only the name that they claim.
+    pub(crate) fn holder(&self, claimed: Option<&str>) -> String {
+        match self {
+            Self::Anybody => format!("name/{}", claimed.unwrap_or_default()),
+            Self::Operator => OPERATOR.into(),
+            Self::Holder(token) => token.holder(),
         }
     }
 
@@ -266,11 +293,10 @@ impl Caller {
         self.token()?.application().map(|key| key.as_str())
     }
 
-    /// Whether their token has expired, by this node's wall clock or the leader's, whichever is later.
-    pub(crate) fn is_expired(&self, clock: &dyn Clock, view: &Machine) -> bool {
-        self.token().is_some_and(|token| {
-            token.expires() && token.is_expired(clock.unix_ms().max(view.time_ms()))
-        })
+    /// Whether their token has expired, by this node's wall clock. The log's time would keep a leader's wrong clock.
+    pub(crate) fn is_expired(&self, clock: &dyn Clock) -> bool {
+        self.token()
+            .is_some_and(|token| token.expires() && token.is_expired(clock.unix_ms()))
     }
 
     /// Whether they may see rules, and not only what comes of them.

@@ -2,7 +2,7 @@
 //!
 //! Waiting is always `tokio::time`, which a simulation pauses. Two more readings are needed: a
 //! monotonic one that runs while the machine is suspended, for ages (I5), and the time of day, for
-//! the stamp a leader puts on its entries. No decision about correctness looks at the latter.
+//! the stamp a leader puts on its entries, for schedules and for expiry. No invariant rests on the latter.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};

@@ -4,7 +4,9 @@
 //! export folder. Its name, scope and validation belong to [`ObjectKind`] in the store.
 
 use pennon_raft_store::command::ObjectKind;
-use pennon_raft_store::values::{AutopilotConfig, EventRetention, ExperimentConfig, Metric};
+use pennon_raft_store::values::{
+    AutopilotConfig, EventRetention, ExperimentConfig, Metric, PendingChange, Webhook,
+};
 use schemars::{Schema, SchemaGenerator};
 
 const KIB: usize = 1 << 10;
@@ -42,6 +44,8 @@ pub(crate) enum Access {
     AdminWrites(&'static [&'static str]),
     /// Admin tokens only.
     Admin,
+    /// Writer tokens read it within their environments. It has actions instead of put and delete.
+    Actions,
 }
 
 /// Every kind, in documentation order. The length makes a missing row a compile error.
@@ -180,6 +184,30 @@ pub(crate) static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         command: "autopilot",
         about: "Manage the voter target and the removal of unreachable members",
     },
+    KindSpec {
+        kind: ObjectKind::Pending,
+        plural: "pending-changes",
+        key_parameter: "pending",
+        schema: "PendingChange",
+        generate: Some(SchemaGenerator::subschema_for::<PendingChange>),
+        value_len_max: 0,
+        access: Access::Actions,
+        exported: false,
+        command: "pending",
+        about: "Manage all changes that wait for an approval, a time or a guard",
+    },
+    KindSpec {
+        kind: ObjectKind::Webhook,
+        plural: "webhooks",
+        key_parameter: "webhook",
+        schema: "Webhook",
+        generate: Some(SchemaGenerator::subschema_for::<Webhook>),
+        value_len_max: 64 * KIB,
+        access: Access::Admin,
+        exported: false,
+        command: "webhook",
+        about: "Manage webhooks for changes, approvals and rollbacks",
+    },
 ];
 
 impl KindSpec {
@@ -201,7 +229,7 @@ impl KindSpec {
 
     /// The capitalized plural, as in `listPolicies`.
     pub(crate) fn plural_title(&self) -> String {
-        capitalized(self.plural)
+        self.plural.split('-').map(capitalized).collect()
     }
 
     /// The name with its indefinite article: `a flag`, `an environment`.
@@ -223,7 +251,7 @@ impl KindSpec {
         format!("{}/{{{}}}", self.collection_path(), self.key_parameter)
     }
 
-    /// Whether both reading and writing require an admin token. Such objects belong to one cluster, so `restore` keeps them.
+    /// Whether both reading and writing require an admin token.
     pub(crate) fn is_admin_only(&self) -> bool {
         self.access == Access::Admin
     }
@@ -233,7 +261,7 @@ impl KindSpec {
         match self.access {
             Access::Writer => false,
             Access::AdminWrites(keys) => keys.contains(&key),
-            Access::Admin => true,
+            Access::Admin | Access::Actions => true,
         }
     }
 }

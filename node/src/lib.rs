@@ -7,6 +7,7 @@
 //!  import                         translation of other vendors' flags
 //!  server                         starts, connects and stops the services
 //!  http                           the API and the console
+//!  releases  oidc                 the scheduler, guards and webhooks; sign-in
 //!  core                           a facade over the services
 //!  editing                        everyday edits as change sets, and their effects
 //!  sinks                          delivery of events to ClickHouse, Kafka and files
@@ -14,6 +15,7 @@
 //!  cluster  streams  exposures    membership and failover; client streams; exposure events
 //!  store                          linearizable reads and group-committed writes
 //!  peer                           messages between nodes, their client and their server
+//!  outbound                       requests to systems outside the cluster
 //!  net  clock  auth  kinds        connections and TLS, time, tokens, the object kinds
 //! ```
 //!
@@ -47,7 +49,10 @@ mod kinds;
 mod lint;
 mod metrics;
 pub mod net;
+mod oidc;
+mod outbound;
 pub mod peer;
+mod releases;
 pub mod server;
 pub mod settings;
 mod sinks;

@@ -190,6 +190,23 @@ pub(crate) struct Additional {
         value_name = "BOOL", hide_possible_values = true)]
     pub(crate) autopilot: Option<bool>,
 
+    /// TOML file with the OpenID Connect provider and the roles of its groups. Needs --admin-token-file
+    #[arg(long, env = "PENNON_OIDC_FILE", value_name = "FILE")]
+    pub(crate) oidc_file: Option<PathBuf>,
+
+    /// Prometheus server for the guards of rollouts
+    #[arg(long, env = "PENNON_PROMETHEUS_URL", value_name = "URL")]
+    pub(crate) prometheus_url: Option<String>,
+
+    /// URL prefixes that webhooks may be sent to [default: none]
+    #[arg(
+        long,
+        env = "PENNON_WEBHOOK_ALLOW",
+        value_name = "URL,…",
+        value_delimiter = ','
+    )]
+    pub(crate) webhook_allow: Option<Vec<String>>,
+
     /// Log format [default: text]
     #[arg(long, env = "PENNON_LOG_FORMAT", value_name = "FORMAT")]
     pub(crate) log_format: Option<LogFormat>,
@@ -278,7 +295,9 @@ fn parse_file(text: &str) -> Result<(Given, Additional), SettingsError> {
         table.get_mut().remove("cors-origin");
         table.get_mut().remove("sinks-file");
         table.get_mut().remove("autopilot");
-        table.get_mut().remove("log-format");
+        for name in ["log-format", "oidc-file", "prometheus-url", "webhook-allow"] {
+            table.get_mut().remove(name);
+        }
         Ok((
             Given::deserialize(toml::de::Deserializer::from(table))?,
             toml::from_str(text)?,

@@ -27,7 +27,7 @@ use crate::consensus::state_machine::{
 use crate::consensus::types::{StoredMembership, from_log, raft_log_id};
 use crate::history::{History, HistoryOptions, Keep, MemoryHistory};
 use crate::machine::Machine;
-use crate::model::command::{ClusterId, Expected, ObjectId, ObjectKind};
+use crate::model::command::{ClusterId, Expected, ObjectId};
 use crate::model::level::Features;
 use crate::plan::{Ask, AskedWrite};
 use crate::storage::directory;
@@ -149,7 +149,7 @@ pub fn differences(now: &Machine, then: &BTreeMap<ObjectId, Arc<str>>) -> Vec<Di
     let ids = now.all_objects().map(|(id, _)| id);
     let ids: BTreeSet<&ObjectId> = ids.chain(then.keys()).collect();
     let ids = ids.into_iter();
-    let ids = ids.filter(|id| !matches!(id.kind(), ObjectKind::Token | ObjectKind::Autopilot));
+    let ids = ids.filter(|id| !id.kind().is_operational());
     let both = ids.map(|id| Difference {
         object: id.clone(),
         now: (now.object(id)).map(|object| (object.version, object.value.clone())),

@@ -19,6 +19,7 @@ mod downgrade;
 mod large;
 mod packed;
 mod records;
+mod releases;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -170,6 +171,7 @@ pub struct Machine {
     /// Tokens by id; one that this release cannot read allows nothing.
     tokens: OrdMap<Arc<str>, Option<Arc<Token>>>,
     large: large::LargeValues,
+    releases: releases::Releases,
 }
 
 /// The replicated scalars of a machine, as a snapshot stores them.
@@ -215,6 +217,7 @@ impl Machine {
             tagged: OrdMap::new(),
             tokens: OrdMap::new(),
             large: OrdMap::new(),
+            releases: releases::Releases::default(),
         }
     }
 

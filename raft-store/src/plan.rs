@@ -13,12 +13,16 @@
 //!
 //! Left out: when a batch is closed, proposed and answered (the node's Writer).
 
+mod approvals;
 mod bounds;
 mod derive;
 mod experiments;
+mod interruptions;
 mod members;
+mod pending;
 mod phases;
 mod tokens;
+mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,6 +43,7 @@ use crate::model::kind::{is_format_1, parse_flag};
 use crate::model::level::{EXPLICIT_FALLBACKS, LARGE_VALUES, STATE_FORMAT_2};
 use crate::model::window::Known;
 
+use self::approvals::Approved;
 use self::derive::{
     StateFault, affected, compile_state, depth_below, name_of, object_of, user_too_far_above,
     users_left,
@@ -160,16 +165,15 @@ impl Draft {
             {
                 return Planned::Later;
             }
-            // A policy write also writes its experiments.
             Ok((decided, _))
                 if decided
-                    .experiments()
+                    .implied()
                     .any(|object| self.touched.contains(object)) =>
             {
                 return Planned::Later;
             }
             Ok((decided, next)) => {
-                self.touched.extend(decided.experiments().cloned());
+                self.touched.extend(decided.implied().cloned());
                 self.machine = next;
                 self.items += 1;
                 self.bytes += decided.bytes();
@@ -286,7 +290,36 @@ impl Draft {
 
     /// What to write, and the machine with that written.
     fn decide(&self, request: &ChangeRequest) -> Result<(Decided, Machine), Refused> {
-        let mut decided = Decided::default();
+        let is_pending = |write: &&AskedWrite| write.object.kind() == ObjectKind::Pending;
+        let mut of_pending = request.writes.iter().filter(is_pending);
+        let approved = match of_pending.clone().any(AskedWrite::is_override) {
+            true => Approved::Everywhere,
+            false => Approved::In(&[]),
+        };
+        match of_pending.find_map(|write| Some((write, write.ask.action()?))) {
+            Some((write, action)) if written(request).count() == 1 => {
+                pending::decide(self, &request.origin, write, action)
+            }
+            _ => self.decide_writes(
+                request,
+                Authority {
+                    approved,
+                    pending: None,
+                    is_rollback: false,
+                },
+            ),
+        }
+    }
+
+    fn decide_writes(
+        &self,
+        request: &ChangeRequest,
+        authority: Authority<'_>,
+    ) -> Result<(Decided, Machine), Refused> {
+        let mut decided = Decided {
+            is_action: authority.pending.is_some(),
+            ..Decided::default()
+        };
         check_shape(request)?;
         for (at, asked) in request.writes.iter().enumerate() {
             if asked.ask == Ask::Rely {
@@ -297,6 +330,8 @@ impl Draft {
         if request.onto.is_none() {
             phases::update(self, &mut decided)?;
         }
+        webhooks::update(self, &mut decided);
+        interruptions::update(self, request, authority, &mut decided)?;
         let mut next = self.machine.clone();
         for write in &decided.writes {
             let previous = next.put_object(self.version, &request.origin, write);
@@ -304,7 +339,7 @@ impl Draft {
         }
         // What was there is accepted again, whatever the limits are by now.
         let restores = request.onto.is_some();
-        let limits = match restores {
+        let limits = match restores || authority.is_rollback {
             true => Limits::GREATEST,
             false => *next.limits(),
         };
@@ -332,6 +367,7 @@ impl Draft {
             bounds::check_dependents(&self.machine, &next, &decided)?;
         }
         experiments::check(&self.machine, &next, &decided, restores)?;
+        approvals::check(&self.machine, &decided, authority.approved)?;
         if decided.bytes() > BATCH_BYTES_MAX && !self.fits_packed(request, &decided) {
             let what = "bytes of values and compiled states in one change set";
             let (what, max) = (what.into(), BATCH_BYTES_MAX as u64);
@@ -667,6 +703,16 @@ impl Draft {
     }
 }
 
+/// By what right a change set is decided.
+#[derive(Clone, Copy)]
+struct Authority<'a> {
+    approved: Approved<'a>,
+    /// The pending change whose action it is.
+    pending: Option<&'a ObjectId>,
+    /// Like a kill switch, a rollback works whatever the limits are by now.
+    is_rollback: bool,
+}
+
 /// A refusal on its way to an answer, and the objects that it speaks of besides those asked for.
 struct Refused {
     refusal: Refusal,
@@ -693,9 +739,19 @@ struct Decided {
     switched: BTreeSet<ObjectId>,
     /// The states of segments whose members were edited.
     edited: BTreeMap<ObjectId, CompiledChange>,
+    /// Whether an action on a pending change made it.
+    is_action: bool,
 }
 
 impl Decided {
+    /// The written objects that the request may not have named.
+    fn implied(&self) -> impl Iterator<Item = &ObjectId> {
+        let objects = self.writes.iter().map(|write| &write.object);
+        objects.filter(|object| {
+            self.is_action || matches!(object.kind(), ObjectKind::Experiment | ObjectKind::Pending)
+        })
+    }
+
     fn experiments(&self) -> impl Iterator<Item = &ObjectId> {
         self.writes
             .iter()

@@ -24,11 +24,12 @@ mod history;
 mod objects;
 mod preview;
 mod problems;
+mod releases;
 #[cfg(feature = "schema")]
 pub mod schema;
 mod usage;
 
 pub use self::{
     cluster::*, delivery::*, evaluation::*, events::*, experiments::*, exposures::*, history::*,
-    objects::*, preview::*, problems::*, usage::*,
+    objects::*, preview::*, problems::*, releases::*, usage::*,
 };

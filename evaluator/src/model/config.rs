@@ -295,11 +295,12 @@ pub struct Environment {
 }
 
 impl Environment {
-    const FIELDS: [&'static str; 5] = [
+    const FIELDS: [&'static str; 6] = [
         "key",
         "name",
         "description",
         "protected",
+        "require_approval",
         "staleness_bound_ms",
     ];
     /// The staleness bound of an environment that does not name one.
@@ -332,6 +333,8 @@ impl Environment {
             let at = fields.at.key("staleness_bound_ms");
             fault::integer(value, &at, Self::STALENESS_BOUND_MS_RANGE, faults)
         });
+        // Only the store reads it.
+        fields.boolean_or("require_approval", false, faults);
         Some(Environment {
             name: fields.string("name", faults),
             description: fields.string("description", faults).unwrap_or_default(),

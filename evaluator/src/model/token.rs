@@ -8,9 +8,11 @@
 //!
 //! Left out: which request needs what (the node), where randomness comes from (the client).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::model::config::check_same_key;
@@ -67,6 +69,28 @@ impl fmt::Display for TokenKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
+}
+
+/// What a writer token may do in one environment. Each role includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TokenRole {
+    /// Reads.
+    Viewer,
+    /// Writes, schedules and requests approval.
+    Editor,
+    /// Approves the changes of others.
+    Approver,
+    /// Overrides the approval requirement.
+    Admin,
+}
+
+/// Whom a sign-in belongs to.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Person {
+    id: String,
+    name: String,
 }
 
 /// The public part of a token, by which it is listed and revoked: 8 to 64 of `a-z` and `0-9`.
@@ -219,6 +243,9 @@ pub struct Token {
     expires_at: Option<Instant>,
     application: Option<ApplicationKey>,
     rate_limit: Option<u32>,
+    person: Option<Person>,
+    /// By environment, or `*`.
+    roles: BTreeMap<String, TokenRole>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -228,7 +255,7 @@ enum Environments {
 }
 
 impl Token {
-    const FIELDS: [&'static str; 9] = [
+    const FIELDS: [&'static str; 11] = [
         "key",
         "kind",
         "environments",
@@ -238,6 +265,8 @@ impl Token {
         "expires_at",
         "application",
         "rate_limit",
+        "person",
+        "roles",
     ];
     /// The most environments that a token names.
     pub const ENVIRONMENTS_MAX: usize = 100;
@@ -276,7 +305,57 @@ impl Token {
 
     /// Its name in lists and in the history.
     pub fn name(&self) -> Option<&str> {
-        self.name.as_deref()
+        self.person
+            .as_ref()
+            .map(|person| &person.name)
+            .or(self.name.as_ref())
+            .map(String::as_str)
+    }
+
+    /// Whether a person got it by signing in.
+    pub fn is_sign_in(&self) -> bool {
+        self.person.is_some()
+    }
+
+    /// Identifies its holder: the person for all of their sign-ins, otherwise the token.
+    pub fn holder(&self) -> String {
+        self.person.as_ref().map_or_else(
+            || format!("token/{}", self.id),
+            |person| format!("person/{}", person.id),
+        )
+    }
+
+    /// Its role in an environment or, for `*`, in what all environments share. A writer token without roles is an editor.
+    pub fn role(&self, environment: &str) -> Option<TokenRole> {
+        let given = self
+            .roles
+            .get(environment)
+            .or(self.roles.get(EVERYWHERE))
+            .copied();
+        match self.kind {
+            TokenKind::Admin => Some(TokenRole::Admin),
+            TokenKind::Writer if !self.covers(environment) => None,
+            TokenKind::Writer if self.roles.is_empty() => Some(TokenRole::Editor),
+            TokenKind::Writer => Some(given.unwrap_or(TokenRole::Viewer)),
+            TokenKind::Server | TokenKind::Browser => None,
+        }
+    }
+
+    /// Whether it has roles of its own.
+    pub fn has_roles(&self) -> bool {
+        !self.roles.is_empty()
+    }
+
+    /// Whether it is the sign-in `before`, with an earlier end.
+    pub fn is_signed_out(&self, before: &Token) -> bool {
+        let unshortened = Token {
+            expires_at: before.expires_at,
+            ..self.clone()
+        };
+        self.is_sign_in()
+            && self.expires()
+            && self.expires_at < before.expires_at
+            && unshortened.is_same(before)
     }
 
     /// Whether it has an expiry time.
@@ -306,6 +385,7 @@ impl Token {
         what(self) == what(other)
             && self.application == other.application
             && self.environments == other.environments
+            && (&self.person, &self.roles) == (&other.person, &other.roles)
     }
 
     fn read(id: &TokenId, value: &Value, faults: &mut Faults) -> Option<Token> {
@@ -360,7 +440,30 @@ impl Token {
         let rate_limit = fields
             .optional("rate_limit")
             .and_then(|rate| fault::integer(rate, &root.key("rate_limit"), (1, 1_000_000), faults));
+        let person = fields.optional("person").and_then(|value| {
+            let is_text =
+                |text: &String| (1..=255).contains(&text.len()) && !text.contains(char::is_control);
+            let person = Person::deserialize(value)
+                .ok()
+                .filter(|person| is_text(&person.id) && is_text(&person.name));
+            if person.is_none() {
+                faults.push(
+                    &root.key("person"),
+                    "must have an id and a name, of 1 to 255 bytes without control characters",
+                );
+            }
+            person
+        });
+        let roles = fields.optional("roles").and_then(|value| {
+            let roles = BTreeMap::deserialize(value).ok().filter(|_| kind == Some(TokenKind::Writer));
+            if roles.is_none() {
+                faults.push(&root.key("roles"), "must map environments or \"*\" to viewer, editor, approver or admin, and only on a writer token");
+            }
+            roles
+        });
         Some(Token {
+            person,
+            roles: roles.unwrap_or_default(),
             name,
             expires_at: expires_at.and_then(|time| Instant::parse(&time)),
             application: application.and_then(|key| key.parse().ok()),

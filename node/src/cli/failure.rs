@@ -50,8 +50,8 @@ pub(crate) struct Failure {
     problem: Option<Box<Map<String, Value>>>,
     /// Everything is said already.
     silent: bool,
-    /// Nobody reads the output any more: `pennon … | head` is no failure.
-    reader_left: bool,
+    /// The command ends early and successfully: its write is deferred, or nobody reads its output (`pennon … | head`).
+    is_finished: bool,
 }
 
 impl Failure {
@@ -64,7 +64,7 @@ impl Failure {
             hints,
             problem: None,
             silent: false,
-            reader_left: false,
+            is_finished: false,
         }
     }
 
@@ -78,6 +78,14 @@ impl Failure {
         Failure {
             silent: true,
             ..Failure::new(exit, "")
+        }
+    }
+
+    /// Ends the command with exit code 0.
+    pub(crate) fn finished() -> Failure {
+        Failure {
+            is_finished: true,
+            ..Failure::silent(Exit::Failure)
         }
     }
 
@@ -120,12 +128,12 @@ impl Failure {
 
     /// Returns the exit code for the shell.
     pub(crate) fn code(&self) -> u8 {
-        if self.reader_left { 0 } else { self.exit as u8 }
+        if self.is_finished { 0 } else { self.exit as u8 }
     }
 
     /// Says whether there is nothing left to say.
     pub(crate) fn is_silent(&self) -> bool {
-        self.silent || self.reader_left
+        self.silent || self.is_finished
     }
 
     /// Returns the text for people, several lines.
@@ -185,7 +193,10 @@ impl Exit {
             (error.is_conflict(), Exit::Conflict),
             (error.is_not_found(), Exit::NotFound),
             (error.status() == Some(410), Exit::NotFound),
-            (error.is_denied(), Exit::Denied),
+            (
+                error.is_denied() || error.slug() == "approval-required",
+                Exit::Denied,
+            ),
             (error.is_not_fresh_enough(), Exit::Stale),
             (error.is_unreachable(), Exit::Unreachable),
             (
@@ -252,7 +263,8 @@ impl Failure {
             ),
             (Exit::Unreachable, None) => failure
                 .hint("Check that a node is running, and set its address with --url http://HOST:7400 or PENNON_URL. To start a local cluster: pennon dev"),
-            (Exit::Denied, _) => failure.hint("Provide a token with --token-file, --token or PENNON_TOKEN."),
+            _ if error.slug() == "approval-required" => failure.hint("Add --request-approval. An admin can use --override --reason TEXT."),
+            (Exit::Denied, _) => failure.hint("Provide a token with --token-file, --token or PENNON_TOKEN, or run pennon login."),
             (Exit::Timeout, _) => failure.hint("Increase --timeout, or try another node with --url."),
             _ => failure,
         }
@@ -269,7 +281,7 @@ impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Failure {
-                reader_left: true,
+                is_finished: true,
                 ..Failure::new(Exit::Failure, "")
             },
             _ => Failure::new(Exit::Failure, format!("cannot write the output: {error}")),

@@ -24,7 +24,7 @@ use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 pub(crate) use self::commands::tls;
 use self::commands::{
     audit, backup, cluster, completions, delivery, dev, doctor, edit, evaluate, events, explain,
-    objects, repository, schema, serve, usage, watch, write,
+    login, objects, pending, repository, schema, serve, usage, watch, write,
 };
 use self::failure::{Exit, Failure};
 use self::remote::connection::ConnectionArgs;
@@ -76,6 +76,21 @@ enum Command {
     Rule(edit::rule::RuleCommand),
     /// Undo one change, keeping later ones
     Undo(edit::UndoCommand),
+    /// Roll out a flag in steps, with automatic rollback
+    #[command(subcommand)]
+    Rollout(pending::RolloutCommand),
+    /// Review and approve changes
+    #[command(subcommand)]
+    Approval(pending::ApprovalCommand),
+    /// Manage scheduled changes
+    #[command(subcommand)]
+    Schedule(pending::ScheduleCommand),
+    /// Sign in through the identity provider
+    Login(login::LoginCommand),
+    /// End the sign-in
+    Logout,
+    /// Show your name and roles
+    Whoami,
     /// List connected clients with their version and lag
     Clients(usage::ClientsCommand),
     /// Create TLS certificates
@@ -195,7 +210,11 @@ fn run(cli: Cli) -> Result<(), Failure> {
     let waits = asks
         && !matches!(
             cli.command,
-            Command::Watch(_) | Command::Clients(_) | Command::Cluster(_) | Command::Doctor(_)
+            Command::Watch(_)
+                | Command::Login(_)
+                | Command::Clients(_)
+                | Command::Cluster(_)
+                | Command::Doctor(_)
         );
     let asking = asks.then(|| cli.connection.asking().ok()).flatten();
     let connection = cli.connection.clone();
@@ -237,6 +256,12 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Import(command) => command.run(&connection.asking()?).await,
         Command::Rule(command) => command.run(&connection.asking()?).await,
         Command::Undo(command) => command.run(&connection.asking()?).await,
+        Command::Rollout(command) => command.run(&connection.asking()?).await,
+        Command::Approval(command) => command.run(&connection.asking()?).await,
+        Command::Schedule(command) => command.run(&connection.asking()?).await,
+        Command::Login(command) => command.run(&connection.asking()?).await,
+        Command::Logout => login::logout(&connection.asking()?).await,
+        Command::Whoami => login::whoami(&connection.asking()?).await,
         Command::Clients(command) => command.run(&connection.asking()?).await,
         Command::Audit(command) => command.run(connection.asking()?).await,
         Command::Events(command) => command.run(&connection.asking()?).await,

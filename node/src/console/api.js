@@ -121,12 +121,12 @@ export function requestKey() {
 }
 
 /** Writes. `at`: the version that it replaces; 0 when there must be nothing; undefined for whatever is there. */
-export function write({ method, where, text, at }, { key, reason }) {
+export function write({ method, where, text, at }, { key, reason, ...conditions }) {
   const headers = { 'idempotency-key': key };
   if (at === 0) headers['if-none-match'] = '*';
   else if (at !== undefined) headers['if-match'] = `"${at}"`;
   if (name.get() && !token.get()) headers['pennon-actor'] = bytes(name.get());
-  return send(method, where, { query: { reason }, headers, body: text });
+  return send(method, where, { query: { reason, ...conditions }, headers, body: text });
 }
 
 /** UTF-8 for a header: a browser takes a character there for a byte. */

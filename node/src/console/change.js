@@ -31,6 +31,8 @@ export function change(plan) {
     };
     const reason = h('input', { name: 'reason', maxlength: 300, required: guarded.length > 0 && !plan.danger, pattern: '.*\\S.*', autocomplete: 'off' });
     const who = h('input', { name: 'who', maxlength: 100, value: api.name.get(), autocomplete: 'name' });
+    const later = h('input', { type: 'datetime-local', 'aria-label': 'Apply later' });
+    const canWait = !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where);
     const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel');
     const go = h('button', { type: 'submit', class: plan.danger ? 'danger' : 'primary' }, plan.label);
     const outcome = h('div', { class: 'outcome', role: 'status' });
@@ -41,19 +43,26 @@ export function change(plan) {
       guarded.length > 0 && h('p', { class: 'notice' }, `${guarded.join(', ')} is protected. Give a reason for this change.`),
       h('label', null, 'Reason', reason),
       !api.token.get() && h('label', null, 'Your name', who),
+      canWait && h('label', null, `Apply later (optional; ${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`, later),
     );
     const submit = async (event) => {
       event.preventDefault();
+      const [at, approval] = [later.value && new Date(later.value).toISOString(), event.submitter?.dataset.approval];
       if (!api.token.get()) api.name.set(who.value.trim());
       fields.disabled = true;
       go.disabled = true;
       fill(outcome, h('p', null, 'Saving …'));
       fill(cancel, 'Stop waiting');
       try {
-        written = await insist(request, reason.value.trim(), outcome, ended.signal);
+        written = await insist(request, { reason: reason.value.trim(), at, approval }, outcome, ended.signal);
       } catch (why) {
         if (ended.signal.aborted) return;
-        fill(outcome, problem(why));
+        go.hidden ||= why.slug === 'approval-required';
+        fill(outcome, problem(why), go.hidden && h(
+          'div', { class: 'actions' },
+          // The Enter key presses the first one.
+          h('button', { 'data-approval': 'request', class: 'primary' }, 'Request approval'), h('button', { 'data-approval': 'override' }, 'Override as admin'),
+        ));
         fill(cancel, 'Cancel');
         fields.disabled = false;
         go.disabled = false;
@@ -66,14 +75,19 @@ export function change(plan) {
       const before = written.previous_version;
       const same = before === written.version;
       const who_has_it = h('div');
+      const [, place] = location.hash.split('/');
+      const isNewPending = written.pending && canWait;
       fill(
         outcome,
         h('p', { class: 'yes' }, same ? `Unchanged since version ${before}.` : `Saved as version ${written.version}.`),
+        isNewPending && h('p', null, written.change?.state === 'awaiting_approval' ? 'It waits for another person\'s approval. ' : 'The cluster applies it when it is due. ', h(
+          'a', { href: `#/${place ?? ''}/releases/${encodeURIComponent(written.pending)}`, onclick: () => dialog.close() }, 'View the pending change',
+        )),
         plan.after,
         (written.warnings ?? []).map(({ pointer, message }) => h('p', { class: 'warn', role: 'alert' }, 'Warning: ', pointer && h('code', null, pointer), ' ', message)),
         who_has_it,
       );
-      followAll(plan.environments, written.version, who_has_it, ended.signal);
+      if (!written.pending) followAll(plan.environments, written.version, who_has_it, ended.signal);
     };
     const dialog = h(
       'dialog', { onclose: close, 'aria-label': plan.title }, title, about,
@@ -87,12 +101,12 @@ export function change(plan) {
 }
 
 /** Writes until the outcome is known. */
-async function insist(request, reason, outcome, signal) {
+async function insist(request, conditions, outcome, signal) {
   const key = api.requestKey();
   let mayHaveHappened = false;
   for (;;) {
     try {
-      return await api.write(request, { key, reason });
+      return await api.write(request, { key, ...conditions });
     } catch (why) {
       mayHaveHappened ||= why.isUnknown;
       // Only a node knows what became of it.

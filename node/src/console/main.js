@@ -14,8 +14,11 @@ import { flagPage } from './pages/flag.js';
 import { flagsPage } from './pages/flags.js';
 import { historyPage } from './pages/history.js';
 import { objectPage } from './pages/objects.js';
+import { releasePage, releasesPage } from './pages/releases.js';
 import { segmentPage, segmentsPage } from './pages/segments.js';
 import { signInPage, tokensPage } from './pages/tokens.js';
+import { webhooksPage } from './pages/webhooks.js';
+import { endSession, finishSignIn } from './session.js';
 import { Store, sorted } from './store.js';
 import { button, select } from './ui/controls.js';
 import { banner, showHealth, statusLine } from './ui/health.js';
@@ -27,6 +30,7 @@ const POLL_MS = 2000;
 /** By section: its list, and the page of one object. @type {Record<string, ((page: Page, key: string, tab: string) => unknown)[]>} */
 const SECTIONS = {
   Flags: [flagsPage, flagPage],
+  Releases: [releasesPage, releasePage],
   Segments: [segmentsPage, segmentPage],
   Experiments: [experimentsPage, experimentPage],
   Metrics: [objectPage('metric')],
@@ -35,11 +39,14 @@ const SECTIONS = {
   Environments: [objectPage('environment')],
   Applications: [objectPage('application')],
   Tokens: [tokensPage],
+  Webhooks: [webhooksPage],
   Cluster: [(page) => [heading('Cluster'), cluster(page).element]],
 };
 
 const [menu, main] = [h('div'), h('main')];
 let store = new Store();
+/** Who is signed in. @type {string | undefined} */
+let person;
 let visit = new AbortController();
 
 /** @param {...string} parts */
@@ -48,6 +55,7 @@ const address = (...parts) => `#/${parts.map(encodeURIComponent).join('/')}`;
 /** @param {string | null} error */
 function signOut(error) {
   api.token.set(null);
+  person = undefined;
   visit.abort();
   store = new Store();
   main.inert = false;
@@ -64,7 +72,8 @@ const navigation = (page, section, rest) => [
   h('nav', { 'aria-label': 'Sections' }, Object.keys(SECTIONS).map(
     (name) => h('a', { href: page.link(name.toLowerCase()), 'aria-current': name === section && 'page' }, name),
   )),
-  api.token.get() && button('Sign out', () => signOut(null)),
+  person && hint(person),
+  api.token.get() && button('Sign out', () => (person ? endSession() : Promise.resolve()).then(() => signOut(null))),
 ];
 
 /** @param {AbortSignal} signal */
@@ -72,6 +81,7 @@ async function route(signal) {
   const [, wanted, name, ...rest] = location.hash.split('/').map(decodeURIComponent);
   await refresh();
   const environments = await store.list('environment');
+  person ??= await api.ask(api.path('session')).then((session) => (session.is_sign_in ? session.name : ''));
   if (signal.aborted) return;
   const env = [wanted, sessionStorage.getItem('pennon-place') ?? '', ...environments.keys()].find((key) => environments.has(key)) ?? '';
   if (wanted && env !== wanted && rest.length > 0) throw new Error(`The environment ${wanted} does not exist, or your token does not cover it.`);
@@ -85,7 +95,7 @@ async function route(signal) {
   sessionStorage.setItem('pennon-place', env);
   refill(menu, live(page, () => navigation(page, section, rest)));
   const [list, one = list] = SECTIONS[section];
-  const isEmpty = !env && !['Tokens', 'Cluster'].includes(section);
+  const isEmpty = !env && !['Tokens', 'Webhooks', 'Cluster'].includes(section);
   const content = await (isEmpty ? objectPage('environment')(page, '+') : (rest[0] ? one : list)(page, rest[0], rest[1]));
   if (signal.aborted) return;
   const title = fill(main, content).querySelector('h1');
@@ -144,7 +154,7 @@ addEventListener('keydown', (event) => {
 });
 if (isAble) {
   addEventListener('hashchange', show);
-  show().then(poll);
+  finishSignIn().then(show, (why) => (api.token.get() ? show() : signOut(why.message))).then(poll);
 } else {
   fill(main, hint('The console needs a browser from 2025 or later.'));
 }

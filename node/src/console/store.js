@@ -4,7 +4,7 @@
 // An object only moves to a newer version, so lists and changes may be from different moments.
 
 import * as api from './api.js';
-import { collections } from './kinds.js';
+import { collections as exported } from './kinds.js';
 
 /**
  * @typedef {Record<string, any>} Json A JSON object whose shape the node validates.
@@ -19,6 +19,9 @@ import { collections } from './kinds.js';
  * @property {() => Promise<void>} refresh
  * @property {(listener: () => void) => void} onChange
  */
+
+/** @type {Record<string, string>} */
+const collections = { ...exported, pending: 'pending-changes' };
 
 /** With more changes, the lists are read again. */
 const CHANGES_MAX = 200;

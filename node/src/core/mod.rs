@@ -14,6 +14,7 @@ use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::ChangeRequest;
 use pennon_raft_store::raft::{Blocking, Member, MemberChange, MemberStatus, Raft, Status};
 use pennon_raft_store::snapshot_file::SnapshotInfo;
+use pennon_raft_store::values::PhaseSums;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -22,6 +23,7 @@ use crate::cluster::failover::Failover;
 use crate::cluster::health::Probe;
 use crate::cluster::membership::{Membership, MembershipError};
 use crate::cluster::status::{ClusterView, cluster_view};
+use crate::experiments::sums::{self, Query};
 use crate::exposures::recorder::Recorder;
 use crate::exposures::sharing::Sharing;
 use crate::exposures::usage::Usage;
@@ -248,6 +250,20 @@ impl Core {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
         self.blocking.run(work).await.map_err(|why| why.to_string())
+    }
+
+    /// Sums the events of an experiment's phase, one query at a time.
+    pub(crate) async fn sums(
+        &self,
+        store: Arc<Exposures>,
+        query: Query,
+    ) -> Result<PhaseSums, String> {
+        let turn = self.summing.clone().lock_owned().await;
+        let sums = self.compute(move || {
+            let _turn = turn;
+            sums::local(&store, &query).map_err(|why| why.to_string())
+        });
+        sums.await.flatten()
     }
 
     /// The streams.

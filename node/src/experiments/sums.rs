@@ -8,8 +8,12 @@ use std::io;
 use std::ops::Range;
 
 use foldhash::HashMap;
+use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Body, Counted, Event, Exposures, Select};
-use pennon_raft_store::values::{CohortSums, Metric, MetricKind, PhaseSums};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::values::{
+    CohortSums, ExperimentConfig, Metric, MetricKind, PhaseSums, StoredValue,
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub(crate) const DAY_MS: u64 = 86_400_000;
@@ -184,6 +188,51 @@ pub(crate) fn window_ms(metric: &Metric) -> u64 {
 }
 
 impl Query {
+    /// Selects the phase at index `at`, or names the object that is missing.
+    pub(crate) fn of(
+        view: &Machine,
+        object: &ObjectId,
+        config: &ExperimentConfig,
+        at: usize,
+    ) -> Result<Self, ObjectId> {
+        let (found, phase) = (
+            view.object(object).ok_or_else(|| object.clone())?,
+            &config.phases[at],
+        );
+        // A restore into another cluster can lower the versions.
+        let since = |at: usize| {
+            config.phases.get(at).map_or(u64::MAX, |phase| {
+                phase.since_version.min(found.version.get())
+            })
+        };
+        let metrics = config.metrics.iter().map(|key| {
+            let metric = ObjectId::metric(key.as_str());
+            Ok((
+                key.clone(),
+                view.object(&metric)
+                    .and_then(|found| Metric::parse(&found.value).ok())
+                    .ok_or(metric)?,
+            ))
+        });
+        Ok(Self {
+            environment: object
+                .environment()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+            experiment: object.key().into(),
+            flag: config.flag.clone(),
+            versions: since(at)..since(at + 1),
+            since_ms: if phase.number > 1 {
+                phase.started_ms
+            } else {
+                0
+            },
+            until_ms: phase.ended_ms.unwrap_or(u64::MAX),
+            variants: phase.variants.clone(),
+            metrics: metrics.collect::<Result<_, ObjectId>>()?,
+        })
+    }
+
     fn variant_of(&self, event: &Event<&str>) -> Option<i32> {
         let Body::Exposure {
             flag,

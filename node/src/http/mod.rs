@@ -8,6 +8,8 @@ use tokio_util::sync::CancellationToken;
 use crate::auth::AdminTokens;
 use crate::core::Core;
 use crate::metrics::Metrics;
+use crate::oidc::Provider;
+use crate::releases::Integrations;
 
 mod framework;
 mod handlers;
@@ -37,6 +39,8 @@ pub struct App {
     rate_limits: framework::rate_limit::RateLimits,
     pub(crate) allowed_hosts: Option<AllowedHosts>,
     pub(crate) cors_origins: CorsOrigins,
+    pub(crate) oidc: Option<Provider>,
+    pub(crate) integrations: Arc<Integrations>,
 }
 
 impl App {
@@ -52,6 +56,8 @@ impl App {
             rate_limits: Default::default(),
             allowed_hosts: None,
             cors_origins: CorsOrigins::default(),
+            oidc: None,
+            integrations: Arc::default(),
         }
     }
 

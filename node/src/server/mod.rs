@@ -35,6 +35,7 @@ use crate::exposures::usage::Usage;
 use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::net::Connect;
 use crate::peer::{Greeter, PeerClient};
+use crate::releases::{scheduler, webhooks};
 use crate::sinks::{Sink, Sinks};
 use crate::store::read_index::Confirm;
 use crate::store::replica::Replica;
@@ -134,6 +135,8 @@ impl Node {
             cors_origins,
             autopilot,
             sinks,
+            oidc,
+            integrations,
         } = extensions;
         let Surroundings {
             storage,
@@ -162,6 +165,7 @@ impl Node {
         let mut app = App::new(options.name.clone(), options.admin_tokens.clone());
         app.allowed_hosts = AllowedHosts::new(&api.address(), &member.api, &allowed_hosts);
         app.cors_origins = CorsOrigins(cors_origins);
+        (app.oidc, app.integrations) = (oidc, Arc::new(integrations));
         let shared = Arc::new(Shared {
             app: Arc::new(app),
             greeter: Greeter::new(connect.clone(), options.admin_tokens.clone()),
@@ -487,7 +491,18 @@ impl Shared {
                 .clone()
                 .run_until_cancelled_owned(core.sinks.clone().run()),
         );
-        self.app.set_core(Arc::new(core));
+        let (core, integrations) = (Arc::new(core), &self.app.integrations);
+        tokio::spawn(
+            self.stop
+                .clone()
+                .run_until_cancelled_owned(scheduler::run(core.clone(), integrations.clone())),
+        );
+        tokio::spawn(
+            self.stop
+                .clone()
+                .run_until_cancelled_owned(webhooks::run(core.clone(), integrations.clone())),
+        );
+        self.app.set_core(core);
         self.core_ready.send_replace(true);
         Ok(())
     }

@@ -14,6 +14,8 @@ use crate::broken::Broken;
 use crate::clock::Clock;
 use crate::exposures::{HELD_DEFAULT, RATE_DEFAULT};
 use crate::net::{Connect, Listen};
+use crate::oidc::Provider;
+use crate::releases::Integrations;
 use crate::sinks::Sink;
 
 /// How a node is started. The same on every node but for name, directory and addresses.
@@ -99,6 +101,8 @@ pub struct Extensions {
     /// Whether the node joins by itself and, as the leader, repairs the membership.
     pub autopilot: bool,
     pub(crate) sinks: Vec<Sink>,
+    pub(crate) oidc: Option<Provider>,
+    pub(crate) integrations: Integrations,
 }
 
 /// Where a node keeps its data.

@@ -3,18 +3,14 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use http::{HeaderValue, Request, Uri};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::{Client, connect::HttpConnector};
-use hyper_util::rt::TokioExecutor;
 use pennon_raft_store::exposures::{Body, Event};
 use pennon_raft_store::values::{MetricKind, PhaseSums};
 use serde::Deserialize;
 
-use super::{SinkError, config};
+use super::SinkError;
 use crate::experiments::sums::{Cohorts, DAY_MS, MULTIPLE, Query, window_ms};
+use crate::outbound::{self, Sender};
 
 const RESPONSE_LEN_MAX: usize = 64 << 20;
 
@@ -38,7 +34,7 @@ pub(super) struct ClickHouse {
     config: Config,
     url: Uri,
     table: String,
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    sender: Sender,
     has_table: AtomicBool,
 }
 
@@ -66,20 +62,11 @@ impl Config {
                 "table must be NAME or DATABASE.NAME, with letters, digits and underscores".into(),
             );
         }
-        config::password(self.password_file.as_ref())?;
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(config::tls(self.ca_file.as_ref())?)
-            .https_or_http()
-            .enable_http1()
-            .build();
-        // The server closes idle connections after a few seconds, which would fail requests at random.
-        let client = Client::builder(TokioExecutor::new())
-            .pool_max_idle_per_host(0)
-            .build(connector);
+        outbound::password(self.password_file.as_ref())?;
         Ok(ClickHouse {
             url,
             table: format!("`{}`", table.replace('.', "`.`")),
-            client,
+            sender: Sender::new(self.ca_file.as_ref())?,
             has_table: AtomicBool::new(false),
             config: self,
         })
@@ -89,7 +76,7 @@ impl Config {
 impl ClickHouse {
     async fn execute(&self, sql: String) -> Result<String, SinkError> {
         let mut password =
-            HeaderValue::try_from(config::password(self.config.password_file.as_ref())?)?;
+            HeaderValue::try_from(outbound::password(self.config.password_file.as_ref())?)?;
         password.set_sensitive(true);
         let request = Request::post(&self.url)
             .header(
@@ -98,14 +85,10 @@ impl ClickHouse {
             )
             .header("X-ClickHouse-Key", password);
         let (head, body) = self
-            .client
-            .request(request.body(sql.into())?)
+            .sender
+            .send(request.body(sql.into())?, RESPONSE_LEN_MAX)
             .await?
             .into_parts();
-        let body = Limited::new(body, RESPONSE_LEN_MAX)
-            .collect()
-            .await?
-            .to_bytes();
         let text = String::from_utf8_lossy(&body);
         match head.status.is_success() {
             true => Ok(text.into_owned()),

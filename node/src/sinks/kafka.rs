@@ -16,7 +16,8 @@ use serde::Deserialize;
 use tokio::sync::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{SinkError, config};
+use super::SinkError;
+use crate::outbound;
 
 /// Half of a broker's default `message.max.bytes`.
 const BATCH_BYTES_MAX: usize = 512 << 10;
@@ -77,13 +78,15 @@ impl Config {
             .client_id("pennon")
             .backoff_config(backoff);
         if self.tls || self.ca_file.is_some() {
-            builder = builder.tls_config(Arc::new(config::tls(self.ca_file.as_ref())?));
+            builder = builder.tls_config(Arc::new(outbound::tls(self.ca_file.as_ref())?));
         }
         let Some(user) = &self.user else {
             return Ok(builder);
         };
-        let credentials =
-            Credentials::new(user.clone(), config::password(self.password_file.as_ref())?);
+        let credentials = Credentials::new(
+            user.clone(),
+            outbound::password(self.password_file.as_ref())?,
+        );
         Ok(builder.sasl_config(match self.mechanism {
             Mechanism::Plain => SaslConfig::Plain(credentials),
             Mechanism::Scram256 => SaslConfig::ScramSha256(credentials),

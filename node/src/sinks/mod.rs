@@ -10,7 +10,6 @@ mod file;
 mod kafka;
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -20,11 +19,12 @@ use pennon_raft_store::exposures::{Checkpoint, Event, Exposures, Select};
 use pennon_raft_store::raft::Role;
 use pennon_raft_store::values::PhaseSums;
 use serde::Serialize;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::experiments::sums::Query;
 use crate::exposures::json;
 use crate::exposures::sharing::Sharing;
+use crate::outbound::{OutboundError as SinkError, attempt};
 
 const BATCH_LEN: usize = 10_000;
 const PAUSE: Duration = Duration::from_secs(1);
@@ -32,8 +32,6 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const ATTEMPT_MAX: Duration = Duration::from_secs(60);
 /// How long results wait for ClickHouse to receive the latest events.
 const CATCH_UP_MAX: Duration = Duration::from_secs(6);
-
-type SinkError = Box<dyn Error + Send + Sync>;
 
 pub(crate) struct Sink {
     name: String,
@@ -114,7 +112,7 @@ impl Sinks {
             .filter(|name| sink.covers(name))
         {
             let sent = match self.sharing.raft.status().role {
-                Role::Leader => attempt(self.send(sink, &store, &environment)).await,
+                Role::Leader => attempt(ATTEMPT_MAX, self.send(sink, &store, &environment)).await,
                 _ => Ok(false),
             };
             pause = match sent {
@@ -246,41 +244,27 @@ impl Sinks {
             sleep(PAUSE / 10).await;
         }
         let lag = lag();
-        Some(attempt(server.sums(query)).await.map(|mut sums| {
-            if lag > 0 {
-                sums.incomplete.push(format!(
-                    "up to {lag} events have not reached ClickHouse yet"
-                ));
-            }
-            if store
-                .checkpoint(&consumer)
-                .lost_until_ms
-                .is_some_and(|until_ms| query.lacks_events(store, &sums, until_ms))
-            {
-                sums.incomplete
-                    .push("events were evicted before ClickHouse received them".into());
-            }
-            sums
-        }))
+        Some(
+            attempt(ATTEMPT_MAX, server.sums(query))
+                .await
+                .map(|mut sums| {
+                    if lag > 0 {
+                        sums.incomplete.push(format!(
+                            "up to {lag} events have not reached ClickHouse yet"
+                        ));
+                    }
+                    if store
+                        .checkpoint(&consumer)
+                        .lost_until_ms
+                        .is_some_and(|until_ms| query.lacks_events(store, &sums, until_ms))
+                    {
+                        sums.incomplete
+                            .push("events were evicted before ClickHouse received them".into());
+                    }
+                    sums
+                }),
+        )
     }
-}
-
-/// Bounds a call to a destination, and describes its error with the causes.
-async fn attempt<T>(call: impl Future<Output = Result<T, SinkError>>) -> Result<T, String> {
-    let result = timeout(ATTEMPT_MAX, call)
-        .await
-        .map_err(|_| format!("no response within {ATTEMPT_MAX:?}"))?;
-    result.map_err(|why| {
-        let causes =
-            std::iter::successors(why.source(), |cause| (*cause).source()).map(ToString::to_string);
-        causes.fold(why.to_string(), |text, cause| {
-            if text.contains(&cause) {
-                text
-            } else {
-                format!("{text}: {cause}")
-            }
-        })
-    })
 }
 
 /// An event as one line of JSON, with its environment.

@@ -333,7 +333,8 @@ impl Task {
 
     /// Whether it is a kill switch or a deletion for which the log has room: that goes on while space is short.
     fn has_room_for(&self, view: &View, request: &ChangeRequest) -> bool {
-        let switches = |ask: &Ask| matches!(ask, Ask::Enable(_) | Ask::Delete | Ask::Rely);
+        let switches =
+            |ask: &Ask| matches!(ask, Ask::Enable(_) | Ask::Delete | Ask::Rely) || ask.is_stop();
         if !request.writes.iter().all(|write| switches(&write.ask)) {
             return false;
         }

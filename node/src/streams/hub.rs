@@ -381,9 +381,7 @@ impl Streaming {
                 continue;
             }
             let caller = &self.subscription.caller;
-            if !caller.stands(&shown.view)
-                || caller.is_expired(&*self.open.hub.source.clock, &shown.view)
-            {
+            if !caller.stands(&shown.view) || caller.is_expired(&*self.open.hub.source.clock) {
                 // Nothing newer than the end of its token is sent, whenever this node hears of it. (I12)
                 self.ended = true;
                 let reason =

@@ -29,5 +29,6 @@ mod members;
 mod nodes;
 mod outputs;
 mod readme;
+mod releases;
 mod support;
 mod tokens;

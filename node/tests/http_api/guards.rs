@@ -9,7 +9,7 @@ use crate::support::{Api, flag, furnished, serving};
 
 const PROD: &str = "/v1/environments/prod";
 
-async fn admin(api: &Api) -> Holder<'_> {
+pub(crate) async fn admin(api: &Api) -> Holder<'_> {
     api.upgraded().await;
     let token = NewToken::admin();
     api.create(&format!("/v1/tokens/{}", token.id()), token.value())
@@ -26,7 +26,7 @@ fn with(token: &NewToken, fields: Value) -> (String, Value) {
     (format!("/v1/tokens/{}", token.id()), value)
 }
 
-async fn issue<'a>(admin: &Holder<'a>, token: NewToken, fields: Value) -> Holder<'a> {
+pub(crate) async fn issue<'a>(admin: &Holder<'a>, token: NewToken, fields: Value) -> Holder<'a> {
     let (path, value) = with(&token, fields);
     admin.create(&path, value).await;
     Holder::of(admin.api, token.text())

@@ -27,6 +27,7 @@ mod openfeature;
 mod receipts;
 mod refusals;
 mod released;
+mod releases;
 mod settings;
 mod stream;
 mod support;

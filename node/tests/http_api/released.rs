@@ -118,6 +118,8 @@ async fn released_responses_keep_their_fields() {
             .headers
             .iter()
             .map(|(name, value)| (&**name, &**value))
+            // The release recorded no exposure of an evaluation.
+            .chain([("pennon-record", "false")])
             .collect();
         let body = match old.body {
             Value::Null => String::new(),

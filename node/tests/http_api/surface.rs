@@ -83,6 +83,7 @@ async fn every_route_answers_as_documented() {
     assert_eq!(taken.status, StatusCode::NO_CONTENT);
     crate::experiments::exercise(&api).await;
     crate::editing::exercise(&api).await;
+    crate::releases::exercise(&api).await;
     let exposures = "/v1/environments/prod/exposures";
     api.post(exposures, json!({"events": []})).await.ok();
     for path in [exposures.to_owned(), format!("{exposures}/counts")] {
@@ -172,6 +173,12 @@ async fn every_route_answers_as_documented() {
     // A cluster of one has no member to spare; `simulation/learners.rs` has three.
     documented.retain(|operation| !operation.contains("/cluster/members/"));
     documented.retain(|operation| !operation.ends_with(":transfer-leader"));
+    // These need an identity provider or a destination; `scripts/console` and `scripts/releases` have them.
+    documented.retain(|operation| {
+        !["POST /v1/sign-in", "DELETE /v1/session", "/v1/webhooks/"]
+            .iter()
+            .any(|part| operation.contains(part))
+    });
     documented.sort();
     let exercised: Vec<String> = api.exercised().into_iter().collect();
     let missing: Vec<_> = documented

@@ -24,6 +24,7 @@ mod metrics;
 mod receipts;
 mod recover;
 mod releases;
+mod schedules;
 mod slow_disk;
 mod stalled;
 mod succession;

@@ -58,6 +58,8 @@ impl Machine {
             }
             ObjectKind::Flag => self.tag(id.key(), before, now),
             ObjectKind::Token => self.admit(id, now),
+            ObjectKind::Environment => self.releases.note_environment(id, now),
+            ObjectKind::Pending => self.releases.note_pending(id, before, now),
             _ => {}
         }
     }

@@ -12,8 +12,10 @@ use pennon_evaluator::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::level::{AUTOPILOT, EXPERIMENTS};
-use super::values::{AutopilotConfig, EventRetention, ExperimentConfig, Metric, StoredValue};
+use super::level::{AUTOPILOT, EXPERIMENTS, RELEASES};
+use super::values::{
+    AutopilotConfig, EventRetention, ExperimentConfig, Metric, PendingChange, StoredValue, Webhook,
+};
 
 /// One row of the table.
 pub(crate) struct KindSpec {
@@ -137,12 +139,36 @@ object_kinds! {
         check_key: |key| (key == AutopilotConfig::KEY).then_some(()).ok_or(format!("the only key is {:?}", AutopilotConfig::KEY)),
         check_value: |_, json| AutopilotConfig::parse(json).map(drop),
     },
+    /// A change set that waits for an approval, a time or a guard.
+    Pending => KindSpec {
+        name: "pending",
+        scoped: false,
+        level: RELEASES,
+        check_key: check_key::<FlagKey>,
+        check_value: |_, json| PendingChange::parse(json).map(drop),
+    },
+    /// A destination for notifications.
+    Webhook => KindSpec {
+        name: "webhook",
+        scoped: false,
+        level: RELEASES,
+        check_key: check_key::<FlagKey>,
+        check_value: |_, json| Webhook::parse(json).map(drop),
+    },
 }
 
 impl ObjectKind {
     /// The name used in paths, responses and logs.
     pub const fn as_str(self) -> &'static str {
         self.spec().name
+    }
+
+    /// Whether its objects belong to one running cluster, so that a restore leaves them as they are.
+    pub const fn is_operational(self) -> bool {
+        matches!(
+            self,
+            Self::Token | Self::Autopilot | Self::Pending | Self::Webhook
+        )
     }
 
     /// True for the kinds that live inside an environment.

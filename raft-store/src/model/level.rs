@@ -21,6 +21,7 @@
 //! | 4 | metrics, experiment analysis, and an event store with outcomes and retention per environment |
 //! | 5 | states of format 2, and the constructs that need it |
 //! | 6 | autopilot; token names, expiry, applications and rate limits; patches in the log and the history |
+//! | 7 | sign-ins and roles; approvals, pending changes and webhooks |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -63,6 +64,9 @@ pub(crate) const TOKEN_GUARDS: u32 = 6;
 /// The level from which segment members can be edited, and the log and history hold patches of large values.
 pub const LARGE_VALUES: u32 = 6;
 
+/// The level from which there are sign-ins, roles, approvals, pending changes and webhooks.
+pub const RELEASES: u32 = 7;
+
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{
     let mut parts = [(Part::State(2), STATE_FORMAT_2); ObjectKind::ALL.len() + 1];
@@ -93,6 +97,18 @@ pub struct Features {
     brought: &'static [(Part, u32)],
     /// Whether it remembers requests, as every release does.
     remembers: bool,
+    planted: Option<Planted>,
+}
+
+/// A bug in pending changes that a debug build can be given, to show that the checker sees it (I13).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+#[allow(missing_docs, reason = "the names say it")]
+pub enum Planted {
+    RepeatsSteps,
+    SkipsApproval,
+    IgnoresCancel,
+    IgnoresKillSwitch,
 }
 
 /// The cluster is at a level that this release does not know.
@@ -116,6 +132,7 @@ impl Features {
         level: FEATURE_LEVEL,
         brought: BROUGHT,
         remembers: true,
+        planted: None,
     };
 
     /// A release of another level, for tests: `brought` says which parts came with which level.
@@ -134,6 +151,7 @@ impl Features {
             level,
             brought,
             remembers: true,
+            planted: None,
         }
     }
 
@@ -147,6 +165,17 @@ impl Features {
             remembers: false,
             ..self
         }
+    }
+
+    /// The same with a bug, in a debug build.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_planted(self, planted: Option<Planted>) -> Self {
+        Self { planted, ..self }
+    }
+
+    pub(crate) fn has(self, planted: Planted) -> bool {
+        cfg!(debug_assertions) && self.planted == Some(planted)
     }
 
     /// Whether it has the request-id window.

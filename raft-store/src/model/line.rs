@@ -17,7 +17,8 @@ const PATCHED_FORMAT: u8 = 2;
 pub struct Line {
     /// The change. An omitted value is empty.
     pub change: Change,
-    pub(crate) omits_value: bool,
+    /// Whether the value is omitted.
+    pub omits_value: bool,
     /// From this value, or from nothing after a deletion, to the previous one if that was large.
     pub(crate) undo: Option<Patch>,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use pennon_evaluator::{Digest, MemberEdit};
 use serde::{Deserialize, Serialize};
 
-use super::command::{Expected, ObjectId, Origin};
+use super::command::{Expected, ObjectId, ObjectKind, Origin};
 
 /// What people ask of one object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,47 @@ pub enum Ask {
 /// Starts the text of a member edit. No JSON does, so an older release refuses it as invalid.
 const MEMBER_EDIT: char = '\0';
 
+/// Starts the text of an action on a pending change.
+const ACTION: char = '\u{1}';
+/// Starts the text of one that stops it.
+const STOP: char = '\u{2}';
+
+impl AskedWrite {
+    /// Lets a change set pass every approval requirement. The node adds it for an admin's override.
+    pub fn approval_override() -> Self {
+        Self {
+            object: ObjectId::pending("override"),
+            ask: Ask::Rely,
+            expected: Expected::Any,
+        }
+    }
+
+    pub(crate) fn is_override(&self) -> bool {
+        self.ask == Ask::Rely && self.object.kind() == ObjectKind::Pending
+    }
+}
+
 impl Ask {
+    pub(crate) fn of_action(json: &serde_json::Value, is_stop: bool) -> Self {
+        Self::Put(format!("{}{json}", if is_stop { STOP } else { ACTION }).into())
+    }
+
+    /// The JSON of an action on a pending change.
+    pub(crate) fn action(&self) -> Option<&str> {
+        match self {
+            Self::Put(text) => text.strip_prefix([ACTION, STOP]),
+            _ => None,
+        }
+    }
+
+    /// Whether it disables a flag, or cancels or rolls back a pending change.
+    pub fn is_stop(&self) -> bool {
+        match self {
+            Self::Put(text) => text.starts_with(STOP),
+            other => *other == Self::Enable(false),
+        }
+    }
+
     /// Edits the subject keys of a segment. Adding creates a missing one. It is a [`Ask::Put`], because the
     /// released enum cannot gain a variant.
     pub fn members(edit: &MemberEdit) -> Self {
@@ -41,7 +81,7 @@ impl Ask {
 }
 
 impl ChangeRequest {
-    /// Whether it only turns flags off.
+    /// Whether it only turns flags off or stops pending changes.
     pub fn is_kill_switch(&self) -> bool {
         let mut asks = self
             .writes
@@ -49,7 +89,7 @@ impl ChangeRequest {
             .map(|write| &write.ask)
             .filter(|ask| **ask != Ask::Rely)
             .peekable();
-        asks.peek().is_some() && asks.all(|ask| *ask == Ask::Enable(false))
+        asks.peek().is_some() && asks.all(Ask::is_stop)
     }
 }
 

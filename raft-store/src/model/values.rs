@@ -3,13 +3,18 @@
 mod autopilot;
 mod experiment;
 mod metric;
+mod pending;
+mod ramp;
 mod retention;
+mod webhook;
 
 use pennon_evaluator::Fault;
 use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 
-pub use self::{autopilot::*, experiment::*, metric::*, retention::*};
+pub use self::{
+    autopilot::*, experiment::*, metric::*, pending::*, ramp::*, retention::*, webhook::*,
+};
 
 /// The value of an object kind.
 pub trait StoredValue: DeserializeOwned {

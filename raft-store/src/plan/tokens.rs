@@ -9,7 +9,7 @@ use pennon_evaluator::{Fault, Token, TokenId, TokenKind, Version};
 use super::{Decided, Refused};
 use crate::machine::Machine;
 use crate::model::command::{ObjectId, ObjectKind, Refusal, Write};
-use crate::model::level::TOKEN_GUARDS;
+use crate::model::level::{RELEASES, TOKEN_GUARDS};
 
 /// Tokens in one cluster at most.
 pub(super) const COUNT_MAX: usize = 10_000;
@@ -45,7 +45,8 @@ pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Resu
             check_one(before, next, decided, write, &now)?;
         }
     }
-    if !next.has_tokens()
+    // Nodes with sign-in have an admin token file.
+    if next.tokens().filter(|token| token.is_sign_in()).count() == next.count(ObjectKind::Token)
         || next
             .tokens()
             .any(|token| token.kind == TokenKind::Admin && !token.expires())
@@ -83,26 +84,32 @@ fn check_one(
     // Even as null, the fields would make the token unreadable to an older node.
     let fields: serde_json::Value =
         serde_json::from_str(write.value.as_deref().unwrap_or_default()).unwrap_or_default();
-    if next.level() < TOKEN_GUARDS
-        && ["name", "expires_at", "application", "rate_limit"]
-            .iter()
-            .any(|name| fields.get(name).is_some())
-    {
+    let has = |names: &[&str]| names.iter().any(|name| fields.get(name).is_some());
+    let needs = match has(&["person", "roles"]) {
+        true => RELEASES,
+        false if has(&["name", "expires_at", "application", "rate_limit"]) => TOKEN_GUARDS,
+        false => 0,
+    };
+    if next.level() < needs {
         return Err(Refusal::NotEnabled {
-            needs: TOKEN_GUARDS,
+            needs,
             level: next.level(),
         }
         .into());
     }
     if before.object(&write.object).is_some() {
         let was = before.token(write.object.key());
-        return match was.is_some_and(|was| was.is_same(now)) {
+        return match was.is_some_and(|was| was.is_same(now) || now.is_signed_out(was)) {
             true => Ok(()),
             false => {
                 let message = "only the name, description and rate limit of a token can change; revoke it and create a new one";
                 Err(invalid(decided, write, Fault::new("", message)))
             }
         };
+    }
+    // Groups may name environments that do not exist yet.
+    if now.is_sign_in() {
+        return Ok(());
     }
     let environments = now
         .environments()

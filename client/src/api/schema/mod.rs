@@ -35,6 +35,7 @@ pub fn definitions() -> Map<String, Value> {
         super::history::register,
         super::objects::register,
         super::problems::register,
+        super::releases::register,
         requests::register,
         states::register,
         trace::register,

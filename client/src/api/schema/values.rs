@@ -36,6 +36,8 @@ schema_types! {
         description?: String,
         /// Warns users before a change. It does not restrict writes.
         protected?: bool,
+        /// Whether changes to what it serves need another person's approval.
+        require_approval?: bool,
         /// The maximum lag at which clients report FRESH. Default: 10000.
         staleness_bound_ms?: u32 [range(min = 1_000, max = 600_000)],
     }
@@ -68,6 +70,16 @@ schema_types! {
         application?: Key,
         /// The requests per second that each node accepts with the token.
         rate_limit?: u32 [range(min = 1, max = 1_000_000)],
+        /// Whose sign-in it is.
+        person?: Person,
+        /// Of a writer token: viewer, editor, approver or admin, by environment or "*". Default: editor.
+        roles?: std::collections::BTreeMap<String, String>,
+    }
+
+    /// A person, as the identity provider names them.
+    struct Person {
+        id: String,
+        name: String,
     }
 
     /// How a flag is served in one environment.

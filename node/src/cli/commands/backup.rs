@@ -78,7 +78,8 @@ Examples:
   pennon restore flags.backup --dry-run     preview the changes
   pennon restore flags.backup               preview, confirm and restore
 
-Replaces all configuration except tokens and autopilot, and deletes objects that are not in the backup.
+Replaces all configuration except tokens, autopilot, webhooks and pending changes, and deletes
+objects that are not in the backup.
 Up to 10,000 changes or 15 MiB are restored atomically; more need several change sets, which the
 preview says. The previous values remain in the history.")]
 pub(crate) struct RestoreCommand {
@@ -255,7 +256,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     let backup = open(&command.file)?;
     let objects = backup.machine().all_objects();
     // The cluster's own tokens stay as they are. (I12)
-    let objects = objects.filter(|(id, _)| !KindSpec::of(id.kind()).is_admin_only());
+    let objects = objects.filter(|(id, _)| !id.kind().is_operational());
     let wanted: BTreeMap<&ObjectId, Value> = objects
         .map(|(id, object)| (id, serde_json::from_str(&object.value).unwrap_or_default()))
         .collect();

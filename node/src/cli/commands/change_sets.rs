@@ -108,6 +108,11 @@ impl<'a> ChangeSets<'a> {
         why: &ReasonArgs,
         restores: bool,
     ) -> Result<Value, Failure> {
+        if why.is_deferred() && !self.is_atomic() {
+            return Err(Failure::usage(
+                "only one change set can be scheduled or approved; split the change",
+            ));
+        }
         let (mut body, mut results, mut warnings) = (Value::Null, Vec::new(), Vec::new());
         for (done, set) in self.sets.iter().enumerate() {
             let relocated = |pointer: &str| {

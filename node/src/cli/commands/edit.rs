@@ -169,7 +169,11 @@ impl Draft {
     }
 }
 
-fn print_diff(terminal: &Terminal, title: &str, lines: &[String]) -> Result<(), Failure> {
+pub(super) fn print_diff(
+    terminal: &Terminal,
+    title: &str,
+    lines: &[String],
+) -> Result<(), Failure> {
     terminal.line(terminal.paint(shown(title), Paint::Bold))?;
     lines.iter().try_for_each(|line| {
         let paint = match line.chars().next() {

@@ -10,6 +10,7 @@ pub(crate) mod lists;
 mod metric;
 mod past;
 mod setting;
+mod webhook;
 
 use pennon_client::api::Object;
 use pennon_raft_store::command::ObjectKind;
@@ -30,6 +31,8 @@ pub(crate) async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Fa
         }
         ObjectCommand::Experiment(verb) => verb.run(&asking).await,
         ObjectCommand::Autopilot(verb) => verb.run(&asking).await,
+        ObjectCommand::Pending(verb) => verb.run(&asking).await,
+        ObjectCommand::Webhook(verb) => verb.run(&asking).await,
         ObjectCommand::Metric(verb) => verb.run(&asking).await,
         ObjectCommand::Segment(verb) => verb.run(&asking).await,
         ObjectCommand::StaleFlags(args, env) => args.run(&asking, env).await,

@@ -190,5 +190,5 @@ fn is_applied(change: &Value) -> bool {
     let rest = change["reason"]
         .as_str()
         .and_then(|reason| reason.strip_prefix(APPLIED));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':') || rest.starts_with(" ("))
 }

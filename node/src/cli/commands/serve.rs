@@ -27,6 +27,8 @@ use crate::cli::signals::Signals;
 use crate::clock::SystemClock;
 use crate::net::tls::{self, Identity, TlsConnect, TlsListener};
 use crate::net::{self, Connect, Listen, TcpConnect};
+use crate::oidc::Provider;
+use crate::releases::{Integrations, Prometheus, webhooks::Webhooks};
 use crate::server::{Extensions, Node, NodeOptions, Storage, Surroundings};
 use crate::settings::{self, Additional, Given, LogFormat, Settings, SettingsError};
 use crate::sinks::{self, Sink};
@@ -83,10 +85,13 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
         .log_format
         .or(additional.log_format)
         .unwrap_or_default();
+    let (oidc, integrations) = integrations(&command.additional, &additional)?;
     let web = command.additional.web_access(additional)?;
     let extensions = Extensions {
         allowed_hosts: web.allowed_hosts,
         cors_origins: web.cors_origins,
+        oidc,
+        integrations,
         autopilot,
         sinks,
     };
@@ -94,6 +99,11 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
     if autopilot && settings.join.len() > settings.expect as usize {
         return Err(Failure::usage(
             "with --autopilot, all --join addresses form the cluster: remove --expect",
+        ));
+    }
+    if extensions.oidc.is_some() && settings.admin_token_file.is_none() {
+        return Err(Failure::usage(
+            "--oidc-file needs --admin-token-file, which keeps the cluster closed and admits you while the provider is down",
         ));
     }
     let broken = broken()?;
@@ -185,6 +195,39 @@ pub(crate) fn read_sinks(file: Option<&PathBuf>) -> Result<Vec<Sink>, Failure> {
     };
     sinks::config::read(file)
         .map_err(|why| Failure::usage(format!("--sinks-file {}: {why}", file.display())))
+}
+
+/// Reads the settings for outside systems, from the command line or else from the file.
+fn integrations(
+    given: &Additional,
+    below: &Additional,
+) -> Result<(Option<Provider>, Integrations), Failure> {
+    let invalid = |option: &'static str| move |why| Failure::usage(format!("{option}: {why}"));
+    let oidc = given
+        .oidc_file
+        .as_ref()
+        .or(below.oidc_file.as_ref())
+        .map(|file| Provider::read(file));
+    let prometheus = given
+        .prometheus_url
+        .as_ref()
+        .or(below.prometheus_url.as_ref())
+        .map(|url| Prometheus::new(url));
+    let allowed = given
+        .webhook_allow
+        .as_deref()
+        .or(below.webhook_allow.as_deref())
+        .unwrap_or_default();
+    let integrations = Integrations {
+        prometheus: prometheus
+            .transpose()
+            .map_err(invalid("--prometheus-url"))?,
+        webhooks: Webhooks::new(allowed).map_err(invalid("--webhook-allow"))?,
+    };
+    Ok((
+        oidc.transpose().map_err(invalid("--oidc-file"))?,
+        integrations,
+    ))
 }
 
 /// What the environment asks to be broken; a release build refuses (I1, I9).

@@ -59,6 +59,10 @@ pub(crate) struct CreateCommand {
     )]
     env: Vec<String>,
 
+    /// Role of a writer token in its environments [default: editor]
+    #[arg(long, value_parser = ["viewer", "editor", "approver", "admin"])]
+    role: Option<String>,
+
     /// Owner or purpose of the token
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
@@ -131,6 +135,10 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     let (absent, mut value) = (Precondition::Absent, token.value());
     let guards = [
         ("name", json!(command.name)),
+        (
+            "roles",
+            json!(command.role.as_ref().map(|role| json!({"*": role}))),
+        ),
         ("expires_at", json!(command.expires)),
         ("application", json!(command.app)),
         ("rate_limit", json!(command.rate_limit)),
@@ -141,6 +149,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     let created = send(asking, Method::PUT, path, Some(&absent), Some(&value)).await;
     let option = |pointer: &str| match pointer {
         "/name" => Some("--name".to_owned()),
+        "/roles" => Some("--role".to_owned()),
         "/application" => Some("--app".to_owned()),
         _ => None,
     };

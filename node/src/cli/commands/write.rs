@@ -91,6 +91,23 @@ pub(crate) struct ReasonArgs {
         hide_possible_values = true
     )]
     ack: Ack,
+
+    /// Apply the change at this time, with its time zone: 2027-01-05T09:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "ack")]
+    at: Option<String>,
+
+    /// Apply the change once another person approves it
+    #[arg(long, conflicts_with_all = ["ack", "is_override"])]
+    request_approval: bool,
+
+    /// As an admin, skip a required approval; audited
+    #[arg(long = "override", requires = "reason")]
+    is_override: bool,
+}
+
+fn time(text: &str) -> Result<String, &'static str> {
+    let time = text.parse::<jiff::Timestamp>().map_err(|_| "expected a time with its time zone, such as 2027-01-05T09:00:00Z or 2027-01-05T10:00+01:00")?;
+    Ok(time.to_string())
 }
 
 /// What a write waits for.
@@ -318,7 +335,7 @@ pub(crate) async fn change_set(
         changes,
         &ReasonArgs {
             reason: Some(reason.to_owned()),
-            ack: Ack::Committed,
+            ..ReasonArgs::default()
         },
     )
     .await
@@ -406,7 +423,13 @@ pub(crate) async fn send(
     if let Some(actor) = actor.and_then(|name| HeaderValue::try_from(name).ok()) {
         headers.insert(ACTOR, actor);
     }
-    Ok(asking.request(method, &path, headers, body).await?)
+    let answer = asking.request(method, &path, headers, body).await?;
+    // The write is a pending change, so the command has nothing to report about it.
+    if answer.status() == 202 {
+        super::pending::report(asking, answer.body(), &decode(answer.body())?)?;
+        return Err(Failure::finished());
+    }
+    Ok(answer)
 }
 
 impl ReasonArgs {
@@ -433,8 +456,13 @@ impl ReasonArgs {
         };
         ReasonArgs {
             reason: Some(reason),
-            ack: self.ack,
+            ..self.clone()
         }
+    }
+
+    /// Whether the write becomes a pending change.
+    pub(crate) fn is_deferred(&self) -> bool {
+        self.at.is_some() || self.request_approval
     }
 
     /// Adds what the node is to be told besides the change itself.
@@ -443,6 +471,9 @@ impl ReasonArgs {
         if let Some(reason) = &self.reason {
             query.push(format!("reason={}", encoded(reason)));
         }
+        query.extend(self.at.iter().map(|time| format!("at={}", encoded(time))));
+        query.extend(self.request_approval.then(|| "approval=request".into()));
+        query.extend(self.is_override.then(|| "approval=override".into()));
         let ack = match self.ack {
             Ack::Committed => None,
             Ack::Applied => Some(admin::Ack::Applied),

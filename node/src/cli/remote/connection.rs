@@ -195,11 +195,11 @@ impl ConnectionArgs {
     }
 
     fn make(&self) -> Result<Asking, Failure> {
-        let token = self.token()?;
         let authority = self.authority()?;
         let scheme = if authority.is_some() { "https" } else { "http" };
         let urls = self.url.iter().map(|url| with_scheme(scheme, url));
         let urls: Vec<String> = urls.collect();
+        let token = self.token()?.or_else(|| super::credentials::find(&urls));
         let admin = Admin::new(&urls, token.as_deref(), Arc::new(TcpConnector))?;
         let mut admin = admin.with_timeout(self.timeout);
         if let Some(authority) = &authority {

@@ -13,6 +13,7 @@ import { tester } from '../ui/subject.js';
 import { archiveButton, flagSwitch } from '../ui/switch.js';
 import { steps } from '../ui/steps.js';
 import { changeList } from './history.js';
+import { flagReleases } from './releases.js';
 /** @import { Json, Page } from '../store.js' */
 
 /** @param {Page} page @param {string} key */
@@ -69,6 +70,7 @@ export async function flagPage(page, key, tab) {
   return [header, await tabs(page, ['flags', key], {
     Targeting: () => targeting(page, flag),
     Variants: () => definition(page, key),
+    Releases: () => flagReleases(page, flag),
     Test: () => tester(page, key),
     Compare: () => comparison(page, key),
     Delivery: () => delivery(page, key),

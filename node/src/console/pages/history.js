@@ -43,7 +43,7 @@ function entry(page, lines, isWhole) {
   const [{ version, updated_at: at, updated_by: by, reason }] = lines;
   const cells = (/** @type {Json} */ { key, environment, kind, ...line }) => [
     [h('b', null, `${kind} ${key}`), line.values_omitted ? largeValues({ kind, key, environment }, version) : values(kind, line)],
-    !['token', 'experiment'].includes(kind) && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment } })),
+    !['token', 'experiment', 'pending'].includes(kind) && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment } })),
   ];
   const details = h('details', null, h(
     'summary', null, sentence(lines[0]), lines.length > 1 && `, and ${lines.length - 1} more`,

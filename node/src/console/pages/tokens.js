@@ -4,6 +4,7 @@
 import * as api from '../api.js';
 import { change } from '../change.js';
 import { h, moment } from '../dom.js';
+import { hasProvider, startSignIn } from '../session.js';
 import { field, form, numberField, select, submit } from '../ui/controls.js';
 import { card, heading, hint, notice, objectTable, row } from '../ui/layout.js';
 import { reviewButton } from '../ui/review.js';
@@ -51,7 +52,8 @@ export async function tokensPage(page) {
     field('Expires after (days)', values, 'days', { type: 'number', min: 1, max: 36_500 }),
     field('Application (server and browser)', values, 'application'), numberField('Requests per second', values, 'rate_limit'), submit('Create token'),
   ))), objectTable(page, await page.store.list('token'), columns, ({ key, value, updated_at: at }) => [
-    [key, value.name && ` (${value.name})`, hint(value.description)], value.kind, value.environments?.join(', ') ?? 'All',
+    [key, (value.person ?? value).name && ` (${(value.person ?? value).name})`, hint(value.description)],
+    [value.kind, Object.entries(value.roles ?? {}).map(([env, role]) => hint(`${role} in ${env}`))], value.environments?.join(', ') ?? 'All',
     [value.application && hint(`Application ${value.application}`), value.expires_at && hint(`Until ${value.expires_at}`), value.rate_limit && hint(`${value.rate_limit} requests per second`)],
     moment(at),
     reviewButton(page, 'Revoke', () => ({ draft: { object: { kind: 'token', key }, base: value } })),
@@ -61,7 +63,9 @@ export async function tokensPage(page) {
 /** @param {string | null} error @param {() => unknown} proceed */
 export function signInPage(error, proceed) {
   const typed = { token: '' };
-  return h('div', { class: 'alone' }, heading('Sign in'), hint('Enter an admin or writer token. It is kept until you close this tab.'), form(
+  const provider = h('div', { hidden: true }, form(startSignIn, row(submit('Sign in with SSO'))));
+  hasProvider().then((has) => { provider.hidden = !has; });
+  return h('div', { class: 'alone' }, heading('Sign in'), provider, hint('Enter an admin or writer token. It is kept until you close this tab.'), form(
     () => {
       api.token.set(typed.token.trim());
       return proceed();

@@ -14,7 +14,7 @@ import { withPlainNumbers } from '../store.js';
 const dryRun = (edit) => api.evaluate('v1/changes:preview', edit);
 
 /** @param {{object: Name, lines: string[]}} diff */
-const diffView = ({ object, lines }) => [
+export const diffView = ({ object, lines }) => [
   h('h3', null, `${object.kind} ${object.key}`, object.environment && ` in ${object.environment}`),
   h('div', { class: 'diff' }, lines.map((line) => h({ '+': 'ins', '-': 'del' }[line[0]] ?? 'span', null, line))),
 ];

@@ -37,10 +37,11 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
         hosts.check(call.header("Host")?)?;
     }
     if let (Some(token), Ok(core)) = (caller.token(), call.core()) {
-        if caller.is_expired(&*core.replica.clock, &core.view()) {
-            return Err(Problem::unauthenticated(
-                "invalid token: it has expired; create a new one with pennon token create",
-            ));
+        if caller.is_expired(&*core.replica.clock) {
+            return Err(Problem::unauthenticated(match token.is_sign_in() {
+                true => "the sign-in has ended; sign in again, or run pennon login",
+                false => "invalid token: it has expired; create a new one with pennon token create",
+            }));
         }
         // A kill switch is never limited.
         if call.route.action().1 != Some("disable") {
@@ -153,7 +154,10 @@ fn allows(caller: &Caller, permission: Permission, environment: Option<&str>) ->
         (TokenKind::Writer, Permission::Read) => environment.is_none() || within(),
         // Its handler looks at each write.
         (TokenKind::Writer, Permission::WriteEach) => true,
-        (TokenKind::Writer, Permission::Write { scoped: false }) => token.covers_all(),
+        (TokenKind::Writer, Permission::Write { scoped: false }) => caller.is_editor("*"),
+        (TokenKind::Writer, Permission::Write { .. } | Permission::Report) => {
+            environment.is_some_and(|name| caller.is_editor(name))
+        }
         (TokenKind::Writer, _) | (_, Permission::Report) => within(),
         (TokenKind::Server, Permission::Stream | Permission::Evaluate) => within(),
         (TokenKind::Browser, Permission::Evaluate) => within(),
@@ -163,6 +167,14 @@ fn allows(caller: &Caller, permission: Permission, environment: Option<&str>) ->
 
 fn refused(call: &Call, caller: &Caller) -> Problem {
     let needs = match (call.route.permission, named_environment(call)) {
+        (Permission::Write { .. } | Permission::Report, environment)
+            if caller.token().is_some_and(Token::has_roles) =>
+        {
+            format!(
+                "the editor role in {}",
+                environment.unwrap_or("all environments")
+            )
+        }
         (Permission::Admin, _) | (Permission::Public, _) => "an admin token".to_owned(),
         (Permission::Write { scoped: false } | Permission::WriteEach, _) => {
             "an admin token, or a writer token for all environments (\"*\")".to_owned()
@@ -207,6 +219,9 @@ fn described(caller: &Caller) -> String {
 
 fn described_token(token: &Token) -> String {
     let (id, kind) = (&token.id, token.kind);
+    if let Some(name) = token.name().filter(|_| token.is_sign_in()) {
+        return format!("{name} is signed in with limited roles");
+    }
     let names: Vec<&str> = token
         .environments()
         .iter()

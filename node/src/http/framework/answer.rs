@@ -68,6 +68,10 @@ impl Answer {
         }
     }
 
+    pub(crate) fn with_status(self, status: StatusCode) -> Self {
+        Self { status, ..self }
+    }
+
     pub(crate) fn decided(mut self, decided: Decided) -> Self {
         self.decided = Some(decided);
         self

@@ -28,7 +28,7 @@ use super::call::Call;
 use super::cors::{CorsOrigins, is_for_browsers};
 use super::parse;
 use super::problem::{Problem, Slug};
-use super::route::{Permission, Route, Verb};
+use super::route::{Gives, Permission, Route, Verb};
 use crate::http::App;
 
 /// Longest wait for a whole request body.
@@ -159,7 +159,12 @@ async fn answer(
     };
     asked.get_or_init(|| route.operation);
     check_site(route, &parts.headers, &app.cors_origins)?;
-    let query = parts.uri.query().unwrap_or_default();
+    // The console reads its own query: the identity provider's response.
+    let query = parts
+        .uri
+        .query()
+        .filter(|_| !matches!(route.gives, Gives::Page(_)))
+        .unwrap_or_default();
     let mut call = Call::read(app.clone(), route, &segments, query, parts.headers)?;
     call.switch = switch.filter(|_| parts.method == Method::GET);
     call.caller = match access::admit(&call).await {

@@ -55,6 +55,8 @@ pub(crate) enum Slug {
     StateMoved,
     NotRetained,
     FeatureNotEnabled,
+    ApprovalRequired,
+    WrongState,
     Internal,
 }
 
@@ -70,7 +72,7 @@ struct Meaning {
 }
 
 /// In the order of [`Slug`].
-static MEANINGS: [Meaning; 25] = [
+static MEANINGS: [Meaning; 27] = [
     Meaning {
         slug: Slug::VersionConflict,
         word: "version-conflict",
@@ -287,6 +289,23 @@ static MEANINGS: [Meaning; 25] = [
          `needs_level` is the required feature level and `feature_level` is the cluster's. Upgrade or remove \
          the older members (see GET /v1/cluster), then retry; the level rises automatically.",
         schema: "FeatureNotEnabledProblem",
+    },
+    Meaning {
+        slug: Slug::ApprovalRequired,
+        word: "approval-required",
+        status: StatusCode::CONFLICT,
+        title: "approval required",
+        explanation: "An affected environment requires another person's approval. Nothing was changed. Send the write again \
+         with ?approval=request. An admin can use ?approval=override with a reason. Disabling a flag needs neither.",
+        schema: "Problem",
+    },
+    Meaning {
+        slug: Slug::WrongState,
+        word: "wrong-state",
+        status: StatusCode::CONFLICT,
+        title: "the state of a pending change does not allow this",
+        explanation: "Nothing was changed. `detail` says where the pending change stands.",
+        schema: "Problem",
     },
     Meaning {
         slug: Slug::Internal,
@@ -709,6 +728,8 @@ impl Problem {
     /// of writes with their values.
     pub(crate) fn refusal(refusal: &Refusal, in_list: bool) -> Self {
         match refusal {
+            _ if let Some((Refusal::APPROVAL_REQUIRED, why)) = refusal.as_blocked() => Self::new(Slug::ApprovalRequired, format!("{why}; nothing was changed")),
+            _ if let Some((_, why)) = refusal.as_blocked() => Self::new(Slug::WrongState, why),
             Refusal::Conflict { object, expected, found } => Self::conflict(object, *expected, *found, None),
             Refusal::NotFound { object } => Self::missing(object),
             Refusal::Invalid { write, faults } if in_list => {

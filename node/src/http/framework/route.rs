@@ -189,7 +189,7 @@ impl Route {
     pub(crate) fn is_change(&self) -> bool {
         let tells = matches!(
             self.permission,
-            Permission::Admin | Permission::Stream | Permission::Report
+            Permission::Admin | Permission::Stream | Permission::Report | Permission::Public
         );
         self.conditions.is_write() || (tells && self.method != Verb::Get)
     }

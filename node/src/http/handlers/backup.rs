@@ -28,13 +28,12 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::changes;
-use super::write;
+use super::write::{self, Submitted};
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug, named};
 use crate::http::framework::read::{self, Consistency, Read};
-use crate::kinds::KindSpec;
 
 /// What a backup is sent as.
 pub(crate) const MEDIA_TYPE: &str = "application/vnd.pennon.backup";
@@ -99,7 +98,7 @@ impl io::Write for Pieces {
 /// Makes the ground state exactly what is in the body, or says what that would change.
 pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
     let mut wanted = changes::read_body(&call, objects).await?;
-    wanted.retain(|object, _| !KindSpec::of(object.kind()).is_admin_only()); // They stay as they are now. (I12)
+    wanted.retain(|object, _| !object.kind().is_operational()); // They stay as they are now. (I12)
     let wanted = Arc::new(wanted);
     let onto = match call.param("onto").map(str::parse::<Digest>) {
         None => None,
@@ -129,7 +128,8 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
         }
         let writes = differing.iter().map(Difference::write).collect();
         match write::submit(&call, writes, Some(found), true).await {
-            Ok(done) => {
+            Ok(Submitted::Deferred(answer)) => return Ok(answer),
+            Ok(Submitted::Done(done)) => {
                 let (decided, made) = (done.decided, made(&done.results, &wanted));
                 return Ok(answer(&view, onto, decided, &wanted, &made, done.delivery));
             }
@@ -153,11 +153,14 @@ fn done_before(view: &View, request: &RequestId) -> Option<Vec<WriteResult>> {
 
 /// What writes changed; the values that they replaced are left out.
 fn made(results: &[WriteResult], wanted: &BTreeMap<ObjectId, Arc<str>>) -> Vec<Difference> {
-    let made = results.iter().map(|result| Difference {
-        object: result.object.clone(),
-        now: result.previous.map(|version| (version, "".into())),
-        then: wanted.get(&result.object).cloned(),
-    });
+    let made = results
+        .iter()
+        .filter(|result| !result.object.kind().is_operational())
+        .map(|result| Difference {
+            object: result.object.clone(),
+            now: result.previous.map(|version| (version, "".into())),
+            then: wanted.get(&result.object).cloned(),
+        });
     made.collect()
 }
 

@@ -14,7 +14,7 @@ use pennon_raft_store::plan::{Ask, AskedWrite};
 use serde_json::{Map, Value};
 
 use super::objects;
-use super::write;
+use super::write::{self, Submitted};
 use crate::http::framework::access;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
@@ -53,9 +53,13 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         .iter()
         .map(|write| write.ask == Ask::Delete)
         .collect();
-    let done = match call.param("restore") {
+    let submitted = match call.param("restore") {
         Some("true") => restore_part(&call, writes).await?,
         _ => write::submit(&call, writes, None, true).await?,
+    };
+    let done = match submitted {
+        Submitted::Done(done) => *done,
+        Submitted::Deferred(answer) => return Ok(answer),
     };
     let by_object: BTreeMap<_, _> = done
         .results
@@ -77,7 +81,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
 }
 
 /// Writes one part of a large restore. The writes have their own preconditions, so any digest will do.
-async fn restore_part(call: &Call, writes: Vec<AskedWrite>) -> Result<write::Done, Problem> {
+async fn restore_part(call: &Call, writes: Vec<AskedWrite>) -> Result<Submitted, Problem> {
     if !call.caller.is_admin() {
         return Err(Problem::forbidden(
             "restoring requires an admin token".into(),

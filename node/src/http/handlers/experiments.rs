@@ -8,14 +8,15 @@ use pennon_evaluator::{Extended, Fault, FlagConfig};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Ask, AskedWrite};
-use pennon_raft_store::values::{ExperimentConfig, Metric, PhaseSums, StoredValue};
+use pennon_raft_store::values::{ExperimentConfig, PhaseSums, StoredValue};
 use pennon_raft_store::window::Known;
 use serde::de::DeserializeOwned;
 
-use super::{ingest, write};
+use super::ingest;
+use super::write::{self, Submitted};
 use crate::experiments::lifecycle::{Edit, check_variant};
 use crate::experiments::report;
-use crate::experiments::sums::{self, Query};
+use crate::experiments::sums::Query;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -117,7 +118,10 @@ impl Request {
         }
         let mut writes = vec![self.put(&self.object, json::text(config))];
         writes.extend(is_edited.then(|| self.put(&edit.object, edit.text())));
-        let mut done = write::submit(&self.call, writes, None, false).await?;
+        let mut done = match write::submit(&self.call, writes, None, false).await? {
+            Submitted::Done(done) => *done,
+            Submitted::Deferred(answer) => return Ok(answer),
+        };
         if !edit.is_enabled() {
             let message = format!(
                 "flag {} is disabled, so every subject gets its off variant until it is enabled",
@@ -142,35 +146,9 @@ impl Request {
     }
 
     async fn sums(&self, config: &ExperimentConfig, at: usize) -> Result<PhaseSums, Problem> {
-        let (core, phase) = (self.call.core()?, &config.phases[at]);
-        // A restore into another cluster can lower the versions.
-        let written = self.find(&self.object)?.version.get();
-        let since = |at: usize| {
-            config
-                .phases
-                .get(at)
-                .map_or(u64::MAX, |phase| phase.since_version.min(written))
-        };
-        let metrics = config.metrics.iter().map(|key| {
-            Ok((
-                key.clone(),
-                self.stored::<Metric>(&ObjectId::metric(key.as_str()))?,
-            ))
-        });
-        let query = Query {
-            environment: self.read.key.to_string(),
-            experiment: self.object.key().into(),
-            flag: config.flag.clone(),
-            versions: since(at)..since(at + 1),
-            since_ms: if phase.number > 1 {
-                phase.started_ms
-            } else {
-                0
-            },
-            until_ms: phase.ended_ms.unwrap_or(u64::MAX),
-            variants: phase.variants.clone(),
-            metrics: metrics.collect::<Result<_, Problem>>()?,
-        };
+        let core = self.call.core()?;
+        let query = Query::of(&self.read.view, &self.object, config, at)
+            .map_err(|missing| Problem::missing(&missing).decided(self.read.decided))?;
         let store = core
             .exposures()
             .store()
@@ -184,12 +162,9 @@ impl Request {
             })?;
             return sums.map_err(|why| Problem::not_ready("results from ClickHouse", vec![why]));
         }
-        let turn = core.summing.clone().lock_owned().await;
-        let sums = core.compute(move || {
-            let _turn = turn;
-            sums::local(&store, &query).map_err(|why| why.to_string())
-        });
-        sums.await.flatten().map_err(|why| Problem::internal(&why))
+        core.sums(store, query)
+            .await
+            .map_err(|why| Problem::internal(&why))
     }
 }
 

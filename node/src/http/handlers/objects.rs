@@ -50,6 +50,15 @@ pub(crate) fn requested(call: &Call) -> Result<ObjectId, Problem> {
     let key = call.segment(spec.key_parameter).unwrap_or_default();
     let object = id_of(spec.kind, environment.transpose()?, key.to_owned())
         .ok_or_else(|| Problem::internal("the route has no environment"))?;
+    if spec.kind == ObjectKind::Pending
+        && object
+            .as_ref()
+            .is_ok_and(|object| !call.caller.may_see(object))
+    {
+        return Err(Problem::forbidden(
+            "this pending change is in an environment that the token does not cover".into(),
+        )); // I12
+    }
     object.map_err(|why| match spec.kind {
         // Settings have fixed names.
         ObjectKind::Setting => Problem::new(Slug::NotFound, why),
@@ -60,8 +69,13 @@ pub(crate) fn requested(call: &Call) -> Result<ObjectId, Problem> {
 /// The same, if the caller may write it. The route's permission cannot depend on the key.
 fn writable(call: &Call) -> Result<ObjectId, Problem> {
     let object = requested(call)?;
-    if kind_of(call)?.write_requires_admin(object.key()) && !call.caller.may_write(&object) {
-        let detail = format!("changing the {object} requires an admin token");
+    if !call.caller.may_write(&object) {
+        let needs = if kind_of(call)?.write_requires_admin(object.key()) {
+            "an admin token"
+        } else {
+            "the editor role there"
+        };
+        let detail = format!("changing the {object} requires {needs}");
         return Err(Problem::forbidden(detail));
     }
     Ok(object)

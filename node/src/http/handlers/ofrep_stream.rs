@@ -92,7 +92,7 @@ impl Notifier {
             let version = view.compiled(&self.environment)?.changed_at();
             let bound = Core::environment(&view, &self.environment)?.staleness_bound();
             let clock = &*self.core.replica.clock;
-            if !self.caller.stands(&view) || self.caller.is_expired(clock, &view) {
+            if !self.caller.stands(&view) || self.caller.is_expired(clock) {
                 return None; // I12
             }
             drop(view);

@@ -8,7 +8,7 @@ use pennon_evaluator::{
 use pennon_raft_store::command::{
     Change, CompiledChange, Expected, Item, ObjectId, ObjectKind, Origin, Outcome, Verdict, Write,
 };
-use pennon_raft_store::level::LARGE_VALUES;
+use pennon_raft_store::level::{LARGE_VALUES, RELEASES};
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
 use serde_json::{Value, json};
@@ -299,11 +299,11 @@ impl Editor {
     }
 
     fn undo(&self, mut changes: Vec<(Change, api::Replaced)>) -> Result<Edited, Problem> {
-        // Experiments follow their policy, and a revoked token stays revoked.
+        // Experiments follow their policy, a revoked token stays revoked, and a step stays taken.
         changes.retain(|(change, _)| {
             !matches!(
                 change.object.kind(),
-                ObjectKind::Experiment | ObjectKind::Token
+                ObjectKind::Experiment | ObjectKind::Token | ObjectKind::Pending
             )
         });
         let (first, _) = changes
@@ -389,7 +389,9 @@ impl Editor {
         Ok(self.with_effects(preview, &planned, subjects))
     }
 
-    fn plan(&self, writes: Vec<AskedWrite>) -> Result<DryRun, Problem> {
+    fn plan(&self, mut writes: Vec<AskedWrite>) -> Result<DryRun, Problem> {
+        // What needs an approval is reviewed first.
+        writes.extend((self.view.level() >= RELEASES).then(AskedWrite::approval_override));
         let (mut draft, origin) = (
             Draft::on(&self.view).at(self.now_ms),
             Origin {
@@ -429,10 +431,15 @@ impl Editor {
     ) -> api::Preview {
         let (before, after): (&Machine, _) = (&self.view, draft.machine());
         for write in writes.iter().skip(preview.changes.len()) {
-            preview.warnings.push(Warning::new(
-                "note",
-                format!("this ends {} or begins a new phase of it", write.object),
-            ));
+            let note = match write.object.kind() {
+                _ if !self.caller.may_see(&write.object) => continue,
+                ObjectKind::Pending => format!(
+                    "this suspends or ends the pending change {}",
+                    write.object.key()
+                ),
+                _ => format!("this ends {} or begins a new phase of it", write.object),
+            };
+            preview.warnings.push(Warning::new("note", note));
         }
         for environment in before.environments() {
             let object = ObjectId::environment_object(environment.shared());

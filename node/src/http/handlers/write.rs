@@ -10,17 +10,19 @@ use std::time::Duration;
 
 use pennon_client::api;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Digest, Version};
+use pennon_evaluator::{Digest, Token, TokenRole, Version};
 use pennon_raft_store::command::{
-    Expected, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
+    Expected, ObjectId, ObjectKind, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
+use pennon_raft_store::level::RELEASES;
 use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
+use pennon_raft_store::values::{StoredValue, Webhook};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::objects;
 use super::receipts;
 use super::warnings::Review;
+use super::{objects, pending};
 use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::framework::access;
@@ -37,6 +39,9 @@ pub(crate) const REASON_LEN_MAX: usize = 1_000;
 /// The longest name of who writes, in bytes.
 pub(crate) const ACTOR_LEN_MAX: usize = 255;
 
+/// The interrupted pending changes that one response names at most.
+const INTERRUPTED_MAX: usize = 100;
+
 /// Who writes when nobody says so.
 const ANONYMOUS: &str = "anonymous";
 
@@ -50,6 +55,13 @@ pub(crate) struct Done {
     /// What came of waiting for more than the commit, if that was asked for.
     pub(crate) delivery: Option<api::WriteDelivery>,
     pub(crate) warnings: Vec<Warning>,
+}
+
+/// What became of a change set that was not refused.
+pub(crate) enum Submitted {
+    Done(Box<Done>),
+    /// It is a pending change, and this is the response.
+    Deferred(Answer),
 }
 
 /// Writes one object and answers [`api::Written`].
@@ -68,7 +80,10 @@ pub(crate) async fn one(
         ask,
         expected,
     };
-    let done = submit(call, vec![asked], None, false).await?;
+    let done = match submit(call, vec![asked], None, false).await? {
+        Submitted::Done(done) => *done,
+        Submitted::Deferred(answer) => return Ok(answer),
+    };
     let Some(result) = done.results.first() else {
         return Err(Problem::internal("a write of one object has no result"));
     };
@@ -116,16 +131,138 @@ pub(crate) async fn submit(
     writes: Vec<AskedWrite>,
     onto: Option<Digest>,
     in_list: bool,
-) -> Result<Done, Problem> {
-    let core = call.core()?;
-    let timeout = call.duration("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
-    if timeout.is_zero() {
-        return Err(Problem::parameter("timeout", "must be greater than 0"));
-    }
-    let ack = receipts::ack(call);
-    let deadline = Instant::now() + timeout;
+) -> Result<Submitted, Problem> {
+    let (core, deadline) = (call.core()?, Instant::now() + timeout(call)?);
     let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
+    authorize(call, &written).await?;
+    check_webhooks(call, &writes)?;
+    if pending::is_deferred(call) {
+        return match onto {
+            None => pending::defer(call, writes).await.map(Submitted::Deferred),
+            Some(_) => Err(Problem::parameter(
+                "approval",
+                "a restore cannot be scheduled or approved; override the requirement instead",
+            )),
+        };
+    }
     let review = onto.is_none().then(|| Review::begin(core, &writes));
+    let mut writes = writes;
+    writes.extend(
+        (is_override(call) && core.view().level() >= RELEASES).then(AskedWrite::approval_override),
+    );
+    let (decided, results) = decide(call, writes, onto, in_list).await?;
+    let left = deadline.saturating_duration_since(Instant::now());
+    let delivery =
+        receipts::waited(core, receipts::ack(call), &written, decided.version, left).await;
+    let mut warnings = match review {
+        Some(review) => {
+            review
+                .finish(core, decided.version, &results, in_list)
+                .await
+        }
+        None => Vec::new(),
+    };
+    let interrupted = results
+        .iter()
+        .map(|result| &result.object)
+        .filter(|object| {
+            object.kind() == ObjectKind::Pending
+                && !written.contains(object)
+                && call.caller.may_see(object)
+        });
+    warnings.extend(interrupted.take(INTERRUPTED_MAX).map(|object| {
+        Warning::new(
+            "pending-change",
+            format!(
+                "this suspended or ended the pending change {}",
+                object.key()
+            ),
+        )
+    }));
+    Ok(Submitted::Done(Box::new(Done {
+        decided,
+        results,
+        delivery,
+        warnings,
+    })))
+}
+
+pub(super) fn is_override(call: &Call) -> bool {
+    call.param("approval") == Some("override")
+}
+
+/// Checks what the route's permission cannot: the role for an override, and the environments that shared objects reach.
+pub(super) async fn authorize(call: &Call, objects: &[ObjectId]) -> Result<(), Problem> {
+    let caller = &call.caller;
+    let is_admin = |object: &ObjectId| {
+        object.environment().map_or(caller.is_admin(), |key| {
+            caller.role(key.as_str()) == Some(TokenRole::Admin)
+        })
+    };
+    if is_override(call) && !objects.iter().all(is_admin) {
+        return Err(Problem::forbidden(
+            "an override needs the admin role in every affected environment".into(),
+        )); // I13
+    }
+    let shared: Vec<&ObjectId> = objects
+        .iter()
+        .filter(|object| matches!(object.kind(), ObjectKind::Flag | ObjectKind::Application))
+        .collect();
+    if caller.token().is_some_and(Token::has_roles) && !shared.is_empty() {
+        let view = call
+            .core()?
+            .confirmed(call.wait()?)
+            .await
+            .map_err(|why| Problem::read(&why))?;
+        for object in shared {
+            if let Some(environment) = view
+                .served_by(object)
+                .iter()
+                .find(|key| !caller.is_editor(key.as_str()))
+            {
+                return Err(Problem::forbidden(format!(
+                    "the {object} is in use in {environment}, so changing it needs the editor role there"
+                ))); // I12
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The leader checks again before each delivery.
+fn check_webhooks(call: &Call, writes: &[AskedWrite]) -> Result<(), Problem> {
+    for write in writes
+        .iter()
+        .filter(|write| write.object.kind() == ObjectKind::Webhook)
+    {
+        if let Ask::Put(text) = &write.ask
+            && let Ok(webhook) = Webhook::parse(text)
+        {
+            call.app
+                .integrations
+                .webhooks
+                .check(&webhook)
+                .map_err(|fault| Problem::faults(&[fault]))?;
+        }
+    }
+    Ok(())
+}
+
+fn timeout(call: &Call) -> Result<Duration, Problem> {
+    let timeout = call.duration("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
+    Some(timeout)
+        .filter(|timeout| !timeout.is_zero())
+        .ok_or_else(|| Problem::parameter("timeout", "must be greater than 0"))
+}
+
+/// Has the leader decide a change set in the caller's name.
+pub(super) async fn decide(
+    call: &Call,
+    writes: Vec<AskedWrite>,
+    onto: Option<Digest>,
+    in_list: bool,
+) -> Result<(Decided, Vec<WriteResult>), Problem> {
+    let core = call.core()?;
     let relied = call.caller.relies_on(&core.view()); // I12
     let request = ChangeRequest {
         onto,
@@ -134,7 +271,7 @@ pub(crate) async fn submit(
     };
     let repeatable = request.origin.request.is_some();
     let outcome = core
-        .write(request, timeout)
+        .write(request, timeout(call)?)
         .await
         .map_err(|why| Problem::write(&why, repeatable))?;
     let decided = Decided {
@@ -142,20 +279,7 @@ pub(crate) async fn submit(
         fresh_at: core.fresh_at(),
     };
     match outcome {
-        Outcome::Written { results, version } => {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let delivery = receipts::waited(core, ack, &written, version, left).await;
-            let warnings = match review {
-                Some(review) => review.finish(core, version, &results, in_list).await,
-                None => Vec::new(),
-            };
-            Ok(Done {
-                decided,
-                results,
-                delivery,
-                warnings,
-            })
-        }
+        Outcome::Written { results, .. } => Ok((decided, results)),
         Outcome::Refused {
             refusal: Refusal::Conflict {
                 object, expected, ..
@@ -207,7 +331,7 @@ async fn current(
 }
 
 /// Who writes, under which request id, and why.
-fn origin(call: &Call) -> Result<Origin, Problem> {
+pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
     let actor = call.header("Pennon-Actor")?;
     if let Some(actor) = actor {
         check_text("Pennon-Actor", actor, ACTOR_LEN_MAX)?;
@@ -217,6 +341,13 @@ fn origin(call: &Call) -> Result<Origin, Problem> {
     if let Some(reason) = reason {
         check_text("reason", reason, REASON_LEN_MAX)?;
     }
+    let reason = match reason {
+        Some(reason) if is_override(call) => Some(format!("{reason} (approval override)")),
+        None if is_override(call) => {
+            return Err(Problem::parameter("reason", "is required for an override"));
+        }
+        reason => reason.map(String::from),
+    };
     Ok(Origin {
         actor: name_of(&call.caller, actor)?.into(),
         request: request_id(call)?,
@@ -228,6 +359,7 @@ fn origin(call: &Call) -> Result<Origin, Problem> {
 fn name_of(caller: &Caller, claimed: Option<&str>) -> Result<String, Problem> {
     let named = caller.token().and_then(|token| token.name());
     if let (Some(id), Some(named)) = (caller.name(), named) {
+        let claimed = claimed.filter(|_| !caller.token().is_some_and(Token::is_sign_in));
         // The name that an admin gave stands first, so that a claim cannot replace it.
         return Ok(claimed.map_or_else(
             || format!("{id} ({named})"),
@@ -291,6 +423,12 @@ fn fingerprint(call: &Call) -> Result<u128, Problem> {
     }
     for version in call.alternatives()? {
         hasher.update(&version.get().to_le_bytes());
+    }
+    for value in ["at", "approval"]
+        .into_iter()
+        .filter_map(|name| call.param(name))
+    {
+        hasher.update(value.as_bytes());
     }
     Ok(hasher.digest128()) // I9
 }

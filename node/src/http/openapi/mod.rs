@@ -404,6 +404,13 @@ fn responses(route: &Route) -> Value {
         }
     };
     responses.insert(status.into(), good);
+    let is_deferrable = route.permission != Permission::Admin
+        && route.conditions.is_write()
+        && route.params().any(|param| param.name == "at");
+    if is_deferrable && route.tag != "pending-changes" {
+        let content = json!({ "application/json": { "schema": reference("PendingWritten") } });
+        responses.insert("202".into(), json!({ "description": "With `at` or `approval=request`: it is a pending change.", "headers": stamps(), "content": content }));
+    }
     if route.conditions == Conditions::Read {
         let mut headers = stamps();
         headers.extend(named);

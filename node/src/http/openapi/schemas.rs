@@ -41,6 +41,8 @@ pub(super) fn all() -> Value {
         all[&list]["properties"]["items"]["items"] = reference(&object);
     }
 
+    all["PendingWritten"]["properties"]["change"] = reference("PendingChange");
+
     // Generated clients name these schemas, in which every field of a setting is present.
     let complete = ["Limits", "Retention"].map(|setting| {
         let (name, mut schema) = (format!("All{setting}"), all[setting].clone());

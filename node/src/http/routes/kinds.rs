@@ -1,13 +1,13 @@
-//! The five routes of every object kind.
+//! The routes of every object kind.
 
 use super::params::*;
 use super::rows::{json, tagged_json};
 use crate::http::framework::route::{Body, Conditions, Permission, Route, Verb};
 use crate::http::handlers::{history, objects};
-use crate::kinds::KindSpec;
+use crate::kinds::{Access, KindSpec};
 
 /// List, get, put, delete and history. Called once per process: the names are leaked.
-pub(super) fn routes(spec: &'static KindSpec) -> [Route; 5] {
+pub(super) fn routes(spec: &'static KindSpec) -> Vec<Route> {
     let (name, title, one) = (spec.name(), spec.title(), spec.with_article());
     let scoped = spec.kind.is_scoped();
     let (read, write) = match spec.is_admin_only() {
@@ -75,5 +75,8 @@ pub(super) fn routes(spec: &'static KindSpec) -> [Route; 5] {
         handler: |call| Box::pin(history::of(call)),
         ..list
     };
-    [list, get, put, delete, history]
+    match spec.access {
+        Access::Actions => vec![list, get, history],
+        _ => vec![list, get, put, delete, history],
+    }
 }

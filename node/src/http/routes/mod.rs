@@ -8,6 +8,7 @@ mod editing;
 mod experiments;
 mod kinds;
 mod params;
+mod releases;
 mod rows;
 
 use std::sync::{Arc, LazyLock};
@@ -37,6 +38,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
                 .chain(editing::ROUTES)
                 .copied(),
         )
+        .chain(releases::routes())
         .collect()
 });
 

@@ -140,24 +140,46 @@ pub(super) const HISTORY_ERRORS: &[Slug] = &[
     Slug::NotRetained,
 ];
 
+const WRITE_TIMEOUT: Param = param(
+    "timeout",
+    TIMEOUT_KIND,
+    "How long to wait for the commit and for `ack`. Default 10s, maximum 60s.",
+);
+const REASON: Param = param(
+    "reason",
+    ParamKind::Text {
+        max: write::REASON_LEN_MAX,
+    },
+    "The reason recorded in the history. Same as Pennon-Reason.",
+);
+
+pub(super) const ACTION: &[Param] = &[WRITE_TIMEOUT, REASON];
+
+pub(super) const APPROVAL_OVERRIDE: &[Param] = &[param(
+    "approval",
+    ParamKind::Word(&["override"]),
+    "Lets an admin approve their own change. It needs a reason.",
+)];
+
 pub(super) const WRITE: &[Param] = &[
-    param(
-        "timeout",
-        TIMEOUT_KIND,
-        "How long to wait for the commit and for `ack`. Default 10s, maximum 60s.",
-    ),
+    WRITE_TIMEOUT,
     param(
         "ack",
         ParamKind::Word(&receipts::ACKS),
         "After the commit, wait until every node has the write (applied) or every connected client \
          acknowledged it (delivered). `delivery` reports the result; a timeout does not undo the write.",
     ),
+    REASON,
     param(
-        "reason",
-        ParamKind::Text {
-            max: write::REASON_LEN_MAX,
-        },
-        "The reason recorded in the history. Same as Pennon-Reason.",
+        "at",
+        ParamKind::Text { max: 128 },
+        "Store the write as a pending change for this RFC 3339 time.",
+    ),
+    param(
+        "approval",
+        ParamKind::Word(&["request", "override"]),
+        "request: store the write as a pending change that another person approves. \
+         override: as an admin, pass the approval requirement; it needs a reason.",
     ),
 ];
 
@@ -285,6 +307,8 @@ pub(super) const WRITE_ERRORS: &[Slug] = &[
     Slug::NotFound,
     Slug::VersionConflict,
     Slug::ReferenceInUse,
+    Slug::ApprovalRequired,
+    Slug::WrongState,
     Slug::IdempotencyMismatch,
     Slug::QuotaExceeded,
     Slug::FeatureNotEnabled,
@@ -321,6 +345,8 @@ pub(super) const RESTORE_ERRORS: &[Slug] = &[
     Slug::StateMoved,
     Slug::VersionConflict,
     Slug::ReferenceInUse,
+    Slug::ApprovalRequired,
+    Slug::WrongState,
     Slug::IdempotencyMismatch,
     Slug::QuotaExceeded,
     Slug::FeatureNotEnabled,

@@ -12,6 +12,8 @@ use super::experiment::ExperimentVerb;
 use super::flag::FlagVerb;
 use super::metric::MetricVerb;
 use super::past::{DiffCommand, RevertCommand};
+use super::webhook::WebhookVerb;
+use crate::cli::commands::pending::PendingVerb;
 use crate::cli::commands::token::TokenCommand;
 use crate::cli::commands::write::{DeleteCommand, PutCommand, ReasonArgs};
 use crate::cli::commands::{edit::segment::SegmentVerb, usage::StaleArgs};
@@ -60,6 +62,8 @@ pub(crate) enum ObjectCommand {
         verb: Verb,
     },
     Autopilot(AutopilotVerb),
+    Pending(PendingVerb),
+    Webhook(WebhookVerb),
     Flag(FlagVerb),
     Segment(SegmentVerb),
     StaleFlags(StaleArgs, Option<String>),
@@ -119,6 +123,8 @@ fn kind_command(spec: &KindSpec) -> Command {
         ObjectKind::Segment => SegmentVerb::augment_subcommands(generic),
         ObjectKind::Metric => MetricVerb::augment_subcommands(generic),
         ObjectKind::Autopilot => AutopilotVerb::augment_subcommands(generic),
+        ObjectKind::Webhook => WebhookVerb::augment_subcommands(generic),
+        ObjectKind::Pending => PendingVerb::augment_subcommands(empty()),
         ObjectKind::Retention => generic.after_help(RETENTION_HELP),
         ObjectKind::Setting => generic.after_help(SETTING_HELP),
         ObjectKind::Token => TokenCommand::augment_subcommands(empty()),
@@ -192,6 +198,10 @@ impl FromArgMatches for ObjectCommand {
         let (verb, args) = matches.subcommand().ok_or_else(missing)?;
         Ok(match find(name).ok_or_else(missing)? {
             ObjectKind::Token => Self::Token(TokenCommand::from_arg_matches(matches)?),
+            ObjectKind::Pending => Self::Pending(PendingVerb::from_arg_matches(matches)?),
+            ObjectKind::Webhook if WebhookVerb::has_subcommand(verb) => {
+                Self::Webhook(WebhookVerb::from_arg_matches(matches)?)
+            }
             ObjectKind::Flag if FlagVerb::has_subcommand(verb) => {
                 Self::Flag(FlagVerb::from_arg_matches(matches)?)
             }
@@ -239,7 +249,10 @@ mod tests {
     #[test]
     fn every_kind_except_tokens_has_the_generic_verbs() {
         let verbs = "list,get k,put k --value {},delete k,history k,diff k,revert k --to 1";
-        for spec in KINDS.iter().filter(|spec| spec.kind != ObjectKind::Token) {
+        for spec in KINDS
+            .iter()
+            .filter(|spec| !matches!(spec.kind, ObjectKind::Token | ObjectKind::Pending))
+        {
             for verb in verbs.split(',') {
                 let scoped = spec.kind.is_scoped();
                 let scope = if scoped { " -e prod" } else { "" };

@@ -30,6 +30,17 @@ pub(crate) async fn run(
         ObjectKind::Environment => list_environments(asking, path).await,
         ObjectKind::Application => list_applications(asking, path).await,
         ObjectKind::Token => list_tokens(asking, path).await,
+        // Without the secret.
+        ObjectKind::Webhook => {
+            list(asking, path, &["WEBHOOK", "URL", "UPDATED"], |item, key| {
+                vec![
+                    key.into(),
+                    item.value["url"].as_str().unwrap_or_default().into(),
+                    updated(item),
+                ]
+            })
+            .await
+        }
         ObjectKind::Experiment => {
             list(
                 asking,
@@ -271,10 +282,23 @@ async fn list_tokens(asking: &Asking, path: &str) -> Result<(), Failure> {
             item.value["rate_limit"]
                 .as_u64()
                 .map(|rate| format!("{rate}/s")),
+            item.value["roles"].as_object().map(|roles| {
+                Vec::from_iter(
+                    roles
+                        .iter()
+                        .map(|(name, role)| format!("{} in {name}", text(role))),
+                )
+                .join(", ")
+            }),
         ];
         vec![
             key.into(),
-            text(&item.value["name"]).into(),
+            text(
+                item.value
+                    .get("person")
+                    .map_or(&item.value["name"], |person| &person["name"]),
+            )
+            .into(),
             text(&item.value["kind"]).into(),
             cut(&environments.join(", "), TEXT_CHARS_MAX).into(),
             Vec::from_iter(restrictions.into_iter().flatten())

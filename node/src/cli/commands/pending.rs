@@ -1,0 +1,383 @@
+//! `pennon pending`, `approval`, `schedule` and `rollout`: four views of pending changes.
+
+mod print;
+
+use clap::{Args, Subcommand};
+use http::Method;
+use pennon_client::api::{Object, PendingWritten};
+use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::values::{PendingChange, PendingState, Ramp};
+use serde_json::json;
+
+pub(crate) use self::print::report;
+use super::write::{self, Precondition, ReasonArgs};
+use crate::cli::failure::{Exit, Failure};
+use crate::cli::input::values::{EnvArgs, seconds};
+use crate::cli::output::terminal::{agree, is_interactive};
+use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::pages::read_list;
+use crate::cli::remote::place::{Place, collection, encoded};
+
+#[derive(Args, Debug)]
+pub(crate) struct ListArgs {
+    /// Include finished changes
+    #[arg(long)]
+    all: bool,
+    /// Only those that affect this environment
+    #[arg(short, long, env = "PENNON_ENV", value_name = "ENV")]
+    env: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct IdArgs {
+    /// ID of the pending change
+    id: String,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct FlagArgs {
+    /// Key of the flag
+    flag: String,
+    #[command(flatten)]
+    scope: EnvArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ActionArgs<T: Args> {
+    #[command(flatten)]
+    target: T,
+    /// Reason to record in the timeline
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PendingVerb {
+    /// List pending changes
+    List(ListArgs),
+    /// Show a change with its diff and timeline
+    #[command(alias = "get")]
+    Show(IdArgs),
+    /// Cancel a change
+    Cancel(ActionArgs<IdArgs>),
+    /// Hold back a change
+    Pause(ActionArgs<IdArgs>),
+    /// Resume a paused or suspended change
+    Resume(ActionArgs<IdArgs>),
+}
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:
+  pennon env put production --value '{\"require_approval\": true}'
+  pennon flag enable new-search --env production --request-approval
+  pennon approval approve production-42      (as another person)")]
+pub(crate) enum ApprovalCommand {
+    /// List changes that await approval
+    List(ListArgs),
+    /// Show a change with its diff and timeline
+    Show(IdArgs),
+    /// Approve another person's change
+    Approve {
+        #[command(flatten)]
+        action: ActionArgs<IdArgs>,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+        /// As an admin, approve your own change; audited
+        #[arg(long = "override", requires = "reason")]
+        is_override: bool,
+    },
+    /// Reject a change
+    Reject(ActionArgs<IdArgs>),
+}
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Add --at to a command that writes:
+  pennon flag enable new-search --env production --at 2027-01-05T09:00:00Z")]
+pub(crate) enum ScheduleCommand {
+    /// List scheduled changes
+    List(ListArgs),
+    /// Cancel a scheduled change
+    Cancel(ActionArgs<IdArgs>),
+    /// Resume a suspended change
+    Resume(ActionArgs<IdArgs>),
+}
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:
+  pennon rollout start new-search --env production --steps 1,5,25,50,100 --every 1h --guard search-ok
+  pennon rollout start new-search --env production --steps 10,50,100 --every 15m \\
+      --guard-query 'sum(rate(search_errors_total[5m]))' --guard-max 0.5
+  pennon rollout status new-search --env production")]
+pub(crate) enum RolloutCommand {
+    /// Enable a flag and roll out a variant in steps
+    Start(Box<StartArgs>),
+    /// List rollouts
+    List(ListArgs),
+    /// Show the latest rollout of a flag
+    Status(FlagArgs),
+    /// Hold back further steps; the guard keeps watching
+    Pause(ActionArgs<FlagArgs>),
+    /// Resume a paused or suspended rollout
+    Resume(ActionArgs<FlagArgs>),
+    /// Stop a rollout and take it back
+    Abort(ActionArgs<FlagArgs>),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct StartArgs {
+    #[command(flatten)]
+    target: FlagArgs,
+    /// Increasing percentages
+    #[arg(long, value_name = "PERCENT,…", value_delimiter = ',', required = true, value_parser = percent)]
+    steps: Vec<f64>,
+    /// Time between steps, for example 30m or 1d
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    every: u32,
+    /// Variant to roll out [default: the other one of two]
+    #[arg(long)]
+    variant: Option<String>,
+    /// Roll back if this metric gets worse
+    #[arg(long, value_name = "METRIC", conflicts_with = "guard_query")]
+    guard: Option<String>,
+    /// Subjects that each variant needs before a step [default: 150]
+    #[arg(long, value_name = "N", requires = "guard")]
+    min_subjects: Option<u64>,
+    /// Roll back if this Prometheus query exceeds --guard-max
+    #[arg(long, value_name = "PROMQL", requires = "guard_max")]
+    guard_query: Option<String>,
+    /// Highest acceptable value of the query
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        requires = "guard_query",
+        allow_negative_numbers = true
+    )]
+    guard_max: Option<f64>,
+    #[command(flatten)]
+    why: ReasonArgs,
+}
+
+fn percent(text: &str) -> Result<f64, &'static str> {
+    text.trim()
+        .trim_end_matches('%')
+        .parse()
+        .ok()
+        .filter(|number: &f64| number.is_finite())
+        .ok_or("expected a percentage such as 10 or 0.5")
+}
+
+fn path(id: &str) -> String {
+    Place::new(ObjectKind::Pending, None, id).path
+}
+
+/// The matching changes, oldest first.
+async fn find(
+    asking: &Asking,
+    is_wanted: impl Fn(&PendingChange) -> bool,
+) -> Result<Vec<(Object, PendingChange)>, Failure> {
+    let mut found = Vec::new();
+    for object in read_list(asking, &collection(ObjectKind::Pending, None))
+        .await?
+        .items
+    {
+        let change = decode(&object.value)?;
+        found.extend(is_wanted(&change).then_some((object, change)));
+    }
+    found.sort_by_key(|(_, change)| change.timeline.first().map(|created| created.version));
+    Ok(found)
+}
+
+impl ListArgs {
+    async fn run(
+        &self,
+        asking: &Asking,
+        is_wanted: impl Fn(&PendingChange) -> bool,
+    ) -> Result<(), Failure> {
+        let is_here = |change: &PendingChange| {
+            self.env.as_ref().is_none_or(|env| {
+                change.environments.is_empty() || change.environments.contains(env)
+            })
+        };
+        print::list(
+            asking,
+            &find(asking, |change| {
+                (self.all || change.state.is_open()) && is_here(change) && is_wanted(change)
+            })
+            .await?,
+        )
+    }
+}
+
+impl FlagArgs {
+    /// The id of the flag's latest rollout.
+    async fn rollout(&self, asking: &Asking) -> Result<String, Failure> {
+        let (flag, env) = (&self.flag, &self.scope.env);
+        let is_it = |change: &PendingChange| {
+            change.rollout.is_some()
+                && change
+                    .writes
+                    .iter()
+                    .any(|write| write.key == *flag && write.environment.as_ref() == Some(env))
+        };
+        let latest = find(asking, is_it)
+            .await?
+            .pop()
+            .map(|(object, _)| object.key);
+        latest.ok_or_else(|| {
+            Failure::new(
+                Exit::NotFound,
+                format!("flag {flag} has no rollout in {env}"),
+            )
+        })
+    }
+}
+
+async fn post(
+    asking: &Asking,
+    path: String,
+    precondition: Option<&Precondition>,
+    body: Option<&serde_json::Value>,
+) -> Result<(), Failure> {
+    let answer = write::send(asking, Method::POST, path, precondition, body).await?;
+    report(
+        asking,
+        answer.body(),
+        &decode::<PendingWritten>(answer.body())?,
+    )
+}
+
+impl<T: Args> ActionArgs<T> {
+    fn path(&self, id: &str, verb: &str) -> String {
+        let query = self.reason.as_ref().map_or(String::new(), |reason| {
+            format!("?reason={}", encoded(reason))
+        });
+        format!("{}:{verb}{query}", path(id))
+    }
+}
+
+impl ActionArgs<IdArgs> {
+    async fn run(&self, asking: &Asking, verb: &str) -> Result<(), Failure> {
+        post(asking, self.path(&self.target.id, verb), None, None).await
+    }
+}
+
+impl ActionArgs<FlagArgs> {
+    async fn run(&self, asking: &Asking, verb: &str) -> Result<(), Failure> {
+        post(
+            asking,
+            self.path(&self.target.rollout(asking).await?, verb),
+            None,
+            None,
+        )
+        .await
+    }
+}
+
+impl PendingVerb {
+    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        match self {
+            Self::List(args) => args.run(asking, |_| true).await,
+            Self::Show(IdArgs { id }) => print::show(asking, &path(&id)).await.map(drop),
+            Self::Cancel(args) => args.run(asking, "cancel").await,
+            Self::Pause(args) => args.run(asking, "pause").await,
+            Self::Resume(args) => args.run(asking, "resume").await,
+        }
+    }
+}
+
+impl ApprovalCommand {
+    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        match self {
+            Self::List(args) => {
+                args.run(asking, |change| {
+                    change.state == PendingState::AwaitingApproval
+                        || (args.all && change.needs_approval)
+                })
+                .await
+            }
+            Self::Show(args) => PendingVerb::Show(args).run(asking).await,
+            Self::Reject(args) => args.run(asking, "cancel").await,
+            Self::Approve {
+                action,
+                yes,
+                is_override,
+            } => {
+                let (id, mut seen) = (&action.target.id, None);
+                if !yes && is_interactive() && asking.terminal.is_table() {
+                    seen = Some(Precondition::At(print::show(asking, &path(id)).await?));
+                    agree("Approve?", "use --yes to approve")?;
+                }
+                let more = if is_override {
+                    "&approval=override"
+                } else {
+                    ""
+                };
+                post(
+                    asking,
+                    action.path(id, "approve") + more,
+                    seen.as_ref(),
+                    None,
+                )
+                .await
+            }
+        }
+    }
+}
+
+impl ScheduleCommand {
+    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        match self {
+            Self::List(args) => args.run(asking, |change| change.at_ms.is_some()).await,
+            Self::Cancel(args) => args.run(asking, "cancel").await,
+            Self::Resume(args) => args.run(asking, "resume").await,
+        }
+    }
+}
+
+impl RolloutCommand {
+    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        match self {
+            Self::Start(args) => args.run(asking).await,
+            Self::List(args) => args.run(asking, |change| change.rollout.is_some()).await,
+            Self::Status(args) => print::show(asking, &path(&args.rollout(asking).await?))
+                .await
+                .map(drop),
+            Self::Pause(args) => args.run(asking, "pause").await,
+            Self::Resume(args) => args.run(asking, "resume").await,
+            Self::Abort(args) => args.run(asking, "cancel").await,
+        }
+    }
+}
+
+impl StartArgs {
+    async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        let ramp = build!(Ramp {
+            steps: self.steps,
+            every_seconds: self.every,
+            variant: self.variant.unwrap_or_default(),
+            metric: self.guard,
+            min_subjects: self.min_subjects,
+            query: self.guard_query,
+            max: self.guard_max
+        });
+        let path = format!(
+            "/v1/environments/{}/flags/{}:rollout",
+            encoded(&self.target.scope.env),
+            encoded(&self.target.flag)
+        );
+        let option = |pointer: &str| match pointer {
+            "/steps" | "/variant" => Some(pointer.replace('/', "--")),
+            "/query" | "/max" => Some(pointer.replace('/', "--guard-")),
+            _ => None,
+        };
+        post(
+            asking,
+            self.why.onto(asking, path),
+            None,
+            Some(&json!(ramp)),
+        )
+        .await
+        .map_err(|failure| failure.with_places(option))
+    }
+}

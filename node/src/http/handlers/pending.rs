@@ -1,0 +1,256 @@
+//! Pending changes over HTTP. This module checks who asks; the leader checks everything else.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use pennon_client::api;
+use pennon_evaluator::{Fault, TokenRole, Version};
+use pennon_raft_store::command::{Expected, ObjectId};
+use pennon_raft_store::machine::View;
+use pennon_raft_store::plan::{Ask, AskedWrite};
+use pennon_raft_store::values::{
+    Author, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp, StoredValue,
+    Webhook,
+};
+use serde_json::Value;
+
+use super::{objects, write};
+use crate::editing::stored;
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::{Problem, named};
+use crate::http::framework::read::{self, Consistency, Read};
+use crate::releases::{review, webhooks};
+
+/// How far in the past a scheduled time may be, for clocks that differ.
+const SKEW_MAX_MS: u64 = 60_000;
+/// How long a response waits for a step that is due at once.
+const STEP_WAIT: Duration = Duration::from_secs(2);
+
+/// Whether the request asks for a pending change instead of a write.
+pub(super) fn is_deferred(call: &Call) -> bool {
+    call.param("at").is_some() || call.param("approval") == Some("request")
+}
+
+/// Stores a change set as a pending change.
+pub(super) async fn defer(call: &Call, writes: Vec<AskedWrite>) -> Result<Answer, Problem> {
+    let change = build!(PendingChange {
+        writes: writes.iter().map(PendingWrite::of).collect()
+    });
+    let preconditions = writes
+        .into_iter()
+        .filter(|write| write.expected != Expected::Any)
+        .map(|write| AskedWrite {
+            ask: Ask::Rely,
+            ..write
+        });
+    Ok(create(call, change, preconditions.collect())
+        .await?
+        .with_status(StatusCode::ACCEPTED))
+}
+
+pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
+    let ramp =
+        Ramp::parse(&json::compact(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
+    if ramp.query.is_some() && call.app.integrations.prometheus.is_none() {
+        return Err(Problem::faults(&[Fault::new(
+            "/query",
+            "needs --prometheus-url on the nodes",
+        )]));
+    }
+    let object = ObjectId::policy(call.environment()?, call.flag()?.shared());
+    write::authorize(&call, std::slice::from_ref(&object)).await?;
+    let change = build!(PendingChange {
+        writes: vec![PendingWrite::new(&object, PendingOp::Rollout, Value::Null)],
+        rollout: Some(ramp)
+    });
+    let precondition = call.expected()?.map(|expected| AskedWrite {
+        object,
+        ask: Ask::Rely,
+        expected,
+    });
+    create(&call, change, Vec::from_iter(precondition)).await
+}
+
+fn author(call: &Call) -> Result<Author, Problem> {
+    Ok(Author {
+        id: call.caller.holder(call.header("Pennon-Actor")?),
+        actor: write::origin(call)?.actor.to_string(),
+    })
+}
+
+async fn create(
+    call: &Call,
+    mut change: PendingChange,
+    mut writes: Vec<AskedWrite>,
+) -> Result<Answer, Problem> {
+    if call.param("ack").is_some_and(|ack| ack != "committed") {
+        return Err(Problem::parameter(
+            "ack",
+            "cannot wait for a change that is applied later",
+        ));
+    }
+    if let Some(text) = call.param("at") {
+        let time = text.parse::<jiff::Timestamp>().map_err(|_| {
+            Problem::parameter(
+                "at",
+                "must be an RFC 3339 time with its time zone, such as 2027-01-05T09:00:00Z",
+            )
+        })?;
+        let at_ms = u64::try_from(time.as_millisecond()).unwrap_or(0);
+        if at_ms + SKEW_MAX_MS < call.core()?.replica.clock.unix_ms() {
+            return Err(Problem::parameter("at", format!("{time} has passed")));
+        }
+        change.at_ms = Some(at_ms);
+    }
+    let author = author(call)?;
+    change.reason = write::origin(call)?.reason.map(|reason| reason.to_string());
+    change.needs_approval = call.param("approval") == Some("request");
+    change.approved_by = write::is_override(call).then(|| author.actor.clone());
+    change.authors.push(author);
+    writes.push(PendingAction::Create(change.into()).on("new", Expected::Any));
+    commit(call, writes).await
+}
+
+async fn commit(call: &Call, writes: Vec<AskedWrite>) -> Result<Answer, Problem> {
+    let (core, (decided, results)) = (
+        call.core()?,
+        write::decide(call, writes, None, false).await?,
+    );
+    let object = results
+        .into_iter()
+        .map(|result| result.object)
+        .find(|object| object.kind() == pennon_raft_store::command::ObjectKind::Pending);
+    let object = object.ok_or_else(|| Problem::internal("an action has no result"))?;
+    let (mut views, now_ms) = (core.views(), core.replica.clock.unix_ms());
+    let is_due = |view: &View| {
+        view.pending(object.key()).is_some_and(|change| {
+            change.state == PendingState::Active
+                && change.step == 0
+                && change.due_ms <= now_ms + 100
+        })
+    };
+    // The write stands whether or not this node sees it in time.
+    let _ = tokio::time::timeout(
+        STEP_WAIT,
+        views.wait_for(|view| view.version() >= decided.version && !is_due(view)),
+    )
+    .await;
+    let view = core.view();
+    let change = Some(stored(&view, &object))
+        .filter(|value| view.version() >= decided.version && !value.is_null());
+    Ok(Answer::json(
+        decided,
+        json::text(&build!(api::PendingWritten {
+            version: decided.version,
+            pending: object.key().into(),
+            change
+        })),
+    ))
+}
+
+/// The object in the path, with its version.
+async fn find<T: StoredValue>(call: &Call) -> Result<(Read, ObjectId, Version, T), Problem> {
+    let (object, read) = (
+        objects::requested(call)?,
+        read::global(call, Consistency::Linearizable).await?,
+    );
+    let found = read
+        .view
+        .object(&object)
+        .ok_or_else(|| Problem::missing(&object).decided(read.decided))?;
+    let (version, value) = (
+        found.version,
+        T::parse(&found.value).map_err(|faults| Problem::faults(&faults))?,
+    );
+    Ok((read, object, version, value))
+}
+
+/// Approves, cancels, pauses or resumes, as the route says.
+pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
+    let (_, object, version, change) = find::<PendingChange>(&call).await?;
+    let (caller, is_override) = (&call.caller, write::is_override(&call));
+    let has_role = |role| match &change.environments[..] {
+        [] => caller.role("*") >= Some(role),
+        names => names.iter().all(|name| caller.role(name) >= Some(role)),
+    };
+    let (objects, mut expected) = (
+        Vec::from_iter(change.objects()),
+        call.expected()?.unwrap_or(Expected::Present),
+    );
+    let action = match call.route.action().1 {
+        Some("approve") => {
+            let (role, name) = if is_override {
+                (TokenRole::Admin, "admin")
+            } else {
+                (TokenRole::Approver, "approver")
+            };
+            let id = author(&call)?.id;
+            if !has_role(role) {
+                let scope = if change.environments.is_empty() {
+                    "all environments".into()
+                } else {
+                    change.environments.join(", ")
+                };
+                return Err(Problem::forbidden(format!(
+                    "this needs the {name} role in {scope}"
+                ))); // I12
+            } else if !is_override && change.authors.iter().any(|author| author.id == id) {
+                return Err(Problem::forbidden(
+                    "an author cannot approve their own change".into(),
+                )); // I13
+            }
+            // The role was checked against this version.
+            if expected.holds(Some(version)) {
+                expected = Expected::At(version);
+            }
+            PendingAction::Approve { id, is_override }
+        }
+        Some("cancel") if has_role(TokenRole::Approver) => PendingAction::Cancel,
+        verb => {
+            if let Some(object) = objects.iter().find(|object| !caller.may_write(object)) {
+                return Err(Problem::forbidden(format!(
+                    "this needs the permission to write the {object}"
+                ))); // I12
+            }
+            write::authorize(&call, &objects).await?;
+            match verb {
+                Some("cancel") => PendingAction::Cancel,
+                Some("pause") => PendingAction::Pause,
+                _ => PendingAction::Resume(author(&call)?),
+            }
+        }
+    };
+    commit(&call, vec![action.on(object.key(), expected)]).await
+}
+
+pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
+    let (Read { view, decided }, _, _, change) = find::<PendingChange>(&call).await?;
+    let text = call.core()?.compute(move || {
+        let diffs = change.writes.iter().filter_map(|write| {
+            Some(build!(api::ObjectDiff {
+                object: named(&write.object()?),
+                lines: review::lines(&view, &change, write)
+            }))
+        });
+        json::text(&build!(api::PendingReview {
+            summary: change.summary(),
+            diffs: diffs.collect()
+        }))
+    });
+    Ok(Answer::json(
+        decided,
+        text.await.map_err(|why| Problem::internal(&why))?,
+    ))
+}
+
+pub(crate) async fn webhook_status(call: Call) -> Result<Answer, Problem> {
+    let (read, object, _, webhook) = find::<Webhook>(&call).await?;
+    let body = build!(api::WebhookStatus {
+        delivered_version: webhooks::delivered(call.core()?, object.key(), &webhook),
+        version: read.decided.version,
+        error: call.app.integrations.webhooks.error(object.key())
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
+}

@@ -1,0 +1,175 @@
+//! Sign-in and sign-out. There are no cookies, so no other site can act in a person's name.
+
+use http::header::{CACHE_CONTROL, HeaderValue};
+use pennon_client::admin::NewToken;
+use pennon_client::api;
+use pennon_evaluator::{TokenKind, TokenRole};
+use pennon_raft_store::command::{Expected, ObjectId, Origin, Outcome};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use super::preview::invalid;
+use super::{objects, write};
+use crate::auth::Caller;
+use crate::editing::stored;
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::{Problem, Slug};
+use crate::http::framework::route::{TIMEOUT_DEFAULT, WAIT_DEFAULT};
+use crate::oidc::{Person, Provider, SignInError};
+
+fn answer(body: &impl Serialize) -> Answer {
+    Answer::text(http::StatusCode::OK, "application/json", json::text(body))
+        .header(CACHE_CONTROL, HeaderValue::from_static("no-store"))
+}
+
+fn read<T: DeserializeOwned>(call: &Call) -> Result<(&Provider, T), Problem> {
+    let provider = call.app.oidc.as_ref().ok_or_else(|| {
+        Problem::new(
+            Slug::NotFound,
+            "sign-in is not configured; start the nodes with --oidc-file",
+        )
+    })?;
+    Ok((
+        provider,
+        serde_json::from_value(json::parse(&call.body)?).map_err(invalid)?,
+    ))
+}
+
+fn refused(why: SignInError) -> Problem {
+    match why {
+        SignInError::Invalid(why) => Problem::unauthenticated(&why),
+        SignInError::Unavailable(why) => Problem::not_ready(
+            "sign-in",
+            vec![format!("the identity provider is unavailable: {why}")],
+        ),
+    }
+}
+
+pub(crate) async fn options(call: Call) -> Result<Answer, Problem> {
+    Ok(answer(&build!(api::SignInOptions {
+        oidc: call.app.oidc.is_some()
+    })))
+}
+
+pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
+    let (provider, request) = read::<api::SignInStart>(&call)?;
+    Ok(answer(
+        &provider
+            .start(&request.redirect_uri)
+            .await
+            .map_err(refused)?,
+    ))
+}
+
+pub(crate) async fn finish(call: Call) -> Result<Answer, Problem> {
+    let (core, (provider, request)) = (call.core()?, read(&call)?);
+    let Person { id, name, roles } = provider.finish(request).await.map_err(refused)?;
+    if roles.is_empty() {
+        return Err(Problem::forbidden(format!(
+            "no group of {name} has a role here; ask an admin"
+        )));
+    }
+    let is_everywhere = roles.contains_key("*");
+    let token = match is_everywhere && roles.values().all(|role| *role == TokenRole::Admin) {
+        true => NewToken::admin(),
+        false => NewToken::of(
+            TokenKind::Writer,
+            Vec::from_iter(
+                roles
+                    .keys()
+                    .filter(|name| !is_everywhere || *name == "*")
+                    .cloned(),
+            ),
+        ),
+    };
+    let mut value = token.value();
+    value["person"] = json!({"id": id, "name": name});
+    value["expires_at"] =
+        objects::time(core.replica.clock.unix_ms() + provider.session.as_millis() as u64).into();
+    if value["kind"] == "writer" {
+        value["roles"] = json!(roles);
+    }
+    let write = AskedWrite {
+        object: ObjectId::token(token.id()),
+        ask: Ask::Put(value.to_string().into()),
+        expected: Expected::Absent,
+    };
+    let origin = Origin {
+        actor: format!("token/{} ({name})", token.id()).into(),
+        request: None,
+        reason: Some("sign-in".into()),
+    };
+    let version = match core
+        .write(
+            ChangeRequest {
+                writes: vec![write],
+                onto: None,
+                origin,
+            },
+            TIMEOUT_DEFAULT,
+        )
+        .await
+        .map_err(|why| Problem::write(&why, false))?
+    {
+        Outcome::Written { version, .. } => version,
+        Outcome::Refused { refusal, .. } => return Err(Problem::refusal(&refusal, false)),
+    };
+    let view = core
+        .at_least(version, WAIT_DEFAULT)
+        .await
+        .map_err(|why| Problem::read(&why))?;
+    let caller = Caller::of(token.text(), call.app.admin_tokens(), Some(&view))
+        .ok_or_else(|| Problem::unauthenticated("the sign-in was revoked"))?;
+    let mut session = session_of(&caller, &view);
+    session.token = Some(token.text().into());
+    Ok(answer(&session))
+}
+
+fn session_of(caller: &Caller, view: &Machine) -> api::Session {
+    let names = view.environments().map(|key| key.as_str()).chain(["*"]);
+    let roles = names.filter_map(|name| {
+        Some((
+            name.to_owned(),
+            json!(caller.role(name)?).as_str()?.to_owned(),
+        ))
+    });
+    build!(api::Session {
+        name: caller
+            .token()
+            .and_then(|token| token.name())
+            .map(String::from)
+            .or(caller.name())
+            .unwrap_or_default(),
+        id: caller.holder(None),
+        is_sign_in: caller.token().is_some_and(|token| token.is_sign_in()),
+        roles: roles.collect()
+    })
+}
+
+pub(crate) async fn session(call: Call) -> Result<Answer, Problem> {
+    Ok(answer(&session_of(&call.caller, &call.core()?.view())))
+}
+
+/// Ends the caller's sign-in. It expires instead of being revoked, so their pending changes go on.
+pub(crate) async fn sign_out(call: Call) -> Result<Answer, Problem> {
+    let token = call
+        .caller
+        .token()
+        .filter(|token| token.is_sign_in())
+        .ok_or_else(|| invalid("this token is no sign-in; an admin can revoke it"))?;
+    let object = ObjectId::token(token.id.shared());
+    let mut value = stored(&call.core()?.view(), &object);
+    value["expires_at"] = objects::time(0).into();
+    write::one(
+        &call,
+        object,
+        Ask::Put(value.to_string().into()),
+        Expected::Present,
+    )
+    .await
+}

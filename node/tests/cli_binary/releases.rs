@@ -1,0 +1,109 @@
+//! Approvals, schedules and rollouts from the command line.
+
+#[test]
+fn every_writing_command_meets_the_approval_requirement() {
+    let (node, directory) = (crate::import::node(), tempfile::tempdir().unwrap());
+    let (files, backup) = (
+        directory.path().join("files"),
+        directory.path().join("backup"),
+    );
+    for line in [
+        "env create test",
+        "env create prod",
+        "flag create f",
+        "flag enable f -e test",
+        "flag disable f -e prod",
+    ] {
+        node.run(line).exits(0);
+    }
+    let enabled = node.run("flag enable f -e prod -o json").exits(0).json()["version"].clone();
+    node.run_with("export -f", &[files.to_str().unwrap()])
+        .exits(0);
+    node.run_with("backup", &[backup.to_str().unwrap()])
+        .exits(0);
+    node.run(r#"env put prod --value {"require_approval":true}"#)
+        .exits(0);
+    let disabled = node.run("flag disable f -e prod -o json").exits(0).json()["version"].clone();
+    for line in [
+        "flag enable f -e prod",
+        "flag rollout f -e prod on=10",
+        "flag promote f --from test --to prod --yes",
+        "flag archive f",
+        "segment add s -e prod u",
+        &format!("flag revert f -e prod --to {enabled}"),
+        &format!("undo {disabled}"),
+        &format!("apply --yes --force -f {}", files.display()),
+        &format!("restore --yes {}", backup.display()),
+    ] {
+        node.run(line)
+            .exits(6)
+            .complains("prod requires approval")
+            .complains("--request-approval");
+    }
+
+    let id = node
+        .run("flag rollout f -e prod on=10 --request-approval -o json")
+        .exits(0)
+        .json()["pending"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    node.run("approval list")
+        .exits(0)
+        .prints(&id)
+        .prints("change policy f in prod");
+    node.run(&format!("approval show {id}"))
+        .exits(0)
+        .prints("10%");
+    node.run(&format!("approval approve {id}"))
+        .exits(6)
+        .complains("their own change");
+    node.run(&format!("approval approve {id} --override --reason alone"))
+        .exits(0);
+    node.run(&format!("pending show {id}"))
+        .exits(0)
+        .prints("overridden");
+}
+
+#[test]
+fn schedules_and_rollouts_are_listed_and_stopped() {
+    let node = crate::import::node();
+    for line in ["env create e", "flag create f"] {
+        node.run(line).exits(0);
+    }
+    node.run("flag enable f -e e --at 2999-01-05T09:00")
+        .exits(2)
+        .complains("time zone");
+    let id = node
+        .run("flag enable f -e e --at 2999-01-05T10:00+01:00 -o json")
+        .exits(0)
+        .json()["pending"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    node.run("schedule list")
+        .exits(0)
+        .prints("scheduled for 2999-01-05T09:00:00Z");
+    node.run("flag disable f -e e").exits(0).complains(&id);
+    node.run("schedule list").exits(0).prints("suspended");
+    node.run(&format!("schedule cancel {id}"))
+        .exits(0)
+        .prints("cancelled");
+    node.run("rollout start f -e e --steps 5,1 --every 1h")
+        .exits(1)
+        .complains("--steps");
+    node.run("rollout start f -e e --steps 1,5,100 --every 1h")
+        .exits(0);
+    node.run("rollout pause f -e e").exits(0).prints("paused");
+    let node = node.restart();
+    node.run("rollout status f -e e")
+        .exits(0)
+        .prints("1%, 5%, 100%, one step every 1h");
+    node.run("rollout abort f -e e")
+        .exits(0)
+        .prints("cancelled");
+    assert_eq!(
+        node.run("policy get f -e e -o json").exits(0).json()["value"]["enabled"],
+        false
+    );
+}

@@ -1,0 +1,111 @@
+//! The approval gate. It judges the concrete writes of every change set, so no path goes round it.
+
+use serde_json::Value;
+
+use super::{Decided, Refused};
+use crate::machine::Machine;
+use crate::model::command::{ObjectId, ObjectKind, Refusal};
+use crate::model::level::RELEASES;
+
+/// Where a change set may pass the gate.
+#[derive(Clone, Copy)]
+pub(super) enum Approved<'a> {
+    In(&'a [String]),
+    Everywhere,
+}
+
+pub(super) fn check(
+    before: &Machine,
+    decided: &Decided,
+    approved: Approved<'_>,
+) -> Result<(), Refused> {
+    // Even as null, the field would make the environment unreadable to an older node.
+    let has_field = |text: &str| parsed(Some(text)).get("require_approval").is_some();
+    let mut environments = decided
+        .writes
+        .iter()
+        .filter(|write| write.object.kind() == ObjectKind::Environment);
+    if before.level() < RELEASES
+        && environments.any(|write| write.value.as_deref().is_some_and(has_field))
+    {
+        return Err(Refusal::NotEnabled {
+            needs: RELEASES,
+            level: before.level(),
+        }
+        .into());
+    }
+    let (true, Approved::In(approved)) = (before.has_approvals(), approved) else {
+        return Ok(());
+    };
+    for write in &decided.writes {
+        let (object, value) = (&write.object, write.value.as_deref());
+        let is_disabled = || {
+            decided.switched.contains(object)
+                && parsed(value)["enabled"] == false
+                && is_kill_switch(before, object)
+        };
+        if let Some(environment) = gated(before, object)
+            .into_iter()
+            .find(|name| !approved.contains(name))
+            && !is_disabled()
+            && !is_harmless(before, object, value)
+        {
+            let about = ObjectId::environment_object(environment.as_str());
+            return Err(Refused {
+                refusal: Refusal::blocked(
+                    about,
+                    Refusal::APPROVAL_REQUIRED,
+                    format!("{environment} requires approval to change the {object}"),
+                ),
+                about: Vec::new(),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// The environments that require approval for a write of this object.
+pub(super) fn gated(machine: &Machine, object: &ObjectId) -> Vec<String> {
+    let served = machine.served_by(object).into_iter();
+    served
+        .filter(|environment| machine.requires_approval(environment.as_str()))
+        .map(|environment| environment.to_string())
+        .collect()
+}
+
+/// Whether disabling this policy only takes something away. A missing one would begin to serve the off variant, which
+/// nobody has approved.
+pub(super) fn is_kill_switch(machine: &Machine, policy: &ObjectId) -> bool {
+    let flag = || {
+        parsed(
+            machine
+                .object(&ObjectId::flag(policy.key_arc()))
+                .map(|found| &*found.value),
+        )
+    };
+    let is_false =
+        |flag: Value| flag["variants"][flag["off_variant"].as_str().unwrap_or_default()] == false;
+    machine.object(policy).is_some() || is_false(flag())
+}
+
+/// Whether a new value at most disables a flag or changes a description.
+pub(super) fn is_harmless(machine: &Machine, object: &ObjectId, value: Option<&str>) -> bool {
+    let (Some(found), Some(value)) = (machine.object(object), value) else {
+        return false;
+    };
+    if object.kind() == ObjectKind::Segment {
+        return *found.value == *value;
+    }
+    let mut sides = [parsed(Some(&found.value)), parsed(Some(value))];
+    let is_disabled = sides[1]["enabled"] == false;
+    for fields in sides.iter_mut().filter_map(Value::as_object_mut) {
+        fields.retain(|name, _| name != "description" && !(is_disabled && name == "enabled"));
+    }
+    sides[0] == sides[1]
+}
+
+/// A value, or null.
+pub(super) fn parsed(text: Option<&str>) -> Value {
+    text.and_then(|text| serde_json::from_str(text).ok())
+        .unwrap_or_default()
+}

@@ -1,0 +1,402 @@
+//! Approvals, schedules and rollouts, as the leader decides them (I13).
+
+use pennon_evaluator::{MemberAction, MemberEdit};
+use pennon_raft_store::command::{Command, Expected, ObjectId, Outcome, Refusal};
+use pennon_raft_store::level::RELEASES;
+use pennon_raft_store::plan::{Ask, AskedWrite, Draft, Planned};
+use pennon_raft_store::values::{
+    Author, Evidence, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp,
+    StoredValue,
+};
+use serde_json::{Value, json};
+
+use crate::support::{
+    Cluster, FLAG, application, delete, env, flag, policy, put, reload, request, segment, switch,
+};
+
+const GATED: &str = r#"{"require_approval":true}"#;
+const OFF: &str = r#"{"enabled":true,"default":{"variant":"off"}}"#;
+const ON: &str = r#"{"enabled":true,"default":{"variant":"on"}}"#;
+
+fn cluster(environment: &str) -> Cluster {
+    let mut cluster = Cluster::with_flag();
+    cluster.apply(Command::Raise(RELEASES));
+    cluster.written(vec![
+        put(policy("f"), OFF),
+        put(segment("s"), "{}"),
+        put(application("app"), r#"{"tags":["a"]}"#),
+        put(env("e"), environment),
+    ]);
+    cluster
+}
+
+fn author(id: &str) -> Author {
+    Author {
+        id: id.into(),
+        actor: id.into(),
+    }
+}
+
+fn approve(id: &str) -> PendingAction {
+    PendingAction::Approve {
+        id: id.into(),
+        is_override: false,
+    }
+}
+
+fn creation(id: &str, writes: Vec<PendingWrite>, ramp: Option<Value>) -> Vec<AskedWrite> {
+    let mut change = PendingChange::default();
+    (change.authors, change.writes, change.rollout) = (
+        vec![author(id)],
+        writes,
+        ramp.map(|ramp| Ramp::parse(&ramp.to_string()).unwrap()),
+    );
+    vec![PendingAction::Create(change.into()).on("new", Expected::Any)]
+}
+
+fn ramp(ramp: Value) -> Vec<AskedWrite> {
+    creation(
+        "ann",
+        vec![PendingWrite::new(
+            &policy("f"),
+            PendingOp::Rollout,
+            Value::Null,
+        )],
+        Some(ramp),
+    )
+}
+
+impl Cluster {
+    fn propose(&mut self, write: AskedWrite) -> String {
+        self.created(creation("ann", vec![PendingWrite::of(&write)], None))
+    }
+
+    fn created(&mut self, writes: Vec<AskedWrite>) -> String {
+        match self.one(writes) {
+            Outcome::Written { results, .. } => results[0].object.key().into(),
+            refused => panic!("{refused:?}"),
+        }
+    }
+
+    fn act(&mut self, key: &str, action: PendingAction) -> PendingState {
+        self.written(vec![action.on(key, Expected::Any)]);
+        self.state(key)
+    }
+
+    fn step(&mut self, key: &str) -> PendingState {
+        self.act(key, PendingAction::Apply(None))
+    }
+
+    fn blocks(&mut self, key: &str, action: PendingAction) {
+        let refusal = self.refused(vec![action.on(key, Expected::Any)]);
+        assert_eq!(
+            refusal.as_blocked().map(|blocked| blocked.0),
+            Some(Refusal::WRONG_STATE),
+            "{refusal:?}"
+        );
+    }
+
+    fn state(&self, key: &str) -> PendingState {
+        PendingChange::parse(&self.machine.object(&ObjectId::pending(key)).unwrap().value)
+            .unwrap()
+            .state
+    }
+
+    fn policy_now(&self) -> Value {
+        serde_json::from_str(&self.machine.object(&policy("f")).unwrap().value).unwrap()
+    }
+}
+
+#[test]
+fn every_write_that_changes_what_is_served_needs_approval() {
+    let mut cluster = cluster(GATED);
+    cluster.machine = reload(&cluster.machine);
+    let members = AskedWrite {
+        ask: Ask::members(&MemberEdit {
+            action: MemberAction::Add,
+            ids: vec!["u".into()],
+        }),
+        ..delete(segment("s"))
+    };
+    let swapped = FLAG.replace(r#""off_variant":"off""#, r#""off_variant":"on""#);
+    let disabled_and_edited = ON.replace("true", "false");
+    for write in [
+        put(policy("f"), ON),
+        put(policy("f"), &disabled_and_edited),
+        delete(policy("f")),
+        put(segment("s"), r#"{"included":["u"]}"#),
+        members,
+        delete(segment("s")),
+        put(flag("f"), &swapped),
+        put(env("e"), "{}"),
+        delete(application("app")),
+    ] {
+        let mut restore = request(vec![write.clone()]);
+        restore.onto = Some(cluster.machine.digest());
+        for request in [request(vec![write.clone()]), restore] {
+            let Planned::Answered(Outcome::Refused { refusal, .. }) =
+                Draft::on(&cluster.machine).plan(&request)
+            else {
+                panic!("{write:?} passed");
+            };
+            assert_eq!(
+                refusal.as_blocked().map(|blocked| blocked.0),
+                Some(Refusal::APPROVAL_REQUIRED),
+                "{write:?}: {refusal:?}"
+            );
+        }
+        let overridden = Draft::on(&cluster.machine)
+            .plan(&request(vec![write, AskedWrite::approval_override()]));
+        assert!(
+            matches!(overridden, Planned::Batched(_, Outcome::Written { .. })),
+            "{overridden:?}"
+        );
+    }
+    cluster.written(vec![
+        put(flag("new"), FLAG),
+        put(flag("f"), &FLAG.replacen('{', r#"{"description":"d","#, 1)),
+    ]);
+    cluster.written(vec![
+        put(policy("f"), &OFF.replace("true", "false")),
+        switch("new", false),
+    ]);
+    assert!(
+        cluster
+            .refused(vec![switch("f", true)])
+            .as_blocked()
+            .is_some()
+    );
+}
+
+#[test]
+fn disabling_cannot_serve_an_unapproved_off_variant() {
+    let mut cluster = cluster(GATED);
+    cluster.written(vec![put(
+        flag("new"),
+        &FLAG.replace(r#""off_variant":"off""#, r#""off_variant":"on""#),
+    )]);
+    assert!(
+        cluster
+            .refused(vec![switch("new", false)])
+            .as_blocked()
+            .is_some()
+    );
+}
+
+#[test]
+fn a_flag_cannot_be_swapped_under_its_first_pending_policy() {
+    let mut cluster = cluster(GATED);
+    cluster.written(vec![put(flag("new"), FLAG)]);
+    cluster.propose(switch("new", true));
+    let swapped = FLAG.replace(r#""off_variant":"off""#, r#""off_variant":"on""#);
+    assert!(
+        cluster
+            .refused(vec![put(flag("new"), &swapped)])
+            .as_blocked()
+            .is_some()
+    );
+}
+
+#[test]
+fn the_requirement_waits_for_the_feature_level() {
+    let mut cluster = Cluster::with_flag();
+    assert!(matches!(
+        cluster.refused(vec![put(env("e"), GATED)]),
+        Refusal::NotEnabled {
+            needs: RELEASES,
+            ..
+        }
+    ));
+}
+
+#[test]
+fn a_change_is_applied_once_and_only_after_another_persons_approval() {
+    let mut cluster = cluster(GATED);
+    let key = cluster.propose(put(policy("f"), ON));
+    cluster.blocks(&key, PendingAction::Apply(None));
+    cluster.blocks(&key, approve("ann"));
+    let forged = cluster
+        .machine
+        .object(&ObjectId::pending(&*key))
+        .unwrap()
+        .value
+        .replace("awaiting_approval", "active");
+    assert!(matches!(
+        cluster.refused(vec![put(ObjectId::pending(&*key), &forged)]),
+        Refusal::Invalid { .. }
+    ));
+    assert_eq!(cluster.act(&key, approve("bob")), PendingState::Active);
+    cluster.machine = reload(&cluster.machine);
+    assert_eq!(cluster.step(&key), PendingState::Applied);
+    assert_eq!(cluster.policy_now()["default"]["variant"], "on");
+    assert_eq!(
+        cluster.machine.object(&policy("f")).unwrap().version,
+        cluster
+            .machine
+            .object(&ObjectId::pending(&*key))
+            .unwrap()
+            .version
+    );
+    cluster.blocks(&key, PendingAction::Apply(None));
+}
+
+#[test]
+fn a_conflicting_write_makes_an_approval_lapse() {
+    let mut cluster = cluster(GATED);
+    let keys = [
+        cluster.propose(put(policy("f"), ON)),
+        cluster.propose(delete(policy("f"))),
+    ];
+    for key in &keys {
+        cluster.act(key, approve("bob"));
+    }
+    cluster.step(&keys[0]);
+    assert_eq!(cluster.state(&keys[1]), PendingState::Lapsed);
+}
+
+#[test]
+fn a_requirement_that_begins_later_covers_scheduled_changes() {
+    let mut cluster = cluster("{}");
+    let key = cluster.propose(put(policy("f"), ON));
+    cluster.written(vec![put(env("e"), GATED)]);
+    assert_eq!(cluster.step(&key), PendingState::AwaitingApproval);
+    assert_eq!(cluster.policy_now()["default"]["variant"], "off");
+}
+
+#[test]
+fn a_kill_switch_suspends_and_voids_the_approval_even_if_the_flag_is_off() {
+    let mut cluster = cluster(GATED);
+    cluster.written(vec![switch("f", false)]);
+    let key = cluster.propose(switch("f", true));
+    cluster.act(&key, approve("bob"));
+    let mut draft = Draft::on(&cluster.machine);
+    draft.plan(&request(vec![switch("f", false)]));
+    assert!(!matches!(
+        draft.plan(&request(vec![
+            PendingAction::Apply(None).on(&key, Expected::Any)
+        ])),
+        Planned::Batched(..)
+    ));
+    cluster.written(vec![switch("f", false)]);
+    cluster.blocks(&key, PendingAction::Apply(None));
+    assert_eq!(
+        cluster.act(&key, PendingAction::Resume(author("bob"))),
+        PendingState::AwaitingApproval
+    );
+    cluster.blocks(&key, approve("ann"));
+    cluster.blocks(&key, approve("bob"));
+    cluster.act(&key, approve("cy"));
+    assert_eq!(cluster.step(&key), PendingState::Applied);
+}
+
+#[test]
+fn a_scheduled_disable_leaves_a_later_enable_alone() {
+    let mut cluster = cluster("{}");
+    let [off, on] = [false, true].map(|on| cluster.propose(switch("f", on)));
+    assert_eq!(
+        [cluster.step(&off), cluster.step(&on)],
+        [PendingState::Applied; 2]
+    );
+}
+
+#[test]
+fn revoking_any_sign_in_of_the_author_suspends() {
+    let mut cluster = cluster("{}");
+    let sign_in = json!({"kind": "admin", "sha256": "0".repeat(64), "person": {"id": "7", "name": "Ann"}, "expires_at": "2999-01-01T00:00:00Z"}).to_string();
+    let tokens = ["aaaaaaaa", "bbbbbbbb"].map(ObjectId::token);
+    cluster.written(
+        tokens
+            .iter()
+            .map(|token| put(token.clone(), &sign_in))
+            .collect(),
+    );
+    let [theirs, other] = ["person/7", "person/8"].map(|id| {
+        cluster.created(creation(
+            id,
+            vec![PendingWrite::of(&switch("f", true))],
+            None,
+        ))
+    });
+    cluster.written(vec![put(
+        tokens[0].clone(),
+        &sign_in.replace("2999", "1970"),
+    )]);
+    assert_eq!(cluster.state(&theirs), PendingState::Active);
+    cluster.refused(vec![put(tokens[0].clone(), &sign_in)]);
+    cluster.written(vec![delete(tokens[1].clone())]);
+    assert_eq!(
+        [cluster.state(&theirs), cluster.state(&other)],
+        [PendingState::Suspended, PendingState::Active]
+    );
+}
+
+#[test]
+fn a_guarded_rollout_keeps_one_phase_and_other_edits_and_rolls_back() {
+    let mut cluster = cluster("{}");
+    let guarded = json!({"steps": [1, 25, 50, 100], "every_seconds": 60, "metric": "errors"});
+    assert!(matches!(
+        cluster.refused(ramp(guarded.clone())),
+        Refusal::NotFound { .. }
+    ));
+    cluster.written(vec![put(
+        ObjectId::metric("errors"),
+        r#"{"kind":"conversion"}"#,
+    )]);
+    let key = cluster.created(ramp(guarded.clone()));
+    assert!(cluster.refused(ramp(guarded)).as_blocked().is_some());
+    for slots in [200, 5_000, 10_000] {
+        cluster.step(&key);
+        let mut edited = cluster.policy_now();
+        assert_eq!(
+            edited["rules"][0]["serve"]["rollout"]["experiment"]["layer"]["range"],
+            json!([0, slots])
+        );
+        edited["targets"] = json!([{"variant": "on", "subjects": [slots.to_string()]}]);
+        cluster.written(vec![put(policy("f"), &edited.to_string())]);
+    }
+    let experiment = ObjectId::experiment(
+        crate::support::e(),
+        cluster.machine.pending(&key).unwrap().rule_name(),
+    );
+    assert_eq!(
+        cluster
+            .machine
+            .object(&experiment)
+            .unwrap()
+            .value
+            .matches("\"number\"")
+            .count(),
+        1
+    );
+    cluster.written(vec![put(env("e"), GATED)]);
+    assert_eq!(
+        cluster.act(&key, PendingAction::RollBack(Evidence::default())),
+        PendingState::RolledBack
+    );
+    assert_eq!(
+        cluster.policy_now(),
+        json!({"enabled": true, "default": {"variant": "off"}, "rules": [], "targets": [{"variant": "on", "subjects": ["10000"]}]})
+    );
+    assert!(cluster.machine.pending(&key).unwrap().awaits_receipt());
+}
+
+#[test]
+fn resuming_or_aborting_a_killed_rollout_never_enables_the_flag() {
+    let mut cluster = cluster("{}");
+    let key = cluster.created(ramp(json!({"steps": [10, 50, 100], "every_seconds": 60})));
+    cluster.step(&key);
+    cluster.written(vec![switch("f", false)]);
+    cluster.blocks(&key, PendingAction::Resume(author("ann")));
+    cluster.written(vec![switch("f", true)]);
+    cluster.act(&key, PendingAction::Resume(author("ann")));
+    cluster.step(&key);
+    cluster.written(vec![switch("f", false)]);
+    assert_eq!(
+        cluster.act(&key, PendingAction::Cancel),
+        PendingState::Cancelled
+    );
+    assert_eq!(
+        cluster.policy_now(),
+        json!({"enabled": false, "default": {"variant": "off"}, "rules": []})
+    );
+}
