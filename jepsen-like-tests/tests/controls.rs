@@ -74,3 +74,16 @@ fn whoever_takes_any_version_goes_back() {
 fn what_came_just_now_can_be_old() {
     sees("freshness", "StaleCalledFresh", "fresh-on-receipt"); // I5
 }
+
+#[test]
+fn each_planted_bug_in_pending_changes_is_seen() {
+    sees("releases", "Repeated", "repeats-steps"); // I13
+    for (rule, control) in [
+        ("Unapproved", "skips-approval"),
+        ("AfterStop", "ignores-cancel"),
+        ("AfterStop", "ignores-kill-switch"),
+    ] {
+        let said = said(&sim(control, &[]).wait_with_output().unwrap());
+        assert!(complains(&said, "releases", rule), "{control}: {said}");
+    }
+}

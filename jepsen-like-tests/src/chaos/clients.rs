@@ -13,6 +13,7 @@ use super::run::ENVIRONMENT;
 use super::settings::{Parameters, Settings};
 use crate::failure::Result;
 use crate::http1::Dial;
+use crate::workloads::releases::Releases;
 use crate::workloads::{
     Site, access, backups, ended, evaluations, exposures, hostile, ofrep, pairs, programs,
     registers, streams,
@@ -122,6 +123,7 @@ pub(super) struct Clients {
     registers: Option<registers::Running>,
     others: Vec<JoinSet<Result<()>>>,
     pairs: Option<pairs::Pairs>,
+    releases: Option<Releases>,
     /// Whether exposures are sent.
     exposures: bool,
     hostile: Arc<AtomicU64>,
@@ -164,6 +166,7 @@ impl Clients {
             registers,
             others: Vec::new(),
             pairs: None,
+            releases: None,
             exposures: does("exposures"),
             hostile: Arc::default(),
         };
@@ -202,6 +205,17 @@ impl Clients {
             clients
                 .others
                 .push(exposures::start(&reading, &senders, false));
+        }
+        if does("releases") {
+            let releases = Releases::new(
+                &writing,
+                showing(&tokens.admin).dial,
+                numbers.pair_writers.start,
+            );
+            clients
+                .others
+                .push(JoinSet::from_iter([releases.clone().run()]));
+            clients.releases = Some(releases);
         }
         if does("backups") {
             let binary = fleet.layout().binary.clone();
@@ -242,6 +256,12 @@ impl Clients {
         }
         for others in self.others.drain(..) {
             ended(others).await?;
+        }
+        if let Some(releases) = self.releases.take() {
+            match releases.finish().await {
+                Ok(verdict) => crate::say(verdict),
+                Err(why) => self.site.complain(format!("releases: {why}")),
+            }
         }
         Ok(())
     }

@@ -108,6 +108,7 @@ async fn pennon(fleet: &Fleet, backup: &Path, how: &str) -> Result<Value> {
     command
         .arg("restore")
         .arg(backup)
+        .args(["--override", "--reason", "drill"])
         .args([how, "-o", "json", "--url", &urls.join(",")])
         .envs(
             fleet

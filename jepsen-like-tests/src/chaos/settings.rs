@@ -15,7 +15,8 @@ use crate::nemesis::{self, Kind};
 use crate::tool::{number, seconds};
 
 /// What clients can do.
-pub const WORKLOADS: [&str; 8] = [
+pub const WORKLOADS: [&str; 9] = [
+    "releases",
     "registers",
     "pairs",
     "streams",
@@ -63,7 +64,7 @@ pub struct Settings {
     /// How many nodes form the cluster [default: by the seed]
     #[arg(long, value_name = "N", value_parser = PossibleValuesParser::new(["3", "5"]).try_map(|text| text.parse::<usize>()))]
     pub nodes: Option<usize>,
-    /// What clients do: registers, pairs, streams, evaluations, exposures, backups, hostile, access, or all
+    /// What clients do: registers, pairs, streams, evaluations, exposures, backups, hostile, access, releases, or all
     #[arg(long = "workload", value_name = "W,…", default_value = "all", value_parser = workloads)]
     pub workloads: Box<[String]>,
     /// An application in another language that joins the workload evaluations; see scripts/sdks

@@ -18,6 +18,7 @@ pub mod one_variant;
 mod quick;
 pub mod receipts;
 pub mod registers;
+pub mod releases;
 pub mod search;
 pub mod streams;
 

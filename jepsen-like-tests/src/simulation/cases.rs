@@ -25,6 +25,12 @@ impl Control {
             Control::RequestWindow => answers_are_lost(),
             Control::LocalReads | Control::NewerOnly => one_lags_and_all_roam(),
             Control::FreshOnReceipt => one_is_cut_off(),
+            Control::Pending(_) => Parameters {
+                seconds: 25,
+                pause: Duration::from_millis(400),
+                releases: true,
+                ..calm()
+            },
         }
     }
 }
@@ -61,6 +67,7 @@ fn calm() -> Parameters {
         written: Some(Vec::new()),
         control: None,
         autopilot: false,
+        releases: false,
     }
 }
 

@@ -24,6 +24,7 @@ use crate::failure::{Failure, Result};
 use crate::history::{Evaluation, Event, Recorder, SubjectSeen};
 use crate::http1::{Call, Connection, Dial};
 use crate::workloads::registers::{self, Plan};
+use crate::workloads::releases::Releases;
 use crate::workloads::{Site, ended, exposures, pairs, streams};
 
 const ENVIRONMENT: &str = "production";
@@ -130,7 +131,12 @@ impl Clients {
                     let bound_ms = parameters.bound_ms;
                     host.start(|_| work_on_registers(plan, bound_ms, site, phase, done))?;
                 }
-                1 => host.start(|_| work_on_pairs(plan.clients, site, phase, done))?,
+                1 => {
+                    let releases = parameters
+                        .releases
+                        .then(|| Releases::new(&site, site.dial.clone(), plan.clients));
+                    host.start(|_| work_on_pairs(plan.clients, releases, site, phase, done))?;
+                }
                 2 => {
                     let first = plan.clients + PAIR_WRITERS + PAIR_READERS;
                     host.start(|_| hold_streams(first, site, phase, done))?;
@@ -300,15 +306,27 @@ async fn make_environment(plan: &Plan, site: &Site, bound_ms: u64) {
     }
 }
 
-async fn work_on_pairs(first: u32, site: Site, phase: watch::Receiver<Phase>, done: Done) {
+async fn work_on_pairs(
+    first: u32,
+    releases: Option<Releases>,
+    site: Site,
+    phase: watch::Receiver<Phase>,
+    done: Done,
+) {
     let changes = pairs::Pairs::default();
     let writers: Vec<u32> = (first..first + PAIR_WRITERS).collect();
     let readers: Vec<u32> = (first + PAIR_WRITERS..first + PAIR_WRITERS + PAIR_READERS).collect();
-    let working = pairs::start(&site, &writers, &readers, &changes);
+    let mut working = pairs::start(&site, &writers, &readers, &changes);
+    if let Some(releases) = &releases {
+        working.spawn(releases.clone().run());
+    }
     until_reckoning(phase).await;
     let nodes: Vec<(u32, String)> = (0..).zip(site.ways[0].iter().cloned()).collect();
     let read = async {
         ended(working).await?;
+        if let Some(releases) = &releases {
+            releases.finish().await?;
+        }
         again(|| pairs::read_end(&site, &nodes, &changes)).await
     };
     done.say(read.await);

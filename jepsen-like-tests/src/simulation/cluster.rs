@@ -11,6 +11,7 @@ use pennon_node::http::App;
 use pennon_node::server::{Extensions, Node, NodeOptions, Storage, Surroundings};
 use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::disk::{Disk, MemoryDisk};
+use pennon_raft_store::level::Features;
 use pennon_raft_store::raft::Role;
 use tokio_util::sync::CancellationToken;
 
@@ -172,6 +173,7 @@ impl Cluster {
             segment_bytes: parameters.segment_bytes,
             min_free: parameters.min_free,
             exposures_held: parameters.exposures_held,
+            features: Features::THIS.with_planted(parameters.control.and_then(Control::planted)),
             broken: parameters.control.and_then(Control::of_nodes),
             ..NodeOptions::single(format!("n{at}"))
         };

@@ -3,6 +3,7 @@
 //! What must hold: the same seed without the control is valid; a release build has no control.
 
 use pennon_node::broken::Broken;
+use pennon_raft_store::level::Planted;
 
 /// What is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,16 +18,22 @@ pub enum Control {
     NewerOnly,
     /// Applications take a state for as new as the moment in which a node spoke of it (I5).
     FreshOnReceipt,
+    /// The leader mishandles pending changes (I13).
+    Pending(Planted),
 }
 
 impl Control {
     /// All of them.
-    pub const ALL: [Control; 5] = [
+    pub const ALL: [Control; 9] = [
         Control::Fsync,
         Control::LocalReads,
         Control::RequestWindow,
         Control::NewerOnly,
         Control::FreshOnReceipt,
+        Control::Pending(Planted::RepeatsSteps),
+        Control::Pending(Planted::SkipsApproval),
+        Control::Pending(Planted::IgnoresCancel),
+        Control::Pending(Planted::IgnoresKillSwitch),
     ];
 
     /// The word for it.
@@ -37,6 +44,10 @@ impl Control {
             Control::RequestWindow => Broken::RequestWindow.as_str(),
             Control::NewerOnly => "newer-only",
             Control::FreshOnReceipt => "fresh-on-receipt",
+            Control::Pending(Planted::RepeatsSteps) => "repeats-steps",
+            Control::Pending(Planted::SkipsApproval) => "skips-approval",
+            Control::Pending(Planted::IgnoresCancel) => "ignores-cancel",
+            Control::Pending(Planted::IgnoresKillSwitch) => "ignores-kill-switch",
         }
     }
 
@@ -58,7 +69,17 @@ impl Control {
         match self {
             Control::LocalReads => Some(Broken::LocalReads),
             Control::RequestWindow => Some(Broken::RequestWindow),
-            Control::Fsync | Control::NewerOnly | Control::FreshOnReceipt => None,
+            Control::Fsync | Control::NewerOnly | Control::FreshOnReceipt | Control::Pending(_) => {
+                None
+            }
+        }
+    }
+
+    /// What the store is told.
+    pub(crate) fn planted(self) -> Option<Planted> {
+        match self {
+            Control::Pending(planted) => Some(planted),
+            _ => None,
         }
     }
 
@@ -69,7 +90,9 @@ impl Control {
         match self {
             Control::NewerOnly => Some(Broken::NewerOnly),
             Control::FreshOnReceipt => Some(Broken::FreshOnReceipt),
-            Control::Fsync | Control::LocalReads | Control::RequestWindow => None,
+            Control::Fsync | Control::LocalReads | Control::RequestWindow | Control::Pending(_) => {
+                None
+            }
         }
     }
 }

@@ -265,6 +265,8 @@ pub struct Parameters {
     pub(crate) control: Option<Control>,
     /// Whether autopilot changes the members instead of an operator.
     pub(crate) autopilot: bool,
+    /// Whether pending changes are made and judged too.
+    pub releases: bool,
 }
 
 impl fmt::Display for Parameters {
@@ -369,6 +371,7 @@ impl Parameters {
             written: None,
             control: None,
             autopilot: false,
+            releases: false,
         }
     }
 

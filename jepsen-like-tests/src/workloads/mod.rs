@@ -9,6 +9,7 @@ pub mod ofrep;
 pub mod pairs;
 pub mod programs;
 pub mod registers;
+pub mod releases;
 pub mod streams;
 
 use std::path::PathBuf;

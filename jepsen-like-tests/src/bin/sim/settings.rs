@@ -34,10 +34,14 @@ pub(crate) struct Settings {
     /// Runs autopilot on every node, while volumes are lost and the voter target changes
     #[arg(long, conflicts_with = "control")]
     autopilot: bool,
+    /// Also requests, approves and stops pending changes
+    #[arg(long)]
+    releases: bool,
     /// Leaves planned faults out, by number
     #[arg(long, value_name = "N,…", value_delimiter = ',')]
     pub(crate) without: Vec<usize>,
-    /// Breaks a promise on purpose, in a debug build: fsync, local-reads, request-window, newer-only or
+    /// Breaks a promise on purpose, in a debug build: fsync, local-reads, request-window, newer-only,
+    /// repeats-steps, skips-approval, ignores-cancel, ignores-kill-switch or
     /// fresh-on-receipt; without a seed, in the case that shows it
     #[arg(long, value_name = "NAME", value_parser = Control::named)]
     pub(crate) control: Option<Control>,
@@ -75,13 +79,14 @@ impl Settings {
 
     /// What is run as this seed.
     pub(crate) fn parameters(&self, seed: u64) -> Parameters {
-        let parameters = match self.control.filter(|_| self.is_case()) {
+        let mut parameters = match self.control.filter(|_| self.is_case()) {
             Some(control) => control.case(),
             None if self.autopilot => {
                 Parameters::new(seed, self.seconds, &self.kinds).with_autopilot()
             }
             None => Parameters::new(seed, self.seconds, &self.kinds),
         };
+        parameters.releases |= self.releases;
         parameters.with_control(self.control.filter(|_| !self.kept))
     }
 
@@ -103,6 +108,9 @@ impl Settings {
         }
         if self.autopilot {
             arguments.push("--autopilot".to_owned());
+        }
+        if self.releases {
+            arguments.push("--releases".to_owned());
         }
         if self.kept {
             arguments.push("--kept".to_owned());

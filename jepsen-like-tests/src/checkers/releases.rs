@@ -1,0 +1,85 @@
+//! I13: each step of a pending change is applied once, only after its approval, and never after a cancellation or a kill
+//! switch. It judges the policy's own history against what the client was told, not the timeline of the change.
+
+use super::{Complaints, Verdict};
+
+/// How the promise was broken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rule {
+    /// A step was applied twice.
+    Repeated,
+    /// The change is recorded as applied, but a step is missing.
+    Lost,
+    /// A step came without or before another person's approval.
+    Unapproved,
+    /// A step came after an acknowledged cancellation or kill switch.
+    AfterStop,
+}
+
+/// One pending change of a flag that nothing else writes.
+#[derive(Clone, Debug, Default)]
+pub struct Release {
+    /// The flag.
+    pub flag: String,
+    /// The key of the pending change.
+    pub pending: String,
+    /// The number of its steps.
+    pub steps: usize,
+    /// The version of the approval: 0 if its outcome is unknown, `None` if nobody else sent one.
+    pub approved: Option<u64>,
+    /// The version of an acknowledged cancellation or kill switch.
+    pub stopped: Option<u64>,
+    /// Whether it ended in the state `applied`.
+    pub is_applied: bool,
+    /// The versions and values in the policy's history, without those of the cancellation and the kill switch.
+    pub writes: Vec<(u64, String)>,
+}
+
+/// Judges all releases of a run.
+pub fn check(releases: &[Release]) -> Verdict<Rule> {
+    let mut complaints = Complaints::default();
+    for release in releases {
+        let (writes, versions) = (&release.writes, || {
+            release.writes.iter().map(|write| write.0)
+        });
+        let broken = [
+            (
+                Rule::Repeated,
+                writes.len() > release.steps
+                    || writes.windows(2).any(|pair| pair[0].1 == pair[1].1),
+            ),
+            (
+                Rule::Lost,
+                release.is_applied && writes.len() < release.steps,
+            ),
+            (
+                Rule::Unapproved,
+                versions()
+                    .any(|version| release.approved.is_none_or(|approved| version < approved)),
+            ),
+            (
+                Rule::AfterStop,
+                versions().any(|version| release.stopped.is_some_and(|stopped| version > stopped)),
+            ),
+        ];
+        for (rule, _) in broken.into_iter().filter(|(_, is_broken)| *is_broken) {
+            let Release {
+                pending,
+                steps,
+                approved,
+                stopped,
+                ..
+            } = release;
+            complaints.add(rule, format!("{pending} has {steps} steps, approved {approved:?}, stopped {stopped:?}; written at {:?}", Vec::from_iter(versions().take(10))));
+        }
+    }
+    complaints.verdict(
+        || match releases.iter().filter(|release| release.is_applied).count() {
+            0 => Verdict::Unknown("no pending change was applied".into()),
+            applied => Verdict::Valid(format!(
+                "{} pending changes, {applied} of them applied",
+                releases.len()
+            )),
+        },
+    )
+}
