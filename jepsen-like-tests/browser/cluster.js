@@ -16,24 +16,28 @@ export const put = (kind, key, value, environment = ['policy', 'segment'].includ
 export class Cluster {
   nodes = [];
 
+  options = [];
+
   folder = mkdtempSync(`${tmpdir()}/pennon-`);
 
-  async form() {
-    const servers = Array.from({ length: 6 }, () => createServer().listen(0, '127.0.0.1'));
+  /** `prepare` may set options and a token. The last address is left for it. */
+  async form(prepare) {
+    const servers = Array.from({ length: 7 }, () => createServer().listen(0, '127.0.0.1'));
     await Promise.all(servers.map((server) => once(server, 'listening')));
     this.addresses = servers.map((server) => `127.0.0.1:${server.address().port}`);
     await Promise.all(servers.map((server) => once(server.close(), 'close')));
     this.url = `http://${this.addresses[0]}`;
+    prepare(this);
     await this.start(0, 1, 2);
   }
 
   async start(...numbers) {
-    const peers = this.addresses.slice(3);
+    const peers = this.addresses.slice(3, 6);
     for (const n of numbers) {
       const line = `serve --name n${n} --data n${n} --listen ${this.addresses[n]} --peer-listen ${peers[n]} --join ${peers}`;
-      this.nodes[n] = spawn(process.env.PENNON_BIN, line.split(' '), { cwd: this.folder, stdio: 'ignore' });
+      this.nodes[n] = spawn(process.env.PENNON_BIN, [...line.split(' '), ...this.options], { cwd: this.folder, stdio: 'ignore' });
     }
-    await expect.poll(() => this.call('cluster').then((found) => found.verdict === 'healthy' && found.feature_level >= 5, String)).toBe(true);
+    await expect.poll(() => this.call('cluster').then((found) => found.verdict === 'healthy' && found.feature_level >= 7, String)).toBe(true);
   }
 
   kill = (...numbers) => Promise.all(numbers.map((n) => this.nodes[n].kill('SIGKILL') && once(this.nodes[n], 'exit')));
@@ -44,7 +48,7 @@ export class Cluster {
   }
 
   async call(path, body, more = {}) {
-    const headers = { 'content-type': 'application/json', 'pennon-record': 'false', ...more };
+    const headers = { 'content-type': 'application/json', 'pennon-record': 'false', ...this.token && { authorization: `Bearer ${this.token}` }, ...more };
     const response = await fetch(`${this.url}/v1/${path}`, { method: body ? 'POST' : 'GET', headers, body: JSON.stringify(body) });
     const text = await response.text();
     if (!response.ok) throw new Error(text);

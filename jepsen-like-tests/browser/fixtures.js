@@ -7,7 +7,7 @@ import { Cluster } from './cluster.js';
 
 const { SHOTS, LIVE_ASSETS } = process.env;
 
-function user(page, cluster) {
+export function user(page, cluster) {
   const ui = {
     field: (label) => page.getByLabel(label, { exact: true }).last(),
     fill: (label, text) => ui.field(label).fill(text),
@@ -46,10 +46,12 @@ function user(page, cluster) {
 }
 
 export const test = base.extend({
-  async cluster({ page }, use) {
+  // eslint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
+  prepare: ({}, use) => use(() => {}),
+  async cluster({ page, prepare }, use) {
     const cluster = new Cluster();
     try {
-      await cluster.form();
+      await cluster.form(prepare);
       await use(cluster);
       await page.close();
     } finally {

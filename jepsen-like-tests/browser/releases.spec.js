@@ -1,0 +1,175 @@
+// Sign-in, approvals, schedules, rollouts and webhooks.
+
+import { execFile, spawn } from 'node:child_process';
+import { generateKeyPairSync } from 'node:crypto';
+import { once } from 'node:events';
+import { statSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { promisify } from 'node:util';
+import { expect } from '@playwright/test';
+import { put } from './cluster.js';
+import { test as base, user } from './fixtures.js';
+import { IdentityProvider, logIn } from './provider.js';
+
+const test = base.extend({
+  // eslint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
+  async provider({}, use) {
+    const provider = new IdentityProvider();
+    provider.settings = await provider.listen();
+    await use(provider);
+    provider.close();
+  },
+  async prepare({ provider }, use) {
+    await use((cluster) => {
+      cluster.token = 'a'.repeat(32);
+      writeFileSync(`${cluster.folder}/admin`, cluster.token);
+      writeFileSync(`${cluster.folder}/oidc.toml`, provider.settings);
+      cluster.options = ['--admin-token-file', 'admin', '--oidc-file', 'oidc.toml', '--webhook-allow', `${provider.issuer}/hooks`];
+      provider.serve(`${cluster.url}/console/`, `http://${cluster.addresses[6]}/callback`);
+    });
+  },
+});
+
+async function signIn(page, cluster, account) {
+  await page.goto(`${cluster.url}/console/`);
+  await page.getByRole('button', { name: 'Sign in with SSO' }).click();
+  if (account) await logIn(page, account);
+}
+
+const tokenOf = (page) => page.evaluate(() => sessionStorage.getItem('pennon-token'));
+const statusOf = async (address, token) => (await fetch(`http://${address}/v1/session`, { headers: { authorization: `Bearer ${token}` } })).status;
+
+test('one person requests a change, and only another approves it', async ({ page, ui, cluster, browser, provider }) => {
+  await cluster.furnish();
+  await cluster.write(put('environment', 'production', { require_approval: true }));
+  await page.goto(`${cluster.url}/console/`);
+  await ui.sees('Sign in with SSO');
+  await ui.inspect('sign-in-sso');
+  await signIn(page, cluster, 'alice');
+  await ui.sees('alice@example.com');
+  await page.goto(`${cluster.url}/console/#/production/flags/checkout`);
+  await page.getByRole('switch', { name: 'checkout in production' }).click();
+  await ui.fill('Reason', '<b>launch</b>');
+  await ui.click('Turn on');
+  await ui.sees('production requires approval');
+  await ui.inspect('approval-required');
+  await ui.click('Request approval');
+  await page.getByRole('link', { name: 'View the pending change' }).click();
+  await ui.click('Approve');
+  await ui.click('Approve');
+  await ui.sees('cannot approve their own change');
+  await ui.click('Cancel');
+  await ui.open('releases');
+  await ui.sees('<b>launch</b>');
+  await ui.inspect('releases');
+  expect(await cluster.variant('u', {}, 'checkout', 'production').catch(() => null)).not.toBe('on');
+
+  const other = await (await browser.newContext()).newPage();
+  const bob = user(other, cluster);
+  await signIn(other, cluster, 'bob');
+  await other.getByRole('link', { name: 'Releases' }).click();
+  await other.getByRole('link', { name: 'Turn on checkout in production' }).click();
+  await bob.sees('Enabled');
+  await bob.inspect('approval');
+  await bob.click('Approve');
+  await bob.confirm('Approve');
+  await expect.poll(() => cluster.variant('u', {}, 'checkout', 'production')).toBe('on');
+  const { items: [line] } = await cluster.call('audit?kind=policy&limit=1');
+  expect(`${line.updated_by} ${line.reason}`).toMatch(/\(alice@example.com\) <b>launch.* \(pending change .*\(bob@example.com\)/);
+
+  // Sign-ins and tokens work on every node without the provider, until they are revoked or ended.
+  provider.close();
+  const [alices, bobs] = await Promise.all([page, other].map(tokenOf));
+  expect(await statusOf(cluster.addresses[2], alices)).toBe(200);
+  await cluster.write({ op: 'delete', kind: 'token', key: bobs.split('_')[2] });
+  await ui.click('Sign out');
+  for (const token of [alices, bobs]) await expect.poll(() => statusOf(cluster.addresses[1], token)).toBe(401);
+  await ui.click('Sign in with SSO');
+  await ui.sees('identity provider is unavailable');
+  await other.context().close();
+});
+
+test('forged sign-ins and requests from other sites are refused', async ({ page, ui, cluster, provider }) => {
+  await cluster.furnish();
+  await signIn(page, cluster, 'guest');
+  await ui.sees('no group of guest@example.com has a role');
+  await page.context().clearCookies();
+  let account = 'root';
+  for (const [forged, said] of [
+    [{ iss: 'http://localhost:1' }, /invalid ID token.*issuer/i],
+    [{ aud: 'another' }, /invalid ID token.*audience/i],
+    [{ exp: 1_000_000_000 }, /invalid ID token.*expired/i],
+    [{ nonce: 'another' }, /invalid ID token.*nonce/i],
+    [{ key: generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey }, /invalid ID token.*signature/i],
+  ]) {
+    provider.forged = forged;
+    await signIn(page, cluster, account);
+    await ui.sees(said);
+    account = null;
+  }
+  provider.forged = null;
+  await page.route('**/v1/sign-in:start', async (route) => route.fulfill({ json: { ...await (await route.fetch()).json(), state: 'another' } }));
+  await signIn(page, cluster);
+  await ui.sees('was not started in this tab');
+  expect((await cluster.call('tokens')).items).toEqual([]);
+
+  const site = createServer((_, response) => response.end('<title>Another site</title>')).listen(0, '127.0.0.1');
+  await once(site, 'listening');
+  await page.goto(`http://localhost:${site.address().port}/`);
+  const refused = page.waitForResponse(`${cluster.url}/v1/sign-in:start`);
+  await page.unrouteAll();
+  await page.evaluate((url) => fetch(url, { method: 'POST', mode: 'no-cors' }).catch(() => {}), `${cluster.url}/v1/sign-in:start`);
+  expect((await refused).status()).toBe(403);
+  site.close();
+});
+
+test('pennon login stores a sign-in for later commands', async ({ page, cluster }) => {
+  const env = { XDG_CONFIG_HOME: cluster.folder, PENNON_URL: cluster.url };
+  const pennon = (...words) => promisify(execFile)(process.env.PENNON_BIN, words, { env }).then(({ stdout }) => stdout, ({ stderr }) => stderr);
+  const login = spawn(process.env.PENNON_BIN, ['login', '--no-browser', '--port', cluster.addresses[6].split(':')[1]], { env });
+  const exited = once(login, 'exit');
+  let said = '';
+  login.stderr.on('data', (text) => { said += text; });
+  await expect.poll(() => said).toMatch(/http\S+\n/);
+  expect((await fetch(`http://${cluster.addresses[6]}/callback?code=x&state=another`)).status).toBe(400);
+  await page.goto(said.match(/http\S+/)[0]);
+  await logIn(page, 'root');
+  await expect(page.getByText('You can close this tab')).toBeVisible();
+  expect(await exited, said).toEqual([0, null]);
+  expect(statSync(`${cluster.folder}/pennon/credentials.json`).mode & 0o777).toBe(0o600);
+  await pennon('env', 'create', 'e');
+  expect(await pennon('audit', '--actor', 'root@example.com')).toContain('environment e');
+  expect(await pennon('whoami')).toBe('root@example.com: admin in *, admin in e\n');
+  expect(await pennon('whoami', '--url', cluster.addresses[1])).toContain('authentication required');
+  await pennon('logout');
+  expect(await pennon('whoami')).toContain('authentication required');
+});
+
+test('schedule a change, run a rollout and add a webhook', async ({ page, ui, cluster, provider }) => {
+  await cluster.furnish();
+  await signIn(page, cluster, 'root');
+  await ui.sees('root@example.com');
+  await ui.open('flags/checkout/releases');
+  await ui.inspect('start-rollout');
+  await ui.fill('Steps (%)', '10, 50, 100');
+  await ui.click('Start rollout');
+  await ui.confirm('Start');
+  await ui.sees('running');
+  await page.getByRole('switch').click();
+  await ui.fill('Apply later', '2999-01-05T09:00');
+  await ui.confirm('Turn off');
+  await ui.sees('Jan 5, 2999');
+  await ui.inspect('rollout');
+  await ui.click('Abort');
+  await ui.confirm('Abort');
+  await ui.sees('0 of 0 clients have the rollback');
+  expect((await cluster.call('environments/staging/policies/checkout')).value).toEqual({ enabled: true, default: { variant: 'off' }, rules: [] });
+
+  await ui.open('webhooks');
+  await ui.fill('Key', 'chat');
+  await ui.fill('URL', `${provider.issuer}/hooks/chat`);
+  await ui.click('Create webhook');
+  await ui.confirm('Create');
+  await ui.sees(/Version \d+ of/);
+  await ui.inspect('webhooks');
+});
