@@ -69,7 +69,7 @@ class Cluster(contextlib.AbstractContextManager):
     def __enter__(self):
         try:
             self.start()
-            until(lambda: self.call("cluster")["feature_level"] >= 5)
+            until(lambda: self.call("cluster")["feature_level"] >= 7)
             self.write(put("environment", "production", {}))
         except BaseException:
             self.kill()
