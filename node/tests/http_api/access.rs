@@ -192,7 +192,12 @@ async fn without_a_token_there_is_nothing_to_see_on_any_path() {
             if operation["x-permission"] == "public" {
                 let status = api.send(&method, &path, &[], None).await.status;
                 let leads_on = status == StatusCode::SEE_OTHER;
-                assert!(status == StatusCode::OK || leads_on, "{path}: {status}");
+                // This node has no identity provider.
+                let is_sign_in = method == "POST" && path.starts_with("/v1/sign-in");
+                match is_sign_in {
+                    true => assert_eq!(status, StatusCode::NOT_FOUND, "{path}"),
+                    false => assert!(status == StatusCode::OK || leads_on, "{path}: {status}"),
+                }
                 continue;
             }
             // Anybody can make a node look for a token that does not exist: some paths will do.

@@ -56,12 +56,18 @@ async fn a_leader_purges_while_a_member_is_away_and_a_cut_transfer_goes_on_where
     core.write(first_writes(), WITHIN).await.unwrap();
     let away = (leader + 1) % 3;
     cluster.nodes[away].take().unwrap().shutdown().await;
-    write_wide(&core, 8).await;
+    write_wide(&core, 16).await;
     let acknowledged = write_flags(&core, 0..120).await;
     purged(&core, 60).await;
 
     cluster.start_node(away).await;
+    let (began, there) = (tokio::time::Instant::now(), cluster.core(away).await);
     while unfinished(&cluster, away).is_none_or(|file| file.1 <= 3 << 20) {
+        assert!(
+            began.elapsed() < WITHIN,
+            "no transfer was seen: {:?}",
+            there.status()
+        );
         a_little(&cluster, away).await;
     }
     let name = format!("n{away}");
@@ -78,7 +84,6 @@ async fn a_leader_purges_while_a_member_is_away_and_a_cut_transfer_goes_on_where
         a_little(&cluster, away).await;
     }
     let last = acknowledged.last().unwrap().1;
-    let there = cluster.core(away).await;
     let view = there.at_least(last, WITHIN).await.unwrap();
     assert_eq!(view.digest(), core.view().digest()); // I4
     cluster.stop().await;
