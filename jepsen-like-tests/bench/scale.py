@@ -168,6 +168,7 @@ def milliseconds(work: Callable[..., object], *arguments: object) -> float:
 
 
 def segment(ids: int, uuids: bool) -> None:
+    ids -= 100  # The edits must fit into the limit too.
     with cluster() as c:
         file = c.root / "ids.txt"
         file.write_text(

@@ -84,6 +84,8 @@ test('one person requests a change, and only another approves it', async ({ page
   await cluster.write({ op: 'delete', kind: 'token', key: bobs.split('_')[2] });
   await ui.click('Sign out');
   for (const token of [alices, bobs]) await expect.poll(() => statusOf(cluster.addresses[1], token)).toBe(401);
+  // A node reuses the provider's metadata for a few seconds.
+  await expect.poll(() => cluster.call('sign-in:start', { redirect_uri: cluster.url }).then(() => '', String)).toContain('unavailable');
   await ui.click('Sign in with SSO');
   await ui.sees('identity provider is unavailable');
   await other.context().close();
