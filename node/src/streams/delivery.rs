@@ -2,7 +2,7 @@
 //!
 //! The node that is asked asks every member, itself included, and puts the answers together. A few
 //! members keep the names of the evaluators that are connected to each, so that a receipt can name
-//! them when it does not answer ([`tally`]).
+//! them when it does not answer (`tally`).
 //!
 //! What must hold: an evaluator is called current only if it acknowledged the version or a later
 //! one; whoever is connected to any node and did not is named; how long an older state may still be
