@@ -236,7 +236,10 @@ fn asked(subject: &Subject) -> Result<Value, Error> {
         };
         attributes.insert(name.to_owned(), value);
     }
-    Ok(json!({"subject_key": subject.key(), "attributes": attributes}))
+    Ok(json!(api::EvaluationRequest::new(
+        subject.key(),
+        attributes
+    )))
 }
 
 fn scalar(name: &str, value: &Scalar) -> Result<Value, Error> {

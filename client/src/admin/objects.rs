@@ -354,23 +354,12 @@ impl Change {
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let op = if self.value.is_some() {
-            "put"
-        } else {
-            "delete"
+        let object = api::ObjectName {
+            kind: self.resource.kind().as_str().into(),
+            environment: self.resource.scope().map(Into::into),
+            key: self.resource.key().into(),
         };
-        let resource = &self.resource;
-        let mut change = json!({"op": op, "kind": resource.kind().as_str(), "key": resource.key()});
-        if let Some(environment) = resource.scope() {
-            change["environment"] = json!(environment);
-        }
-        if let Some(value) = &self.value {
-            change["value"] = value.clone();
-        }
-        if let Some(version) = self.expected {
-            change["expected_version"] = json!(version);
-        }
-        change
+        json!(api::Change::new(object, self.value.clone(), self.expected))
     }
 }
 

@@ -25,11 +25,12 @@ mod objects;
 mod preview;
 mod problems;
 mod releases;
+mod requests;
 #[cfg(feature = "schema")]
 pub mod schema;
 mod usage;
 
 pub use self::{
     cluster::*, delivery::*, evaluation::*, events::*, experiments::*, exposures::*, history::*,
-    objects::*, preview::*, problems::*, releases::*, usage::*,
+    objects::*, preview::*, problems::*, releases::*, requests::*, usage::*,
 };

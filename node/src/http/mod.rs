@@ -19,13 +19,9 @@ pub mod serve;
 
 pub(crate) use self::framework::cors::CorsOrigins;
 pub(crate) use self::framework::hosts::AllowedHosts;
+pub(crate) use self::framework::problem::named;
 pub(crate) use self::handlers::health;
 pub(crate) use self::openapi::json_schema;
-
-/// An object's name as JSON: `{kind, environment?, key}`.
-pub(crate) fn named(object: &pennon_raft_store::command::ObjectId) -> serde_json::Value {
-    serde_json::json!(framework::problem::named(object))
-}
 
 /// What the HTTP layer serves from. It exists before the node belongs to a cluster, and says what
 /// is waited for until then.

@@ -1,7 +1,7 @@
 //! JSON Schemas of the API types (feature `schema`).
 //!
-//! The submodules describe JSON that does not pass through a serde type of this crate: request bodies, whose parsers
-//! report every error with its position, and the states and traces that the evaluator renders.
+//! The submodules describe JSON that does not pass through a serde type of this crate: stored values and some request
+//! bodies, whose parsers report every error with its position, and the states and traces that the evaluator renders.
 
 #![allow(dead_code, reason = "these types exist for their schemas")]
 
@@ -36,6 +36,7 @@ pub fn definitions() -> Map<String, Value> {
         super::objects::register,
         super::problems::register,
         super::releases::register,
+        super::requests::register,
         requests::register,
         states::register,
         trace::register,

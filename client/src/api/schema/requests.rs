@@ -1,40 +1,15 @@
-//! Request bodies other than stored values.
+//! Request bodies that this crate does not build from a type.
 
-use pennon_evaluator as evaluator;
 use schemars::JsonSchema;
 use serde_json::{Map, Value};
 
 use super::Version;
+use crate::api::{Change, NamedValue};
 
 schema_types! {
-    /// A write in a change set.
-    struct Change {
-        op: String [extend("enum" = ["put", "delete", "members"])],
-        #[serde(flatten)]
-        object: crate::api::ObjectName,
-        /// For `put`, the value. For `members` of a segment, `{"action": "add", "remove" or "exclude", "ids": […]}`.
-        value?: Map<String, Value>,
-        /// The version the object must have; 0 if it must not exist.
-        expected_version?: Version,
-    }
-
     /// The complete configuration to restore.
     struct RestoreRequest {
         objects: Vec<NamedValue> [length(min = 1)],
-    }
-
-    /// An object and its value.
-    struct NamedValue {
-        #[serde(flatten)]
-        object: crate::api::ObjectName,
-        value: Value,
-    }
-
-    /// The subject to evaluate for.
-    struct EvaluationRequest {
-        subject_key: String,
-        /// Strings, numbers, booleans, lists of these, or objects (read as dotted names), within the `limits` setting.
-        attributes?: Map<String, Value> [extend("maxProperties" = evaluator::Limits::GREATEST.attributes_max)],
     }
 
     /// An OFREP request.

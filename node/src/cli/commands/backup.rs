@@ -13,7 +13,7 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use http::Method;
 use pennon_client::Version;
-use pennon_client::api::{ObjectName, Restored, RestoredObject};
+use pennon_client::api::{NamedValue, ObjectName, Restored, RestoredObject};
 use pennon_raft_store::backup::{self, Backup, FirstNode, MAGIC, Recovered, Source};
 use pennon_raft_store::command::{ClusterId, ObjectId, ObjectKind};
 use pennon_raft_store::disk::{Disk, RealDisk};
@@ -261,9 +261,10 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         .map(|(id, object)| (id, serde_json::from_str(&object.value).unwrap_or_default()))
         .collect();
     let objects = wanted.iter().map(|(id, value)| {
-        let mut shown = named(id);
-        shown["value"] = value.clone();
-        shown
+        json!(build!(NamedValue {
+            object: named(id),
+            value: value.clone()
+        }))
     });
     let mut body = json!({});
     body["objects"] = objects.collect();

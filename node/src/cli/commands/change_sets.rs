@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use pennon_client::admin::Answer;
-use pennon_evaluator::DEPTH_MAX;
+use pennon_client::api::Change;
+use pennon_evaluator::{DEPTH_MAX, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::{Value, json};
@@ -169,18 +170,12 @@ impl<'a> ChangeSets<'a> {
     ) -> Result<Answer, Failure> {
         let changes = set.iter().map(|at| {
             let write = &self.writes[*at];
-            let mut change = named(write.object);
-            change["expected_version"] = write.version.into(); // I2
-            change["op"] = if write.after.is_some() {
-                "put"
-            } else {
-                "delete"
-            }
-            .into();
-            if let Some(value) = write.after {
-                change["value"] = value.clone();
-            }
-            change
+            let expected = Version::new(write.version).unwrap_or(Version::MAX); // I2
+            json!(Change::new(
+                named(write.object),
+                write.after.cloned(),
+                Some(expected)
+            ))
         });
         let path = if restores {
             "/v1/changes?restore=true"

@@ -5,7 +5,7 @@ pub(crate) mod rule;
 pub(crate) mod segment;
 
 use clap::Args;
-use pennon_client::api::{ChangesWritten, Object, Preview};
+use pennon_client::api::{ChangesWritten, EvaluationRequest, Object, Preview};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
@@ -55,7 +55,7 @@ impl ReviewArgs {
         request["subjects"] = self
             .subjects
             .iter()
-            .map(|key| json!({"subject_key": key, "attributes": attributes}))
+            .map(|key| json!(EvaluationRequest::new(key, attributes.clone())))
             .collect();
         loop {
             let mut body = asking

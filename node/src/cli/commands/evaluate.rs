@@ -4,7 +4,7 @@
 //! reason `FLAG_NOT_FOUND`.
 
 use clap::Args;
-use pennon_client::api::{Evaluation, EvaluationList};
+use pennon_client::api::{Evaluation, EvaluationList, EvaluationRequest};
 use serde_json::{Value, json};
 
 use crate::cli::failure::{Exit, Failure};
@@ -49,7 +49,7 @@ pub(crate) async fn run(command: EvalCommand, asking: Asking) -> Result<(), Fail
     let attributes = command.attributes.read()?;
     let flag = command.flag.as_deref();
     let env = &command.scope.env;
-    let subject = json!({"subject_key": command.subject, "attributes": attributes});
+    let subject = json!(EvaluationRequest::new(&command.subject, attributes));
     let mut path = format!("/v1/environments/{}/evaluate", encoded(env));
     if let Some(flag) = flag {
         path.push_str(&format!("/{}", encoded(flag)));

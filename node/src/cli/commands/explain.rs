@@ -7,7 +7,7 @@
 //! exit code 3.
 
 use clap::Args;
-use pennon_client::api::Evaluation;
+use pennon_client::api::{Evaluation, EvaluationRequest};
 use serde_json::{Value, json};
 
 use crate::cli::commands::evaluate::{detail, experiment, not_found, reason, served};
@@ -50,7 +50,10 @@ pub(crate) struct ExplainCommand {
 pub(crate) async fn run(command: ExplainCommand, asking: Asking) -> Result<(), Failure> {
     let (flag, env) = (&command.flag, &command.scope.env);
     command.attributes.note_numbers(&asking.terminal);
-    let subject = json!({"subject_key": command.subject, "attributes": command.attributes.read()?});
+    let subject = json!(EvaluationRequest::new(
+        &command.subject,
+        command.attributes.read()?
+    ));
     let path = format!(
         "/v1/environments/{}/explain/{}",
         encoded(env),

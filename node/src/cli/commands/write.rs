@@ -13,7 +13,7 @@ use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use pennon_client::Version;
 use pennon_client::admin::{self, Answer};
-use pennon_client::api::{ChangesWritten, Object, Written};
+use pennon_client::api::{Change, ChangesWritten, Object, ObjectName, Written};
 use serde_json::{Value, json};
 
 use crate::auth::Caller;
@@ -223,13 +223,13 @@ pub(crate) async fn put(
     })
 }
 
-fn change_of(place: &Place, value: &Value) -> Value {
-    let mut change =
-        json!({"op": "put", "kind": place.kind.as_str(), "key": place.key, "value": value});
-    if let Some(environment) = &place.environment {
-        change["environment"] = json!(environment);
-    }
-    change
+fn change_of(place: &Place, value: &Value) -> Change {
+    let object = build!(ObjectName {
+        kind: place.kind.as_str().into(),
+        environment: place.environment.clone(),
+        key: place.key.clone()
+    });
+    Change::new(object, Some(value.clone()), None)
 }
 
 /// What a write must find to replace nothing but what is there now.

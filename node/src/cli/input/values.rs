@@ -70,7 +70,7 @@ impl AttributeArgs {
     }
 
     /// Reads the attributes.
-    pub(crate) fn read(&self) -> Result<Value, Failure> {
+    pub(crate) fn read(&self) -> Result<Map<String, Value>, Failure> {
         let mut attributes = Map::new();
         for (option, given, read) in [
             (
@@ -94,7 +94,7 @@ impl AttributeArgs {
                 }
             }
         }
-        Ok(Value::Object(attributes))
+        Ok(attributes)
     }
 }
 
@@ -145,6 +145,7 @@ mod tests {
             json: owned(json),
         }
         .read()
+        .map(Value::Object)
     }
 
     #[test]

@@ -271,7 +271,7 @@ impl Plan {
 
     fn json(&self) -> Value {
         let differences = self.differences.iter().map(|one| {
-            let mut line = named(&one.object);
+            let mut line = json!(named(&one.object));
             line["op"] = one.op().into();
             line["file"] = json!(one.path);
             line["version"] = json!(one.now.as_ref().map(|held| held.version));

@@ -1,0 +1,66 @@
+//! Request bodies. Nodes read these with parsers of their own, which report every error with its position.
+
+use pennon_evaluator::Version;
+use serde_json::{Map, Value};
+
+use super::ObjectName;
+#[cfg(feature = "schema")]
+use super::schema;
+
+api_types! {
+    /// A write in a change set.
+    struct Change {
+        /// What to do with the object.
+        op: String [extend("enum" = ["put", "delete", "members"])],
+        /// The object.
+        #[serde(flatten)]
+        object: ObjectName,
+        /// For `put`, the value. For `members` of a segment, `{"action": "add", "remove" or "exclude", "ids": […]}`.
+        value?: Value as "Map<String, Value>",
+        /// The version the object must have; 0 if it must not exist.
+        expected_version?: Version as "schema::Version",
+    }
+
+    /// An object and its value.
+    struct NamedValue {
+        /// The object.
+        #[serde(flatten)]
+        object: ObjectName,
+        /// Its value.
+        value: Value,
+    }
+
+    /// The subject to evaluate for.
+    struct EvaluationRequest {
+        /// The stable string that rollouts hash.
+        subject_key: String,
+        /// Strings, numbers, booleans, lists of these, or objects (read as dotted names), within the `limits` setting.
+        attributes?: Map<String, Value> [extend("maxProperties" = pennon_evaluator::Limits::GREATEST.attributes_max)],
+    }
+}
+
+impl Change {
+    /// Puts `value`, or without one deletes the object.
+    pub fn new(
+        object: ObjectName,
+        value: Option<Value>,
+        expected_version: Option<Version>,
+    ) -> Self {
+        Self {
+            op: if value.is_some() { "put" } else { "delete" }.into(),
+            object,
+            value,
+            expected_version,
+        }
+    }
+}
+
+impl EvaluationRequest {
+    /// A subject with its attributes.
+    pub fn new(subject_key: impl Into<String>, attributes: Map<String, Value>) -> Self {
+        Self {
+            subject_key: subject_key.into(),
+            attributes: Some(attributes),
+        }
+    }
+}
