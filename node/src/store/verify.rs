@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pennon_evaluator::{EnvironmentKey, EvaluationState, Extended, StateKey, StateKind, Version};
+use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Version};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::machine::{CompiledState, Machine, Since, View};
 use pennon_raft_store::plan::compile_extended;
@@ -123,40 +123,52 @@ fn differs(
     key: &StateKey,
     served: Option<&CompiledState>,
 ) -> Option<String> {
-    let name = format!("{key} in {environment}");
-    let decoded = served
-        .map(|served| served.encoded.decode_extended().map(|state| state.base))
-        .transpose();
-    let changed_at = match decoded {
-        Ok(state) => state.map_or(machine.version(), |state| state.changed_at()),
-        Err(why) => return Some(format!("{name} cannot be decoded: {why}")),
+    let difference = compare(machine, environment, key, served)?;
+    // Bytes that the compiler reproduces can be decoded, so only the others are tried.
+    Some(
+        match served.map(|served| served.encoded.decode_extended()) {
+            Some(Err(why)) => format!("{key} in {environment} cannot be decoded: {why}"),
+            _ => format!("{key} in {environment} {difference}"),
+        },
+    )
+}
+
+fn compare(
+    machine: &Machine,
+    environment: &EnvironmentKey,
+    key: &StateKey,
+    served: Option<&CompiledState>,
+) -> Option<String> {
+    let changed_at = served.and_then(|served| served.encoded.changed_at());
+    let here = compile_extended(
+        machine,
+        environment,
+        key,
+        changed_at.unwrap_or(machine.version()),
+    );
+    let (state, served) = match (here, served) {
+        (Err(why), _) => return Some(format!("does not compile on this node: {why}")),
+        (Ok(None), None) => return None,
+        (Ok(None), Some(_)) => return Some("has no source configuration on this node".into()),
+        (Ok(Some(_)), None) => return Some("was never compiled".into()),
+        (Ok(Some(state)), Some(served)) => (state, served),
     };
-    let here = match compile_extended(machine, environment, key, changed_at) {
-        Ok(here) => here,
-        Err(why) => return Some(format!("{name} does not compile on this node: {why}")),
+    let (uses, bytes) = (state.base.uses(), served.encoded.bytes());
+    let state = match served.encoded.format() {
+        1 => state.without_clock(),
+        _ => state,
     };
     // A state has explicit fallbacks only if it was written at feature level 3 or later.
-    let is_served = |state: &Extended<EvaluationState>, served: &CompiledState| {
-        let state = match served.encoded.format() {
-            1 => state.clone().without_clock(),
-            _ => state.clone(),
-        };
-        state.encode() == served.encoded.bytes()
-            || state.with_explicit_fallbacks().encode() == served.encoded.bytes()
-    };
-    match (here, served) {
-        (Some(state), Some(served)) if !is_served(&state, served) => {
-            Some(format!("{name} compiles to different bytes on this node"))
-        }
-        (Some(state), Some(served)) if *state.base.uses() != *served.uses => Some(format!(
-            "{name} has recorded dependencies {}, but uses {}",
-            list(&served.uses),
-            list(&state.base.uses())
-        )),
-        (Some(_), Some(_)) | (None, None) => None,
-        (None, Some(_)) => Some(format!("{name} has no source configuration on this node")),
-        (Some(_), None) => Some(format!("{name} was never compiled")),
+    if state.encode() != bytes && state.with_explicit_fallbacks().encode() != bytes {
+        return Some("compiles to different bytes on this node".into());
     }
+    (*uses != *served.uses).then(|| {
+        format!(
+            "has recorded dependencies {}, but uses {}",
+            list(&served.uses),
+            list(&uses)
+        )
+    })
 }
 
 fn list(keys: &[StateKey]) -> String {
@@ -243,6 +255,19 @@ mod tests {
             difference
                 .unwrap()
                 .contains("segment/s in e compiles to different bytes")
+        );
+    }
+
+    #[test]
+    fn a_truncated_state_is_reported_as_undecodable() {
+        let cut = machine(|compiled| {
+            let bytes = compiled[0].state.as_mut().unwrap();
+            bytes.truncate(bytes.len() - 1);
+        });
+        let difference = difference(&cut).unwrap();
+        assert!(
+            difference.starts_with("segment/s in e cannot be decoded"),
+            "{difference}"
         );
     }
 
