@@ -82,6 +82,7 @@ fn calls_before_there_is_a_cluster_are_frozen() {
     let members = BTreeMap::from([(1, member())]);
     let cluster = cluster();
     frozen("join", &Invitation { cluster, members });
+    frozen("cluster-exists", &"p:2".to_owned());
     frozen("join-answer", &Ok::<(), String>(()));
     frozen("join-refused", &Err::<(), _>("why".to_owned()));
 }
@@ -196,6 +197,19 @@ fn questions_are_frozen() {
         evaluators: vec!["shop-1".into()],
         bound_ms: 10_000,
     };
+    let query = TallyQuery {
+        all: true,
+        clients: ["shop-1".into()].into(),
+        members: vec![2],
+    };
+    frozen("tally", &(receipts, 1_u64, query));
+    let tally = Tally {
+        said,
+        counted: Some(5),
+        remembered: vec![(2, present.clone())],
+        lost: vec![(3, present.clone(), 9)],
+    };
+    frozen("tally-answer", &tally);
     let roll = Roll {
         generation: 4,
         environments: vec![(environment(), present)],

@@ -73,3 +73,48 @@ impl Line {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::command::{ObjectId, Origin};
+    use pennon_evaluator::Version;
+
+    #[test]
+    fn format_2_is_frozen() {
+        let old = "a".repeat(Patch::VALUE_LEN_MIN);
+        let new = format!("{old}b");
+        let change = Change {
+            object: ObjectId::flag("f"),
+            version: Version::new(2).unwrap(),
+            previous: Version::new(1),
+            time_ms: 3,
+            origin: Origin {
+                actor: "ana".into(),
+                request: None,
+                reason: None,
+            },
+            value: Some(old.as_str().into()),
+        };
+        let bytes = Line::encode(&change, true, Some(&new)).unwrap();
+        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(
+            hex,
+            include_str!("../../testdata/vectors/change-2.hex").trim()
+        );
+
+        let line = Line::decode(&bytes).unwrap();
+        assert!(line.omits_value);
+        assert_eq!(
+            line.change,
+            Change {
+                value: Some("".into()),
+                ..change
+            }
+        );
+        assert_eq!(
+            line.undo.unwrap().apply(old.as_bytes()).unwrap(),
+            new.as_bytes()
+        );
+    }
+}
