@@ -232,7 +232,8 @@ impl World {
         let calm_ms = healed_ms + written_ms + CALM_MS;
         self.step_until(calm_ms, |_| false)?;
         // Faults may have left time for so little that nobody has heard of a receipt and outlived it.
-        let end_ms = calm_ms + 2 * parameters.bound_ms + CALM_MS;
+        // Receipts time out while a member is missing, so this time counts from its replacement.
+        let end_ms = self.universe.lock().now_ms + 2 * parameters.bound_ms + CALM_MS;
         while parameters.settles() && !self.has_outlived() {
             let next_ms = self.universe.lock().now_ms + LOOK_MS;
             if next_ms > end_ms {
