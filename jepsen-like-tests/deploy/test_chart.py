@@ -60,12 +60,17 @@ class ReleaseTest(unittest.TestCase):
         Path("sinks.toml").write_text(
             '[archive]\ntype = "file"\ndirectory = "/var/lib/pennon/events"\n'
         )
+        Path("oidc.toml").write_text(
+            'issuer = "http://127.0.0.1:1"\nclient-id = "pennon"\n'
+            'client-secret-file = "/etc/pennon/oidc/secret"\n[groups]\nops = {"*" = "admin"}\n'
+        )
         for line in [
             "kubectl create namespace flags",
             "kubectl label namespace flags pod-security.kubernetes.io/enforce=restricted",
             f"{PENNON} tls create *.pennon-nodes.flags.svc.cluster.local pennon.flags.svc.cluster.local",
             "kubectl create secret generic pennon-token --from-file operator.token",
             "kubectl create secret generic pennon-sinks --from-file sinks.toml",
+            "kubectl create secret generic pennon-oidc --from-file oidc.toml --from-literal secret=s",
             """kubectl create secret generic pennon-tls --from-file tls.crt=pennon-tls/node.pem
                 --from-file tls.key=pennon-tls/node.key --from-file ca.crt=pennon-tls/ca.pem""",
         ]:
@@ -76,7 +81,7 @@ class ReleaseTest(unittest.TestCase):
             "spec": {"accessModes": ["ReadWriteOnce"], "resources": size},
         }
         api(f"{NAMESPACE}/persistentvolumeclaims", "POST", backups)
-        self.values = f"{REQUIRED},learners=1,removeAfter=5s,sinksSecret=pennon-sinks,backup.claimName=backups,backup.keep=2"
+        self.values = f"{REQUIRED},learners=1,removeAfter=5s,sinksSecret=pennon-sinks,oidcSecret=pennon-oidc,backup.claimName=backups,backup.keep=2"
         # February 31 never comes, so only back_up starts a job.
         Path("values.json").write_text('{"backup": {"schedule": "0 0 31 2 *"}}')
 
@@ -110,7 +115,7 @@ class ReleaseTest(unittest.TestCase):
         until(dict.fromkeys(names(voters), True) | {"pennon-learner-0": False}, votes)
 
     def every_value_is_valid(self):
-        values = """voters=9,learners=2,sinksSecret=s,backup.claimName=b,storage.className=fast,
+        values = """voters=9,learners=2,sinksSecret=s,oidcSecret=o,backup.claimName=b,storage.className=fast,
             imagePullSecrets[0].name=registry,env.PENNON_MIN_FREE=1GiB,podAnnotations.a=b,nodeSelector.disk=ssd,
             tolerations[0].operator=Exists,resources.limits.memory=1Gi,readinessPath=/readyz,
             affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].weight=1"""
@@ -129,6 +134,8 @@ class ReleaseTest(unittest.TestCase):
         self.assertEqual([sink["name"] for sink in status["sinks"]], ["archive"])
         anonymous = f"curl -s --cacert /etc/pennon/tls/ca.crt {SERVICE}/v1/flags"
         self.assertEqual(json.loads(pod.run(anonymous))["status"], 401)
+        sign_in = anonymous.replace("/v1/flags", "/v1/sign-in")
+        self.assertEqual(json.loads(pod.run(sign_in)), {"oidc": True})
         self.assertTrue(pod.passes("livenessProbe"))
         self.assertTrue([json.loads(line) for line in pod.log.read_text().splitlines()])
 

@@ -8,6 +8,8 @@ tokenSecret: ""
 tlsSecret: ""
 # A Secret with the key sinks.toml and the files that it names. It is mounted at /etc/pennon/sinks.
 sinksSecret: ""
+# A Secret with the key oidc.toml and the files that it names. It is mounted at /etc/pennon/oidc.
+oidcSecret: ""
 
 # 3, 5, 7 or 9.
 voters: 3
@@ -35,7 +37,7 @@ backup:
   # Number of backups to keep.
   keep: 168
 
-# More node settings, for example PENNON_MIN_FREE: 1GiB.
+# More node settings, for example PENNON_MIN_FREE, PENNON_WEBHOOK_ALLOW or PENNON_PROMETHEUS_URL.
 env: {}
 resources:
   requests:

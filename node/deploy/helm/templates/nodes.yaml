@@ -34,6 +34,10 @@ spec:
         - name: sinks
           secret: {secretName: {{ quote . }}, defaultMode: 288}
         {{- end }}
+        {{- with .Values.oidcSecret }}
+        - name: oidc
+          secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
       affinity:
         {{- if .Values.affinity }}
         {{- toYaml .Values.affinity | nindent 8 }}
@@ -57,6 +61,9 @@ spec:
             {{- if .Values.sinksSecret }}
             - {name: sinks, mountPath: /etc/pennon/sinks, readOnly: true}
             {{- end }}
+            {{- if .Values.oidcSecret }}
+            - {name: oidc, mountPath: /etc/pennon/oidc, readOnly: true}
+            {{- end }}
           command: [pennon, serve]
           args:
             - --autopilot
@@ -77,6 +84,9 @@ spec:
             - --log-format=json
             {{- if .Values.sinksSecret }}
             - --sinks-file=/etc/pennon/sinks/sinks.toml
+            {{- end }}
+            {{- if .Values.oidcSecret }}
+            - --oidc-file=/etc/pennon/oidc/oidc.toml
             {{- end }}
           env:
             - name: POD_NAME
