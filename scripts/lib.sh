@@ -4,6 +4,8 @@ target=${CARGO_TARGET_DIR:-target}
 mkdir -p "$target"
 target=$(cd "$target" && pwd)
 
+step() { printf '\n== %s (at %d s)\n' "$*" $SECONDS; }
+
 # Builds the node and the named tools into $built, and exports PENNON_BIN. PENNON_PROFILE selects
 # another profile. Naming a test gives the features of `cargo test --workspace`, so its build is reused.
 build() {
