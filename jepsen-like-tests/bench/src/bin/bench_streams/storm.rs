@@ -26,6 +26,8 @@ const FLAGS_DEFAULT: usize = 100;
 const EVALUATED: &str = "flag-1";
 /// Between two rounds of evaluations over all clients.
 const EVALUATION_PAUSE: Duration = Duration::from_millis(10);
+/// Clients evaluate for this long before the death, so that their first usage reports are not measured.
+const WARM_UP: Duration = Duration::from_secs(10);
 
 /// One death.
 #[derive(Clone, Debug)]
@@ -116,6 +118,7 @@ async fn death(store: &mut Store, fleet: &Arc<[Client]>, via: Via) -> Result<Dea
     }
     let mut waiting = JoinSet::new();
     let evaluating = Evaluating::start(fleet.clone());
+    tokio::time::sleep(WARM_UP).await;
     let (load, servers) = (machine::load(), store.ids());
     let survivors: Vec<u32> = servers
         .into_iter()
