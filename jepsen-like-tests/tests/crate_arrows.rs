@@ -23,7 +23,7 @@ use serde_json::Value;
 const CLIENT_TREE_MAX: usize = 75;
 
 /// Each crate of the workspace with those it may depend on.
-const ARROWS: [(&str, &[&str]); 9] = [
+const ARROWS: [(&str, &[&str]); 10] = [
     ("pennon-evaluator", &[]),
     ("pennon-raft-store", &["pennon-evaluator"]),
     ("pennon-client-core", &["pennon-evaluator"]),
@@ -46,6 +46,7 @@ const ARROWS: [(&str, &[&str]); 9] = [
         ],
     ),
     ("pennon-between", &[]),
+    ("pennon-shared-build", &[]),
     ("pennon-bench", TOOL_DEPENDENCIES),
 ];
 

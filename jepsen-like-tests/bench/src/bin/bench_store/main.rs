@@ -31,6 +31,7 @@ use crate::report::Report;
 use crate::settings::{Load, Settings, To};
 
 /// As the nodes have it: what the load generator costs is taken from them.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
