@@ -1,4 +1,4 @@
-//! Aliases that keep `--log` filters written for release 51d35dc working.
+//! Aliases that keep `--log` filters written for release 0.1.0 working.
 
 /// The crate, the released module path, and the current one.
 const ALIASES: &[(&str, &str, &str)] = &[
