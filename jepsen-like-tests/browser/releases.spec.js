@@ -62,7 +62,7 @@ test('one person requests a change, and only another approves it', async ({ page
   await ui.open('releases');
   await ui.sees('<b>launch</b>');
   await ui.inspect('releases');
-  expect(await cluster.variant('u', {}, 'checkout', 'production').catch(() => null)).not.toBe('on');
+  expect(await cluster.evaluate('u', {}, 'checkout', 'production')).toMatchObject({ reason: 'FLAG_NOT_FOUND', detail: expect.stringContaining('has no policy in production') });
 
   const other = await (await browser.newContext()).newPage();
   const bob = user(other, cluster);
