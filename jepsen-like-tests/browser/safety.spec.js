@@ -85,7 +85,11 @@ test('opening and saving any policy of the decision catalogue changes nothing', 
       );
       await post('v1/changes', writes);
       const find = async (selector) => {
-        while (!document.querySelector(selector)) await new Promise((done) => { setTimeout(done, 2); });
+        const deadline = performance.now() + 30_000;
+        while (!document.querySelector(selector)) {
+          if (performance.now() > deadline) throw new Error(`${location.hash} shows no ${selector}`);
+          await new Promise((done) => { setTimeout(done, 2); });
+        }
         return document.querySelector(selector);
       };
       const found = new Set();
