@@ -4,6 +4,7 @@
 `python3 bucket.py` writes the files, `python3 bucket.py --check` writes nothing and says whether they are the same.
 murmur3_x86_32 is written down from its published description and checked against published values first.
 """
+import itertools
 import json
 import struct
 import sys
@@ -112,7 +113,7 @@ def numbers():
 def cut(total, borders):
     """The weights between these borders of a total; the same border twice makes a weight of 0."""
     borders = [0, *sorted(borders), total]
-    return [after - before for before, after in zip(borders, borders[1:])]
+    return [after - before for before, after in itertools.pairwise(borders)]
 
 
 def splits():

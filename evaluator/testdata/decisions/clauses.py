@@ -8,11 +8,11 @@ def themes():
 
 def missing():
     t = Theme("missing", "A missing or null attribute never matches, negated or not; except for `exists`.")
-    values = {"in": ["x"], "contains": ["x"], "starts_with": ["x"], "ends_with": ["x"], "matches": ["x"], "lt": [1],
+    listed = {"in": ["x"], "contains": ["x"], "starts_with": ["x"], "ends_with": ["x"], "matches": ["x"], "lt": [1],
               "lte": [1], "gt": [1], "gte": [1], "semver_eq": ["1"], "semver_lt": ["1"], "semver_lte": ["1"],
               "semver_gt": ["1"], "semver_gte": ["1"], "before": ["2024-01-01T00:00:00Z"],
               "after": ["2024-01-01T00:00:00Z"], "in_cidr": ["0.0.0.0/0", "::/0"]}
-    for op, values in values.items():
+    for op, values in listed.items():
         clause = t.clause(op, op, values)
         t.row(clause, "missing", "the attribute is not there")
         t.row(clause, "missing", "null is the same as not there", a=None)

@@ -11,7 +11,7 @@ import re
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
-from bucket import murmur3_x86_32  # noqa: E402
+from bucket import murmur3_x86_32
 
 EXACT_MAX = 2**53
 DEPTH_MAX = 20

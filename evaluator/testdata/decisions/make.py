@@ -7,12 +7,13 @@ whole answer out from the specification, and both must agree.
 """
 import os
 import sys
+from pathlib import Path
 
 sys.dont_write_bytecode = True
 
-import clauses  # noqa: E402
-import format2  # noqa: E402
-import policies  # noqa: E402
+import clauses
+import format2
+import policies
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
@@ -24,7 +25,7 @@ def main():
         if "--check" not in sys.argv:
             with open(path, "wb") as file:
                 file.write(text)
-        elif not os.path.exists(path) or open(path, "rb").read() != text:
+        elif not os.path.exists(path) or Path(path).read_bytes() != text:
             same = False
             print(f"{theme.name}.json would change")
         print(f"{len(theme.decisions):5} {theme.name}")
