@@ -1,0 +1,178 @@
+"""What both clients do with real nodes."""
+
+import base64
+import contextlib
+import http.server
+import json
+import select
+import socket
+import threading
+
+import pytest
+from rig.cluster import Cluster
+from rig.documents import OFF, put
+from rig.processes import free_addresses, until
+
+
+def test_changes_arrive_and_are_acknowledged(cluster, connect):
+    cluster.flag("a")
+    client = connect(cluster.urls)
+    assert client.is_enabled("a", "u")
+    assert cluster.disable("a") == (1, 1)
+    assert not client.is_enabled("a", "u")
+    client.wait_for(cluster.flag("b"))
+    assert client.is_enabled("b", "u")
+    until(lambda: client.changed()[-2:] == ["a", "b"])
+    with pytest.raises(OSError, match="did not arrive"):
+        client.wait_for(10**6, 0)
+
+
+def test_failover(tmp_path, connect):
+    with Cluster(tmp_path, size=3) as cluster:
+        cluster.flag("a")
+        client = connect(cluster.urls)
+        first = client.status()["endpoint"]
+        cluster.kill(cluster.seeds[cluster.urls.index(first)])
+        off = put("policy", "a", OFF)
+        client.wait_for(until(lambda: cluster.write(off, ack="committed"))["version"])
+        assert not client.is_enabled("a", "u")
+        assert client.status()["endpoint"] != first
+
+
+def test_an_outage_is_stale_and_a_restart_reads_the_cache(cluster, connect, tmp_path):
+    cluster.write(put("environment", "production", {"staleness_bound_ms": 1000}))
+    cluster.flag("a")
+    cluster.flag("careful", on_stale="default")
+    cache = str(tmp_path / "flags.cache")
+    client = connect(cluster.urls, cache_file=cache)
+    strict = connect(cluster.urls, stale_policy="return-default")
+    cluster.kill("n1")
+    until(lambda: not client.details("a", "u")["fresh"])
+    until(lambda: strict.details("a", "u")["reason"] == "STALE")
+    assert client.is_enabled("a", "u") and not client.is_enabled("careful", "u")
+    client.close()
+
+    client = connect(cluster.urls, cache_file=cache)
+    assert client.is_enabled("a", "u") and not client.details("a", "u")["fresh"]
+    cluster.start("n1")
+    until(lambda: client.is_enabled("careful", "u"))
+
+
+def test_a_damaged_cache_is_replaced_and_a_foreign_one_is_kept(
+    cluster, connect, tmp_path
+):
+    cluster.write(put("environment", "staging", {}))
+    cache = tmp_path / "flags.cache"
+    cache.write_text("not a cache")
+    connect(cluster.urls, cache_file=str(cache)).close()
+    written = cache.read_bytes()
+    assert written.startswith(b"PNCACHE")
+    connect(cluster.urls, "staging", cache_file=str(cache)).close()
+    assert cache.read_bytes() == written
+
+
+def test_bootstrap(cluster, connect):
+    cluster.flag("a")
+    shipped = json.dumps(cluster.call("environments/production/snapshot")).encode()
+    cluster.kill("n1")
+    found = connect(cluster.urls, bootstrap=shipped).details("a", "u")
+    assert (found["value"], found["fresh"]) == (True, False)
+
+
+def test_polling(cluster, connect):
+    cluster.flag("a")
+    cluster.write(put("environment", "production", {"staleness_bound_ms": 1000}))
+    client = connect(cluster.urls, polling="only")
+    assert client.status()["polling"]
+    version = cluster.flag("b")
+    until(lambda: (client.status()["acknowledged"] or 0) >= version)
+    assert client.is_enabled("b", "u")
+
+
+def test_events_and_usage_are_sent_once(cluster, connect):
+    cluster.flag("tracked", track=True)
+    cluster.flag("plain")
+    cluster.metric("revenue")
+    client = connect(cluster.urls)
+    for key in ["ada", "ada", "bob"]:
+        client.is_enabled("tracked", key)
+        client.is_enabled("plain", key)
+    client.flush()
+    assert len(cluster.events()) == 2
+    client.record_exposure("plain", "eve")
+    client.track("revenue", "ada", 19.5)
+    client.close()
+    events = [
+        (one.get("flag") or one["metric"], one["subject_key"], one.get("value"))
+        for one in cluster.events()
+    ]
+    assert events == [
+        ("tracked", "ada", None),
+        ("tracked", "bob", None),
+        ("plain", "eve", None),
+        ("revenue", "ada", 19.5),
+    ]
+    usage = cluster.call("environments/production/usage")["items"]
+    assert [flag["status"] for flag in usage] == ["used", "used"]
+
+
+def test_connect_says_what_is_wrong(cluster, connect):
+    token, browser = cluster.token("server"), cluster.token("browser")
+    [url], [closed] = cluster.urls, free_addresses(1)
+    for urls, options, kind, message in [
+        ([url], {}, ConnectionError, "authentication required"),
+        ([url], {"token": "wrong"}, ConnectionError, "invalid token"),
+        ([url], {"token": browser}, ConnectionError, "needs a server or writer token"),
+        ([f"{url}/x"], {"token": token}, ConnectionError, "404"),
+        ([f"http://{closed}"], {"connect_timeout": 1}, ConnectionError, closed),
+        ([url], {"token": "€", "connect_timeout": 1}, ConnectionError, "token|invalid"),
+        ([closed], {}, ValueError, "does not start with http://"),
+        ([], {}, ValueError, "no endpoint"),
+        ([url], {"environment": "a b"}, ValueError, "environment"),
+        ([url], {"token": "a\nb"}, ValueError, "token contains an invalid"),
+        ([url], {"polling": "often"}, ValueError, "often"),
+        ([url], {"proxy": "socks5://p"}, ValueError, "invalid proxy URL"),
+        ([url], {"bootstrap": b"{}"}, ValueError, "invalid bootstrap"),
+        ([url], {"staleness_max": -1}, ValueError, "negative"),
+    ]:
+        with pytest.raises(kind, match=message):
+            connect(urls, **options)
+    assert connect([url], token=f"{token}\n").status()["fresh"]
+
+
+class Tunnel(http.server.BaseHTTPRequestHandler):
+    """An HTTP proxy for one node."""
+
+    def do_CONNECT(self):
+        credentials = "Basic " + base64.b64encode(b"ada:p@ss").decode()
+        if self.headers["Proxy-Authorization"] != credentials:
+            return self.send_error(407)
+        assert self.path == self.server.node
+        host, port = self.path.split(":")
+        with socket.create_connection((host, port)) as node:
+            self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+            other = {node: self.connection, self.connection: node}
+            with contextlib.suppress(OSError):
+                while ready := select.select(other, [], [], 60)[0]:
+                    if not (data := ready[0].recv(65536)):
+                        break
+                    other[ready[0]].sendall(data)
+
+
+def test_tls_directly_and_through_a_proxy(tmp_path, connect):
+    with (
+        Cluster(tmp_path, tls=True) as cluster,
+        http.server.ThreadingHTTPServer(("127.0.0.1", 0), Tunnel) as proxy,
+    ):
+        proxy.node = cluster.apis["n1"]
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        cluster.flag("a")
+        ca, at = str(tmp_path / "ca.pem"), f"127.0.0.1:{proxy.server_port}"
+        connect(cluster.urls, ca_file=ca)
+        connect(cluster.urls, ca_file=ca, proxy=f"http://ada:p%40ss@{at}")
+        assert cluster.disable("a") == (2, 2)
+        with pytest.raises(ConnectionError, match="certificate"):
+            connect(cluster.urls, connect_timeout=2)
+        with pytest.raises(ConnectionError, match="proxy.*407"):
+            connect(cluster.urls, ca_file=ca, proxy=f"http://{at}", connect_timeout=2)
+        proxy.shutdown()

@@ -1,0 +1,66 @@
+"""The examples in docs/examples, with OpenFeature's own providers and three nodes."""
+
+import os
+import shutil
+
+import pytest
+from rig.cluster import Cluster
+from rig.documents import when
+from rig.processes import ROOT, WORK, free_addresses, run
+
+FLAG = "checkout.new-ui"
+# To a browser, localhost is another site than the nodes' 127.0.0.1.
+PORT = free_addresses(1)[0].split(":")[1]
+ORIGIN = f"http://localhost:{PORT}"
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("ofrep")
+    with Cluster(folder, size=3, options=f"--cors-origin {ORIGIN}") as cluster:
+        yield cluster
+
+
+def environ(nodes, kind):
+    nodes.flag(FLAG, when("country", "in", "DE"))
+    return os.environ | {
+        "PENNON_URL": nodes.urls[1],
+        "PENNON_ENV": "production",
+        "PENNON_TOKEN": nodes.token(kind),
+    }
+
+
+@pytest.mark.parametrize(
+    ("language", "build", "command"),
+    [
+        ("go", "go build -o shop .", "./shop"),
+        (
+            "java",
+            "mvn -q -B dependency:copy-dependencies",
+            "java -cp target/dependency/* Shop.java",
+        ),
+    ],
+    ids=["go", "java"],
+)
+def test_an_example_sees_a_kill_switch(nodes, tmp_path, language, build, command):
+    folder = shutil.copytree(ROOT / "docs/examples" / language, tmp_path / language)
+    variables = environ(nodes, "server")
+    run(*build.split(), cwd=folder)
+
+    def output():
+        return run(*command.split(), cwd=folder, env=variables, timeout=120).stdout
+
+    assert output() == "true TARGETING_MATCH\n"
+    nodes.disable(FLAG)
+    assert output() == "false DISABLED\n"
+
+
+def test_a_page_on_another_origin_sees_a_kill_switch(nodes):
+    nodes.metric("purchase")
+    variables = environ(nodes, "browser") | {
+        "CHROMIUM": os.environ.get("CHROMIUM") or shutil.which("chromium"),
+        "PORT": PORT,
+        "ADMIN_TOKEN": nodes.environ["PENNON_TOKEN"],
+    }
+    run("node", WORK / "sdks/browser.test.mjs", env=variables, timeout=180)
+    assert [event["metric"] for event in nodes.events()] == ["purchase"]

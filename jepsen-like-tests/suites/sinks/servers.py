@@ -1,0 +1,76 @@
+"""Real servers on loopback, with TLS and passwords. Their files are in the current directory."""
+
+import contextlib
+import http.server
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+
+from chdb import session
+from rig.processes import WORK, Server, run
+
+PASSWORD = "s3cret-of-the-sinks"
+
+
+def clickhouse(port: int) -> Server:
+    Path("clickhouse.xml").write_text(f"""<yandex>
+        <logger><level>warning</level><console>1</console></logger>
+        <listen_host>127.0.0.1</listen_host><https_port>{port}</https_port>
+        <path>{Path.cwd()}/clickhouse/</path><mark_cache_size>10000000</mark_cache_size>
+        <openSSL><server>
+            <certificateFile>pennon-tls/node.pem</certificateFile><privateKeyFile>pennon-tls/node.key</privateKeyFile>
+            <verificationMode>none</verificationMode>
+        </server></openSSL>
+        <profiles><default/></profiles><quotas><default/></quotas>
+        <users><pennon>
+            <password>{PASSWORD}</password><networks><ip>127.0.0.1</ip></networks>
+            <profile>default</profile><quota>default</quota>
+        </pennon></users></yandex>""")
+    config = f"--config-file={Path.cwd()}/clickhouse.xml"
+    return Server(Path.cwd() / "clickhouse.log", "clickhouse-server", config)
+
+
+def kafka(port: int, internal: int, controller: int) -> Server:
+    Path("kafka.pem").write_text(
+        "".join(Path(f"pennon-tls/node.{end}").read_text() for end in ["key", "pem"])
+    )
+    security = "org.apache.kafka.common.security"
+    Path("kafka.properties").write_text(f"""
+        process.roles=broker,controller
+        node.id=1
+        log.dirs=kafka
+        controller.quorum.voters=1@127.0.0.1:{controller}
+        controller.listener.names=CONTROLLER
+        listeners=SASL_SSL://127.0.0.1:{port},PLAINTEXT://127.0.0.1:{internal},CONTROLLER://127.0.0.1:{controller}
+        listener.security.protocol.map=SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
+        offsets.topic.replication.factor=1
+        offsets.topic.num.partitions=1
+        ssl.keystore.type=PEM
+        ssl.keystore.location=kafka.pem
+        sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512
+        listener.name.sasl_ssl.plain.sasl.jaas.config={security}.plain.PlainLoginModule required user_pennon="{PASSWORD}";
+        listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config={security}.scram.ScramLoginModule required;
+    """)
+    java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", f"{WORK}/kafka/*"]
+    options = f"-t MkU3OEVBNTcwNTJENDM2Qg -c kafka.properties -S SCRAM-SHA-512=[name=pennon,password={PASSWORD}]"
+    run(*java, "kafka.tools.StorageTool", "format", *options.split())
+    return Server(Path.cwd() / "kafka.log", *java, "kafka.Kafka", "kafka.properties")
+
+
+@contextlib.contextmanager
+def chdb(port: int) -> Iterator[None]:
+    """A current ClickHouse engine, which has no HTTP interface of its own."""
+    engine = session.Session("chdb")
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            sql = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            body = engine.query(sql, "TabSeparated").bytes()
+            self.send_response_only(200)
+            self.end_headers()
+            self.wfile.write(body)
+
+    with http.server.HTTPServer(("127.0.0.1", port), Handler) as server, engine:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield
+        server.shutdown()

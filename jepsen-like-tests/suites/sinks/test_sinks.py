@@ -1,0 +1,417 @@
+"""Three nodes with ClickHouse, Kafka and file sinks.
+
+REFERENCE_DIR names a folder with reference.json, to which both backends are also compared.
+"""
+
+import contextlib
+import csv
+import json
+import os
+import random
+import re
+import ssl
+import time
+import urllib.request
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+from rig.cluster import Cluster
+from rig.processes import PENNON, free_addresses, run, until
+from sinks import servers
+from sinks.servers import PASSWORD
+
+ENVIRONMENTS = ["debian", "chdb"]
+# `pennon doctor` exits with any of these.
+ANY_CODE = range(256)
+# A variant whose name would break unquoted SQL.
+ODD = "it's \\ ');--"
+
+
+def exposure(key, subject, variant, **more):
+    return {
+        "flag": key,
+        "experiment": key,
+        "subject_key": subject,
+        "variant": variant,
+        **more,
+    }
+
+
+def write_sinks_file(https, chdb, sasl):
+    Path("password").write_text(PASSWORD + "\r\n", "utf-8-sig")
+    Path("wrong").write_text(PASSWORD + "!")
+    house = {"type": "clickhouse", "url": f"https://127.0.0.1:{https}"}
+    broker = {
+        "type": "kafka",
+        "brokers": [f"127.0.0.1:{sasl}"],
+        "topic": "events",
+        "tls": True,
+    }
+    login = {"user": "pennon", "password-file": "password"}
+    secure = login | {"ca-file": "pennon-tls/ca.pem"}
+    sinks = {
+        "house": house | secure | {"environments": ["debian", "outage"]},
+        "chdb": house | {"url": f"http://127.0.0.1:{chdb}", "environments": ["chdb"]},
+        "scram": broker
+        | secure
+        | {"mechanism": "SCRAM-SHA-512", "environments": ["outage"]},
+        "plain": broker | secure | {"topic": "plain", "environments": ["outage"]},
+        "files": {"type": "file", "directory": "files", "environments": ["outage"]},
+    }
+    for sink in [house, broker]:
+        sinks[f"untrusted-{sink['type']}"] = (
+            sink | login | {"environments": ["refused"]}
+        )
+        sinks[f"wrong-{sink['type']}"] = (
+            sink | secure | {"password-file": "wrong", "environments": ["refused"]}
+        )
+    Path("sinks.toml").write_text(
+        "\n".join(
+            f"{name}.{key} = {json.dumps(value)}"
+            for name in sinks
+            for key, value in sinks[name].items()
+        )
+    )
+
+
+class Backends:
+    """The servers behind the sinks. They run until `stack` closes."""
+
+    def __init__(self, stack):
+        ports = [int(address.split(":")[1]) for address in free_addresses(5)]
+        self.https, chdb, self.sasl, plain, controller = ports
+        run(PENNON, "tls", "create", "127.0.0.1")
+        write_sinks_file(self.https, chdb, self.sasl)
+        self.clickhouse = stack.enter_context(servers.clickhouse(self.https))
+        self.kafka = stack.enter_context(servers.kafka(self.sasl, plain, controller))
+        stack.enter_context(servers.chdb(chdb))
+        self.wait()
+        self.brokers = {"bootstrap.servers": f"127.0.0.1:{plain}"}
+        admin = AdminClient(self.brokers)
+        topics = [NewTopic("events", 3), NewTopic("plain", 3)]
+        for made in admin.create_topics(topics).values():
+            made.result(60)
+
+    def wait(self):
+        self.clickhouse.wait_for(f"127.0.0.1:{self.https}")
+        self.kafka.wait_for(f"127.0.0.1:{self.sasl}")
+
+    def kafka_keys(self, topic):
+        with contextlib.closing(
+            Consumer(self.brokers | {"group.id": "test", "enable.auto.commit": False})
+        ) as consumer:
+            partitions = [TopicPartition(topic, n, 0) for n in range(3)]
+            consumer.assign(partitions)
+            records = consumer.consume(
+                sum(consumer.get_watermark_offsets(one, 60)[1] for one in partitions),
+                60,
+            )
+        assert all(
+            json.loads(one.value())["id"] == one.key().decode() for one in records
+        )
+        return {one.key().decode() for one in records}
+
+
+@pytest.fixture(scope="module")
+def backends(tmp_path_factory):
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(contextlib.chdir(tmp_path_factory.mktemp("sinks")))
+        yield Backends(stack)
+
+
+@pytest.fixture(scope="module")
+def cluster(backends):
+    options = "--sinks-file sinks.toml --log info,rskafka=trace,pennon_node=debug"
+    with Cluster(Path.cwd(), 3, options) as started:
+        started.cli("metric create buy --kind conversion --window 20m")
+        started.cli("metric create spend --kind sum --cap 80")
+        started.cli("metric create visits --kind count")
+        for environment in [*ENVIRONMENTS, "outage", "refused", "flooded"]:
+            started.cli(f"env create {environment}")
+        yield started
+
+
+def start(cluster, environment, key, variants, metrics):
+    flag = {
+        "type": "string",
+        "variants": {name: name for name in variants},
+        "off_variant": variants[0],
+    }
+    cluster.run(f"flag put {key} --value", json.dumps(flag))
+    cluster.run(
+        f"experiment start {key} --flag {key} --env {environment} --control {variants[0]} --metric {metrics}"
+    )
+
+
+def send(cluster, environment, prefix, events, **options):
+    Path("events.ndjson").write_text(
+        "".join(
+            json.dumps({"id": f"{prefix}-{n}"} | event) + "\n"
+            for n, event in enumerate(events)
+        )
+    )
+    return cluster.json(
+        f"events import --env {environment} -f events.ndjson", **options
+    )
+
+
+def wait_for_sinks(cluster, environment, node=None):
+    until(
+        lambda: (
+            not any(
+                sink["lag"]
+                for sink in cluster.json(
+                    f"events status --env {environment}", node=node
+                )["sinks"]
+            )
+        )
+    )
+
+
+def results(cluster, environment, key):
+    """The results of both backends, which must agree."""
+    wait_for_sinks(cluster, environment)
+    both = [
+        cluster.json(
+            f"experiment results {key} --env {environment} --backend {backend}"
+        )
+        for backend in ["local", "clickhouse"]
+    ]
+    assert_close(
+        both[1],
+        both[0] | {"backend": "clickhouse", "incomplete": False},
+        relative=1e-13,
+    )
+    return both
+
+
+def assert_close(found, expected, relative=0):
+    if isinstance(expected, dict):
+        for key in expected:
+            assert_close(found[key], expected[key], relative)
+    elif isinstance(expected, list):
+        for pair in zip(found, expected, strict=True):
+            assert_close(*pair, relative)
+    elif isinstance(expected, float):
+        assert abs(found - expected) <= 1e-9 + relative * abs(expected)
+    else:
+        assert found == expected
+
+
+def random_events(key, seed, count):
+    dice, events = random.Random(seed), []
+    for _ in range(count):
+        n, at = (
+            dice.randrange(count // 4),
+            f"2025-03-0{dice.randint(1, 2)}T10:{dice.randint(10, 59)}:00Z",
+        )
+        subject = f"{ODD}\t\n\0ü{n}"
+        variant = (
+            ["a", "b", ODD][n % 3]
+            if dice.random() < 0.97
+            else dice.choice(["a", "unknown"])
+        )
+        outcome = {
+            "subject_key": subject,
+            "metric": dice.choice(["buy", "spend", "visits"]),
+            "value": dice.uniform(-9, 99),
+            "at": at,
+        }
+        events.append(dice.choice([exposure(key, subject, variant, at=at), outcome]))
+    return events
+
+
+def values(folder, row, arm):
+    """The real values of an arm if the folder has them, or else values with the published sums."""
+    if row["data"] == "nsw":
+        people = csv.DictReader((folder / "nsw.csv").read_text().splitlines())
+        return [float(one["re78"]) for one in people if one["treat"] == str(arm)]
+    total, squares, n = row["sum"][arm], row["sum_squares"][arm], 10_000
+    if total == squares:
+        return [1] * int(total)
+    step = ((squares - total * total / n) / n / (n - 1)) ** 0.5
+    return [total / n - step] * (n - 1) + [total / n + (n - 1) * step]
+
+
+def test_backends_agree_and_a_csv_export_imports_whole(cluster):
+    for environment in ENVIRONMENTS:
+        start(cluster, environment, "random", ["a", "b", ODD], "buy,spend,visits")
+    send(cluster, "debian", "random", random_events("random", 1, 6000))
+    first = results(cluster, "debian", "random")[0]
+    assert first["multiple_variants"] > 0
+    assert all(metric["sum"] > 0 for metric in first["variants"][2]["metrics"])
+    cluster.run("events export --env debian -f all.csv")
+    cluster.run("events import --env chdb -f all.csv")
+    assert results(cluster, "chdb", "random")[0] == first
+
+
+def test_eviction_is_reported_by_export_doctor_and_the_log(cluster):
+    cluster.run("retention put flooded --ack applied --value", '{"events": 10000}')
+    until(
+        lambda: (
+            cluster.json("events status --env flooded", node="n1")["max_events"]
+            == 10000
+        )
+    )
+    cursor = cluster.run("events export --env flooded").stderr.split()[-1]
+    send(
+        cluster,
+        "flooded",
+        "e",
+        [{"subject_key": "s", "metric": "buy"}] * 10001,
+        node="n1",
+    )
+    assert (
+        "gap"
+        in cluster.run(
+            f"events export --env flooded --after {cursor}", codes=[7], node="n1"
+        ).stderr
+    )
+    assert (
+        "flooded: 1250 events were evicted"
+        in cluster.run("doctor", codes=ANY_CODE, node="n1").stdout
+    )
+    until(lambda: "evicted the oldest events" in cluster.running["n1"].log.read_text())
+
+
+def test_reference_results(cluster):
+    if not os.environ.get("REFERENCE_DIR"):
+        pytest.skip("REFERENCE_DIR names no folder of reference results")
+    folder = Path(os.environ["REFERENCE_DIR"])
+    for key in ["cookie_cats", "nsw"]:
+        rows = [
+            row
+            for row in json.loads((folder / "reference.json").read_text())
+            if row["data"] == key
+        ]
+        variants, events = [rows[0]["control"], rows[0]["variant"]], []
+        for arm, variant in enumerate(variants):
+            events += [
+                exposure(key, f"{variant}-{n}", variant)
+                for n in range(rows[0]["n"][arm])
+            ]
+            for row in rows:
+                events += [
+                    {
+                        "subject_key": f"{variant}-{n}",
+                        "metric": row["metric"],
+                        "value": value,
+                    }
+                    for n, value in enumerate(values(folder, row, arm))
+                ]
+        for row in rows:
+            cluster.run(
+                f"metric create {row['metric']} --kind {'conversion' if row['sum'] == row['sum_squares'] else 'sum'}"
+            )
+        expected = {
+            "variants": [{"subjects": n} for n in rows[0]["n"]],
+            "srm": {"p": rows[0]["srm_p_if_equal_weights"]},
+            "comparisons": [
+                {
+                    name: row[name]
+                    for name in ["metric", "variant", "relative", "absolute"]
+                }
+                for row in rows
+            ],
+        }
+        for environment in ENVIRONMENTS:
+            start(
+                cluster,
+                environment,
+                key,
+                variants,
+                ",".join(row["metric"] for row in rows),
+            )
+            send(cluster, environment, key, events)
+            assert_close(results(cluster, environment, key), [expected] * 2)
+        print(cluster.run(f"experiment results {key} --env debian").stdout)
+
+
+def test_sinks_receive_everything_through_an_outage_and_a_failover(cluster, backends):
+    start(cluster, "outage", "outage", ["a", "b", ODD], "buy,spend,visits")
+    events, leader = random_events("outage", 2, 6000), cluster.leader()
+    events += [
+        exposure("outage", "untimed", "a"),
+        {"subject_key": "untimed", "metric": "buy"},
+    ]
+    others = [name for name in cluster.seeds if name != leader]
+    send(cluster, "outage", "e", events[:2000], node=leader)
+    for node in cluster.seeds:
+        wait_for_sinks(cluster, "outage", node)
+    cursor = cluster.run("events export --env outage", node=leader).stderr.split()[-1]
+
+    backends.clickhouse.kill()
+    backends.kafka.kill()
+    Path("files").rename("saved")
+    Path("files").touch()
+    outage_ends = time.monotonic() + 60
+    assert send(cluster, "outage", "e", events, node=leader)["accepted"] == 4002
+    before = cluster.json("experiment results outage --env outage", node=leader)
+    cluster.kill(leader)
+    for node in others:
+        send(cluster, "outage", "e", events, node=node)
+    resumed = cluster.run(
+        f"events export --env outage --after {cursor}", node=others[0]
+    ).stdout
+    assert resumed.count("\n") == 4002
+    time.sleep(max(0, outage_ends - time.monotonic()))
+    assert (
+        'pennon_sink_lag_events{sink="scram",environment="outage"} 4002'
+        in cluster.request("GET", "/metrics", node=others[0])[1]
+    )
+    assert "sink house is stalled" in cluster.run("doctor", codes=ANY_CODE).stdout
+
+    Path("files").unlink()
+    Path("saved").rename("files")
+    backends.clickhouse.start()
+    backends.kafka.start()
+    backends.wait()
+    cluster.start(leader)
+    cluster.running[leader].wait_for(cluster.apis[leader])
+    assert results(cluster, "outage", "outage")[0] == before
+    for node in cluster.seeds:
+        assert (
+            cluster.json("experiment results outage --env outage", node=node) == before
+        )
+    ids = {f"e-{n}" for n in range(len(events))}
+    filed = [
+        json.loads(line)["id"]
+        for file in Path("files").iterdir()
+        for line in file.read_text().splitlines()
+    ]
+    assert (set(filed), filed.count("e-0")) == (ids, 1)
+    for topic in ["events", "plain"]:
+        assert backends.kafka_keys(topic) == ids
+    query = urllib.request.Request(
+        f"https://127.0.0.1:{backends.https}",
+        b"SELECT id FROM pennon_events FINAL WHERE environment = 'outage'",
+        {"X-ClickHouse-User": "pennon", "X-ClickHouse-Key": PASSWORD},
+    )
+    with urllib.request.urlopen(
+        query, context=ssl.create_default_context(cafile="pennon-tls/ca.pem")
+    ) as response:
+        assert sorted(response.read().decode().split()) == sorted(ids)
+
+
+def test_wrong_credentials_are_reported_and_never_shown(cluster):
+    send(cluster, "refused", "e", [{"subject_key": "s", "metric": "buy"}])
+
+    def errors():
+        found = {
+            sink["name"]: sink.get("error")
+            for sink in cluster.json(
+                "events status --env refused", node=cluster.leader()
+            )["sinks"]
+        }
+        return all(found.values()) and found
+
+    for name, error in until(errors).items():
+        cause = "certificate" if "untrusted" in name else "password|authentication"
+        assert re.search(cause, error, re.IGNORECASE), name
+    cluster.run("backup all.backup")
+    cluster.run("export -f exported")
+    for pattern in ["n?.log", "n?/**/*", "all.backup", "exported/**/*"]:
+        for file in filter(Path.is_file, Path().glob(pattern)):
+            assert PASSWORD.encode() not in file.read_bytes(), file
