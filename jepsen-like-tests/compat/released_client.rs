@@ -1,7 +1,8 @@
-//! An application that `scripts/compat` builds against the client of the released commit.
+//! An application that `scripts/compat` builds against the Rust client of each release.
 //!
 //! Usage: released_client URLS stream|poll CACHE_FILE. Prints a line whenever its results change:
 //! version, freshness, the variant of `split` for a subject without a key, then for 20 subjects.
+//! It sends `PENNON_TOKEN` if that is set.
 
 use std::io::Write;
 use std::time::Duration;
@@ -18,7 +19,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         "poll" => Polling::Only,
         _ => Polling::Never,
     };
-    let builder = Client::builder(urls.split(',')).environment("compat");
+    let mut builder = Client::builder(urls.split(',')).environment("compat");
+    if let Ok(token) = std::env::var("PENNON_TOKEN") {
+        builder = builder.token(token);
+    }
     let client = builder.polling(polling).cache_file(cache).connect().await?;
     let mut last = String::new();
     loop {

@@ -1,23 +1,31 @@
-//! What commit 51d35dc stored opens whole. `compat/record` wrote the archive with that release.
+//! What each release stored opens whole. `compat/record-COMMIT` wrote each archive with that release.
+//!
+//! `PENNON_RELEASED` names a folder of other archives; `scripts/compat` records new ones there.
+
+mod transcript;
+mod v0_1;
+mod v0_2;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use jepsen_like_tests::http1::Call;
+use jepsen_like_tests::http1::{Answer, Call};
+use jepsen_like_tests::shim::{Control, Library};
 use jepsen_like_tests::{binary, until};
-use pennon_client::{Client, Subject};
-use serde_json::Value;
+use pennon_client::Client;
 use tempfile::TempDir;
 
-const WITHIN: Duration = Duration::from_secs(30);
+const WITHIN: Duration = Duration::from_secs(60);
 
-/// The unpacked archive, and a node of this tree that runs in it.
+/// An unpacked archive, and a node of this tree that runs in it.
 struct Released {
     dir: TempDir,
     node: Option<Child>,
     address: String,
+    /// The node's wall clock, if the archive says when it was recorded.
+    clock: Option<Control>,
 }
 
 impl Drop for Released {
@@ -29,23 +37,37 @@ impl Drop for Released {
 }
 
 impl Released {
-    fn unpack() -> Released {
-        let frozen = concat!(env!("CARGO_MANIFEST_DIR"), "/compat/51d35dc.tar.gz");
-        let archive = std::env::var("PENNON_RELEASED").unwrap_or(frozen.into());
+    fn unpack(commit: &str) -> Released {
+        let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat");
+        let folder = std::env::var_os("PENNON_RELEASED").map_or(frozen, PathBuf::from);
         let dir = TempDir::new().unwrap();
-        assert!(
-            Command::new("tar")
-                .args(["-xzf", &archive])
-                .current_dir(&dir)
-                .status()
-                .unwrap()
-                .success()
-        );
+        let tar = Command::new("tar")
+            .arg("-xzf")
+            .arg(folder.join(format!("{commit}.tar.gz")))
+            .current_dir(&dir)
+            .status();
+        assert!(tar.unwrap().success());
         Released {
             dir,
             node: None,
             address: "127.0.0.1:1".into(),
+            clock: None,
         }
+    }
+
+    /// Sets the node's wall clock to this long after the recording, so that tokens, schedules and
+    /// rollouts are the same on any date. The first call must come before the node starts.
+    fn set_clock(&mut self, after: Duration) {
+        let recorded_at: i64 = self.text("recorded-at").parse().unwrap();
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() as i64;
+        // Both times are rounded down, and the clock must not be before the last recorded event.
+        let offset = recorded_at + 1 + after.as_secs() as i64 - now;
+        let folder = self.dir.path();
+        let clock = self.clock.get_or_insert_with(|| {
+            let library = Library::find(folder).unwrap();
+            Control::new(&library, &folder.join("clock"), false).unwrap()
+        });
+        clock.move_clock(offset, 1.0).unwrap();
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -56,13 +78,18 @@ impl Released {
         fs::read_to_string(self.path(name)).unwrap().trim().into()
     }
 
+    fn url(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(binary::pennon().unwrap());
         command
             .args(line.split(' '))
             .current_dir(&self.dir)
             .env("PENNON_TOKEN_FILE", "token")
-            .env("PENNON_URL", format!("http://{}", self.address));
+            .env("PENNON_URL", self.url())
+            .envs(self.clock.iter().flat_map(Control::environment));
         command
     }
 
@@ -73,12 +100,8 @@ impl Released {
 
     async fn serve(&mut self, data: &str) {
         let line = format!("serve --data {data} --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0");
-        self.node = Some(
-            self.command(&line)
-                .stderr(fs::File::create(self.path("log")).unwrap())
-                .spawn()
-                .unwrap(),
-        );
+        let log = fs::File::create(self.path("log")).unwrap();
+        self.node = Some(self.command(&line).stderr(log).spawn().unwrap());
         self.address = until("a ready node", WITHIN, async || {
             let log = self.text("log");
             let rest = log
@@ -92,81 +115,19 @@ impl Released {
         .unwrap();
     }
 
-    async fn assert_items(&self, path: &str, file: &str) {
-        assert_eq!(
-            Call::get(path)
-                .to(&self.address, WITHIN)
-                .await
-                .unwrap()
-                .status,
-            401
-        );
-        let call =
-            Call::get(path).header("authorization", &format!("Bearer {}", self.text("token")));
-        let recorded: Value = serde_json::from_str(&self.text(file)).unwrap();
-        assert!(recorded["items"].as_array().unwrap().len() > 10);
-        let served = call.to(&self.address, WITHIN).await.unwrap().json();
-        // Exposure cursors name the start of the node that issued them.
-        let [served, recorded] = [served, recorded].map(|mut page| {
-            for item in page["items"].as_array_mut().unwrap() {
-                item["cursor"] = Value::Null;
-            }
-            page["items"].take()
-        });
-        assert_eq!(served, recorded);
+    /// Sends a request with the token in this file.
+    async fn send(&self, token: &str, call: Call) -> Answer {
+        let call = call.header("authorization", &format!("Bearer {}", self.text(token)));
+        call.to(&self.address, WITHIN).await.unwrap()
     }
 
-    async fn assert_assignments(&self, cache: &str) {
-        let builder = Client::builder([format!("http://{}", self.address)])
+    /// A client of this tree. Without a node, it has only what is in the cache file.
+    async fn client(&self, cache: &str) -> Client {
+        let builder = Client::builder([self.url()])
             .environment("compat")
-            .token(self.text("token"));
-        let client = builder
-            .cache_file(self.path(cache))
-            .connect()
-            .await
-            .unwrap();
-        let on = |n| u8::from(client.is_enabled("split", &Subject::new(format!("user-{n}"))));
-        let assignments: String = (0..20).map(|n| on(n).to_string()).collect();
-        assert_eq!(
-            self.text("assignments").rsplit(' ').next(),
-            Some(&*assignments)
-        );
+            .token(self.text("token"))
+            .connect_deadline(WITHIN)
+            .cache_file(self.path(cache));
+        builder.connect().await.unwrap()
     }
-}
-
-#[tokio::test]
-async fn its_data_directory_opens_with_tokens_history_and_exposures() {
-    let mut released = Released::unpack();
-    released.serve("data").await;
-    released.assert_items("/v1/audit", "audit.json").await;
-    released
-        .assert_items("/v1/environments/compat/exposures", "exposures.json")
-        .await;
-    released.run("diff --prune -f export");
-    released.assert_assignments("new-cache").await;
-}
-
-#[tokio::test]
-async fn its_backup_recovers_a_cluster() {
-    let mut released = Released::unpack();
-    released.run("recover --backup backup --data recovered");
-    released.serve("recovered").await;
-    released.assert_items("/v1/audit", "audit.json").await;
-    released.run("diff -f export");
-}
-
-#[tokio::test]
-async fn its_backup_and_its_export_fill_an_empty_cluster() {
-    for command in ["restore backup --yes", "apply -f export --yes"] {
-        let mut released = Released::unpack();
-        released.serve("empty").await;
-        released.run(command);
-        released.run("diff -f export");
-        released.assert_assignments("new-cache").await;
-    }
-}
-
-#[tokio::test]
-async fn its_client_cache_serves_without_a_node() {
-    Released::unpack().assert_assignments("cache").await;
 }

@@ -1,0 +1,117 @@
+//! Replays the requests that a release answered, and compares the responses.
+
+use jepsen_like_tests::http1::Call;
+use jepsen_like_tests::until;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Released, WITHIN};
+
+/// One line of `transcripts/NAME.jsonl`.
+#[derive(Deserialize)]
+pub(super) struct Exchange {
+    /// The file with the caller's token.
+    token: String,
+    method: String,
+    path: String,
+    pub(super) body: Option<Value>,
+    /// The part of the response that was recorded.
+    pointer: String,
+    pub(super) response: Value,
+}
+
+impl Released {
+    pub(super) fn transcript(&self, name: &str) -> Vec<Exchange> {
+        let text = self.text(&format!("transcripts/{name}.jsonl"));
+        assert!(!text.is_empty(), "the transcript {name} is empty");
+        let lines = text.lines();
+        lines
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect()
+    }
+
+    /// Repeats each GET until it matches, because the leader applies steps in the background.
+    pub(super) async fn replay(&self, name: &str) {
+        for (index, exchange) in self.transcript(name).iter().enumerate() {
+            let outcome = match exchange.method.as_str() {
+                "GET" => until("the recorded response", WITHIN, || self.repeat(exchange))
+                    .await
+                    .map_err(|why| why.to_string()),
+                _ => self.repeat(exchange).await,
+            };
+            if let Err(why) = outcome {
+                panic!("{name}.jsonl:{}: {}: {why}", index + 1, exchange.path);
+            }
+        }
+    }
+
+    async fn repeat(&self, exchange: &Exchange) -> Result<(), String> {
+        let method = exchange.method.parse().unwrap();
+        let mut call = Call::new(method, &exchange.path).header("pennon-state-format", "2");
+        if let Some(body) = &exchange.body {
+            call = call.json(body);
+        }
+        let answer = self.send(&exchange.token, call).await;
+        if !answer.status.is_success() {
+            return Err(answer.shown());
+        }
+        let body = answer.json();
+        let served = body.pointer(&exchange.pointer).unwrap_or(&Value::Null);
+        compare("", &exchange.response, served)
+    }
+}
+
+/// Names the first difference. A response may gain fields, but the `value` of an object may not:
+/// nodes of the older release compare stored values, for example to continue a rollout.
+fn compare(at: &str, recorded: &Value, served: &Value) -> Result<(), String> {
+    match (recorded, served) {
+        (Value::Object(recorded), Value::Object(served)) => {
+            let is_stored = at.split('/').any(|name| name == "value");
+            let added = served.keys().find(|name| !recorded.contains_key(*name));
+            if let Some(name) = added.filter(|_| is_stored) {
+                return Err(format!("{at}/{name} was added"));
+            }
+            recorded.iter().try_for_each(|(name, recorded)| {
+                let served = served.get(name).ok_or(format!("{at}/{name} is missing"))?;
+                compare(&format!("{at}/{name}"), recorded, served)
+            })
+        }
+        (Value::Array(recorded), Value::Array(served)) if recorded.len() == served.len() => {
+            let mut pairs = recorded.iter().zip(served).enumerate();
+            pairs.try_for_each(|(index, (recorded, served))| {
+                compare(&format!("{at}/{index}"), recorded, served)
+            })
+        }
+        _ if recorded == served || is_same_number(recorded, served) => Ok(()),
+        _ => Err(format!("{at} was {recorded}, and is {served}")),
+    }
+}
+
+/// jq, which wrote the transcripts, turns 1.0 into 1. The last digits of a p-value vary by platform.
+fn is_same_number(recorded: &Value, served: &Value) -> bool {
+    let numbers = recorded.as_f64().zip(served.as_f64());
+    let tolerance = if served.is_f64() { 1e-9 } else { 0.0 };
+    numbers.is_some_and(|(old, new)| (old - new).abs() <= old.abs() * tolerance)
+}
+
+#[test]
+fn a_response_may_gain_fields_and_nothing_else_may_change() {
+    let recorded = r#"{"digest": "a", "value": {"steps": [10]}}"#.parse().unwrap();
+    for (served, is_same) in [
+        (
+            r#"{"digest": "a", "value": {"steps": [10.0]}, "new": 1}"#,
+            true,
+        ),
+        (r#"{"digest": "b", "value": {"steps": [10]}}"#, false),
+        (
+            r#"{"digest": "a", "value": {"steps": [10], "new": 1}}"#,
+            false,
+        ),
+        (r#"{"digest": "a", "value": {"steps": [10, 20]}}"#, false),
+        (r#"{"digest": "a", "value": {"steps": [10.01]}}"#, false),
+        (r#"{"value": {"steps": [10]}}"#, false),
+    ] {
+        let outcome = compare("", &recorded, &served.parse().unwrap());
+        assert_eq!(outcome.is_ok(), is_same, "{served}: {outcome:?}");
+    }
+}
