@@ -11,6 +11,7 @@
 //! Left out: going back, faults beside the upgrade, and so many writes that there are snapshots.
 
 mod old_clients;
+mod rollout;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -25,8 +26,10 @@ use jepsen_like_tests::http1::{Call, Dial};
 use jepsen_like_tests::tool::{number, seconds};
 use jepsen_like_tests::workloads::registers::{self, Plan};
 use jepsen_like_tests::{Failure, Result, binary, tool, until};
+use serde_json::{Value, json};
 
 use old_clients::OldClients;
+use rollout::Rollout;
 
 const NODES: usize = 3;
 const ANSWER_MAX: Duration = Duration::from_secs(3);
@@ -53,9 +56,12 @@ struct Settings {
     /// Clients
     #[arg(long, value_name = "N", default_value = "8", value_parser = number::<u32>(1..=1_000))]
     clients: u32,
-    /// compat/released_client.rs built with the older release; it streams and polls throughout
+    /// A compat/released_client program of any release; it streams and polls throughout. May be repeated
     #[arg(long, value_name = "PROGRAM")]
-    old_client: Option<PathBuf>,
+    old_client: Vec<PathBuf>,
+    /// Start a rollout before the upgrade, and continue it after each node. Needs 0.2.0 or later
+    #[arg(long)]
+    rollout: bool,
 }
 
 fn main() -> ExitCode {
@@ -72,11 +78,11 @@ async fn run(settings: Settings) -> Result<Judgement> {
         ..Options::default()
     };
     let mut cluster = Cluster::start(NODES, options).await?;
-    let old = OldClients::start(&cluster, settings.old_client.as_deref()).await?;
+    let old = OldClients::start(&cluster, &settings.old_client).await?;
     let recorder = Recorder::default();
     let plan = plan(&cluster, settings.clients);
     let clients = registers::start(&plan, &recorder);
-    let upgraded = upgrade(&mut cluster, &new, &recorder, &old, settings.seconds).await;
+    let upgraded = upgrade(&mut cluster, &new, &recorder, &old, &settings).await;
     clients.stop().await?;
     let agreed = match upgraded {
         Ok(()) => cluster.converged(STEP_MAX).await, // I4
@@ -135,11 +141,16 @@ async fn upgrade(
     new: &Path,
     recorder: &Recorder,
     old: &OldClients,
-    between: Duration,
+    settings: &Settings,
 ) -> Result<()> {
+    let between = settings.seconds;
     work(recorder, between).await?;
     let before = level(cluster, 0).await?;
     let assignments = old.follow(cluster, 0, "").await?;
+    let rollout = match settings.rollout {
+        true => Some(Rollout::start(cluster).await?),
+        false => None,
+    };
     tool::print(format!("three nodes of the older release, {before}"))?;
     for at in 0..NODES {
         let began = Instant::now();
@@ -154,7 +165,11 @@ async fn upgrade(
         }
         let now = level(cluster, at).await?;
         tool::print(format!("n{} was away for {away:?}, then {now}", at + 1))?;
+        old.kill_switch(cluster, at).await?;
         old.follow(cluster, at, &assignments).await?;
+        if let Some(rollout) = &rollout {
+            rollout.advance(cluster, at).await?;
+        }
         if !last && now.cluster != before.cluster {
             return Err(Failure::new("the feature level rose before the last node"));
         }
@@ -171,7 +186,29 @@ async fn upgrade(
     // From feature level 3 on, they also agree about a missing bucketing key.
     old.follow(cluster, at, &format!("off {assignments}"))
         .await?;
+    old.kill_switch(cluster, at).await?;
     work(recorder, between).await
+}
+
+/// Sends a request to one node, and returns the body of a successful response.
+async fn send(cluster: &Cluster, at: usize, call: Call) -> Result<Value> {
+    let answer = call.to(cluster.address(at), STEP_MAX).await?;
+    match answer.status.is_success() {
+        true => Ok(answer.json()),
+        false => Err(Failure::new(answer.shown())),
+    }
+}
+
+/// Creates an environment with a boolean flag.
+async fn create_flag(cluster: &Cluster, environment: &str, flag: &str) -> Result<()> {
+    let variants = json!({"on": true, "off": false});
+    let definition = json!({"type": "boolean", "variants": variants, "off_variant": "off"});
+    let writes = json!([
+        {"op": "put", "kind": "environment", "key": environment, "value": {}},
+        {"op": "put", "kind": "flag", "key": flag, "value": definition},
+    ]);
+    send(cluster, 0, Call::post("/v1/changes", &writes)).await?;
+    Ok(())
 }
 
 /// Lets clients work, and waits until they were heard.

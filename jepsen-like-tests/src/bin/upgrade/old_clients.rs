@@ -1,6 +1,6 @@
-//! Applications of the older release that stay connected throughout an upgrade.
+//! Applications of older releases that stay connected throughout an upgrade.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use jepsen_like_tests::cluster::Cluster;
 use jepsen_like_tests::http1::Call;
@@ -8,93 +8,106 @@ use jepsen_like_tests::process::Process;
 use jepsen_like_tests::{Failure, Result, tool, until};
 use serde_json::{Value, json};
 
-use super::STEP_MAX;
+use super::{STEP_MAX, create_flag, send};
 
-/// One that streams and one that polls, or none.
-pub(crate) struct OldClients(Vec<Process>);
+/// A polling client needs a third of the staleness bound to see a change.
+const DELIVERED: &str = "ack=delivered&timeout=50s";
+/// How a client's line ends while the flag is disabled.
+const ALL_OFF: &str = "off 00000000000000000000";
+
+/// For each program, one process that streams and one that polls.
+pub(crate) struct OldClients(Vec<OldClient>);
+
+struct OldClient {
+    name: String,
+    process: Process,
+}
+
+impl OldClient {
+    /// Waits for a line with this start and end, and returns its assignments.
+    async fn printed(&self, start: &str, end: &str) -> Result<String> {
+        let what = format!("the line \"{start}…{end}\" of {}", self.name);
+        until(&what, STEP_MAX, async || {
+            let output = self.process.output();
+            let mut lines = output.lines();
+            let line = lines.find(|line| line.starts_with(start) && line.ends_with(end));
+            let assignments = line.and_then(|line| line.rsplit(' ').next());
+            assignments.map(str::to_owned).ok_or(output.clone())
+        })
+        .await
+    }
+}
 
 impl OldClients {
-    pub(crate) async fn start(cluster: &Cluster, program: Option<&Path>) -> Result<Self> {
-        let Some(program) = program else {
-            return Ok(Self(Vec::new()));
-        };
-        let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
-        put(
-            cluster,
-            0,
-            json!({"kind": "environment", "key": "compat", "value": {}}),
-        )
-        .await?;
-        put(
-            cluster,
-            0,
-            json!({"kind": "flag", "key": "split", "value": flag}),
-        )
-        .await?;
-        let start = |mode: &str| {
-            let cache = cluster.directory().join(mode);
-            let arguments = [
-                cluster.urls().join(","),
-                mode.into(),
-                cache.display().to_string(),
-            ];
-            let mut process = Process::new(program, arguments, cache.with_extension("log"));
-            process.start().map(|()| process)
-        };
-        Ok(Self(vec![start("stream")?, start("poll")?]))
+    pub(crate) async fn start(cluster: &Cluster, programs: &[PathBuf]) -> Result<Self> {
+        create_flag(cluster, "compat", "split").await?;
+        let mut clients = Vec::new();
+        for (number, program) in programs.iter().enumerate() {
+            for mode in ["stream", "poll"] {
+                let cache = cluster.directory().join(format!("{mode}-{number}"));
+                let arguments = [
+                    cluster.urls().join(","),
+                    mode.into(),
+                    cache.display().to_string(),
+                ];
+                let mut process = Process::new(program, arguments, cache.with_extension("log"));
+                process.start()?;
+                let name = format!("{} ({mode})", program.display());
+                let client = OldClient { name, process };
+                // The flag has no policy yet, so its version is 0.
+                client.printed("0 FRESH ", "").await?;
+                clients.push(client);
+            }
+        }
+        Ok(Self(clients))
     }
 
-    /// Rewrites a rollout through a node. Every client must get it, be FRESH and print a line that
-    /// ends with `expected`, and the receipt must be complete. Returns their assignments.
+    /// Rewrites a percentage rollout through a node. Returns the clients' assignments, which must
+    /// end with `expected`.
     pub(crate) async fn follow(
         &self,
         cluster: &Cluster,
         at: usize,
         expected: &str,
     ) -> Result<String> {
-        let mut assignments = String::new();
-        if self.0.is_empty() {
-            return Ok(assignments);
-        }
         let weights = json!([{"variant": "off", "weight": 1}, {"variant": "on", "weight": 1}]);
         let policy = json!({"enabled": true, "default": {"rollout": {"weights": weights}}});
-        let written = put(
-            cluster,
-            at,
-            json!({"kind": "policy", "environment": "compat", "key": "split", "value": policy}),
-        )
-        .await?;
-        let (version, receipt) = (&written["version"], &written["delivery"]);
+        let writes = json!([
+            {"op": "put", "kind": "policy", "environment": "compat", "key": "split", "value": policy},
+        ]);
+        let call = Call::post(format!("/v1/changes?{DELIVERED}"), &writes);
+        let written = send(cluster, at, call).await?;
+        self.receive("the policy", &written, expected).await
+    }
+
+    /// Disables the flag through a node. Every client must then serve the off variant.
+    pub(crate) async fn kill_switch(&self, cluster: &Cluster, at: usize) -> Result<()> {
+        let path = format!("/v1/environments/compat/flags/split:disable?{DELIVERED}");
+        let written = send(cluster, at, Call::new(http::Method::POST, path)).await?;
+        self.receive("the kill switch", &written, ALL_OFF).await?;
+        Ok(())
+    }
+
+    /// The write's receipt must be complete, and all clients must be FRESH at its version and agree.
+    async fn receive(&self, what: &str, written: &Value, expected: &str) -> Result<String> {
+        let Some(first) = self.0.first() else {
+            return Ok(String::new());
+        };
+        let receipt = &written["delivery"];
         if receipt["complete"] != true {
             return Err(Failure::during("an incomplete receipt", receipt));
         }
+        let start = format!("{} FRESH ", written["version"]);
+        let assignments = first.printed(&start, expected).await?;
         for client in &self.0 {
-            assignments = until("an older client with the change", STEP_MAX, async || {
-                let output = client.output();
-                let line = output.lines().find(|line| {
-                    line.contains(&format!("{version} FRESH ")) && line.ends_with(expected)
-                });
-                line.and_then(|line| line.rsplit(' ').next())
-                    .map(str::to_owned)
-                    .ok_or(output.clone())
-            })
-            .await?;
+            client.printed(&start, expected).await?;
+            client.printed(&start, &assignments).await?;
         }
         tool::print(format!(
-            "older clients have version {version}: {assignments}, {} acknowledged",
+            "all {} older clients have {what}: {assignments}, {} acknowledged",
+            self.0.len(),
             receipt["acknowledged"]
         ))?;
         Ok(assignments)
-    }
-}
-
-async fn put(cluster: &Cluster, at: usize, mut write: Value) -> Result<Value> {
-    write["op"] = "put".into();
-    let answer = Call::post("/v1/changes?ack=delivered", &json!([write]))
-        .to(cluster.address(at), STEP_MAX)
-        .await?;
-    match answer.status.is_success() {
-        true => Ok(answer.json()),
-        false => Err(Failure::new(answer.shown())),
     }
 }
