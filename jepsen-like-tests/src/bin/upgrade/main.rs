@@ -16,6 +16,7 @@ mod rollout;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
@@ -191,8 +192,19 @@ async fn upgrade(
 }
 
 /// Sends a request to one node, and returns the body of a successful response.
+///
+/// A restart can cause an election, so it retries 503 and 504 with the same idempotency key.
 async fn send(cluster: &Cluster, at: usize, call: Call) -> Result<Value> {
-    let answer = call.to(cluster.address(at), STEP_MAX).await?;
+    static SENT: AtomicU64 = AtomicU64::new(0);
+    let number = SENT.fetch_add(1, Ordering::Relaxed);
+    let call = call.request_id(&format!("upgrade-{number}"));
+    let answer = until("a definite response", 2 * STEP_MAX, async || {
+        match call.to(cluster.address(at), STEP_MAX).await {
+            Ok(answer) if matches!(answer.status.as_u16(), 503 | 504) => Err(answer.shown()),
+            other => other.map_err(|why| why.to_string()),
+        }
+    })
+    .await?;
     match answer.status.is_success() {
         true => Ok(answer.json()),
         false => Err(Failure::new(answer.shown())),
