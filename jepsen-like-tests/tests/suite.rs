@@ -25,3 +25,4 @@ mod manual;
 mod openfeature;
 mod released;
 mod simulation;
+mod versions;

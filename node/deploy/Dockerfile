@@ -2,6 +2,8 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
+# For `pennon --version`: the build context has no Git history.
+ARG PENNON_COMMIT=
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --locked --profile dist -p pennon-node --features jemalloc && cp target/dist/pennon /pennon

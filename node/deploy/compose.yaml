@@ -5,6 +5,7 @@ x-node: &node
   build:
     context: ../..
     dockerfile: node/deploy/Dockerfile
+    args: [PENNON_COMMIT]
   command: [serve]
   secrets: [operator-token]
   restart: unless-stopped

@@ -58,6 +58,7 @@ pub mod settings;
 mod sinks;
 mod store;
 mod streams;
+mod version;
 
 pub use cluster::{bootstrap as formation, membership, status as overview};
 pub use net::tls;

@@ -36,7 +36,7 @@ const THREADS_GRACE: Duration = Duration::from_secs(2);
 #[derive(Debug, Parser)]
 #[command(
     name = "pennon",
-    version,
+    version = crate::version::DESCRIPTION.as_str(),
     about = "Feature flags and A/B tests with built-in Raft replication",
     arg_required_else_help = true,
     max_term_width = 100,

@@ -237,6 +237,7 @@ fn three_nodes_say_what_they_wait_for_form_a_cluster_and_a_dead_one_shows() {
         .exits(0)
         .prints("healthy")
         .prints("tolerates 1 node failure")
+        .prints(env!("CARGO_PKG_VERSION"))
         .prints("n3");
     third.signal("KILL");
     assert_eq!(third.ended(), None);

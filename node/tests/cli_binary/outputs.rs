@@ -91,7 +91,11 @@ fn help_names_examples_and_every_command_has_some() {
             .prints("Usage: pennon");
     }
     run(&[], &[]).exits(2);
-    run(&["--version"], &[]).exits(0).prints("pennon ");
+    let level = pennon_raft_store::level::FEATURE_LEVEL;
+    run(&["--version"], &[])
+        .exits(0)
+        .prints(concat!("pennon ", env!("CARGO_PKG_VERSION"), " ("))
+        .prints(&format!("feature level {level})\n"));
 }
 
 #[test]

@@ -14,6 +14,7 @@ use crate::cli::output::terminal::{Cell, Paint, age, json_name, or_dash, shown};
 use crate::cli::remote::connection::{Asking, decode, parse_duration};
 use crate::cli::remote::place::encoded;
 use crate::cli::signals::Signals;
+use crate::version::{mixed_releases, release};
 
 const PATH: &str = "/v1/cluster";
 
@@ -254,7 +255,7 @@ fn screen(asking: &Asking, cluster: &Cluster) -> String {
     let mut members: Vec<&Member> = cluster.members.iter().collect();
     members.sort_by_key(|member| &member.name);
     let header = [
-        "NAME", "ROLE", "VERSION", "LAG", "STALE", "DIGEST", "STREAMS", "API",
+        "NAME", "ROLE", "VERSION", "LAG", "STALE", "DIGEST", "STREAMS", "API", "RELEASE",
     ];
     let table = terminal.table(&header, members.into_iter().map(member));
     // Any other verdict already says how many more may fail.
@@ -262,8 +263,10 @@ fn screen(asking: &Asking, cluster: &Cluster) -> String {
         true => (Paint::Good, format!("  {}", tolerance(cluster))),
         false => (Paint::Bad, String::new()),
     };
-    let notes: String = upgrade(cluster)
+    let notes: String = mixed_releases(cluster)
+        .map(|releases| format!("{}\n", shown(&releases)))
         .into_iter()
+        .chain(upgrade(cluster))
         .chain(changing(cluster))
         .collect();
     format!(
@@ -333,6 +336,8 @@ fn member(member: &Member) -> Vec<Cell> {
         .chars()
         .take(DIGEST_CHARS)
         .collect();
+    let reported = member.release.as_deref();
+    let release = reported.map(|reported| release(reported, member.feature_level));
     vec![
         member.name.as_str().into(),
         role,
@@ -342,6 +347,7 @@ fn member(member: &Member) -> Vec<Cell> {
         digest.into(),
         or_dash(member.streams).into(),
         member.api.as_str().into(),
+        or_dash(release).into(),
     ]
 }
 
@@ -397,6 +403,22 @@ mod tests {
         assert_eq!(cluster([Some(1), Some(1), None]), None);
         // All of them know more: the leader is about to raise it.
         assert_eq!(cluster([Some(2), Some(2), Some(2)]), None);
+    }
+
+    #[test]
+    fn the_feature_level_tells_the_first_two_releases_apart() {
+        let mixed = |reported: &[(&str, u32)]| {
+            let members = reported.iter().zip(1..).map(|((release, level), n)| {
+                json!({"name": format!("n{n}"), "release": release, "feature_level": level})
+            });
+            let members = members.chain([json!({"name": "unreachable"})]);
+            mixed_releases(&typed(&json!({"members": Vec::from_iter(members)})))
+        };
+        assert_eq!(
+            mixed(&[("0.3.0", 7), ("0.1.0", 7), ("0.1.0", 2), ("0.1.0", 7)]).unwrap(),
+            "nodes run different releases: 0.1.0 on n3; 0.2.0 on n2, n4; 0.3.0 on n1"
+        );
+        assert_eq!(mixed(&[("0.1.0", 7), ("0.2.0", 7)]), None);
     }
 
     #[test]

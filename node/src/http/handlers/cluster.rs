@@ -16,6 +16,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
+use crate::version::release;
 
 /// Longest wait for a member's answer.
 const MEMBERS_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -157,7 +158,7 @@ fn shown(member: &MemberView, newest: Version) -> api::Member {
             .map(Duration::from_millis),
         digest: said.map(|said| Digest::new(said.digest).to_string()),
         streams: said.map(|said| said.streams),
-        release: said.map(|said| said.release.clone()),
+        release: said.map(|said| release(&said.release, Some(said.feature_level)).to_owned()),
         feature_level: said.map(|said| said.feature_level),
     }
 }

@@ -5,8 +5,6 @@
 //!
 //! Left out: each member (`member.rs`), applications (`environments.rs`).
 
-use std::collections::BTreeMap;
-
 use jiff::SignedDuration;
 use pennon_client::admin::Cluster;
 
@@ -15,6 +13,7 @@ use super::finding::{Finding, State};
 use super::member::{self, is_loopback};
 use super::seen::{Access, Given, Reached, Ready, Refusal, Seen, Silence};
 use crate::cli::commands::cluster::tolerance;
+use crate::version::mixed_releases;
 
 /// An answer that took longer is worth a look, in milliseconds.
 const ANSWER_MS_MAX: u128 = 1_000;
@@ -269,21 +268,7 @@ fn changing(cluster: &Cluster) -> Option<Finding> {
 
 /// Members of several releases: an upgrade that was begun.
 fn releases(cluster: &Cluster) -> Option<Finding> {
-    let mut by_release = BTreeMap::<&str, Vec<&str>>::new();
-    for member in &cluster.members {
-        if let Some(release) = &member.release {
-            by_release.entry(release).or_default().push(&member.name);
-        }
-    }
-    if by_release.len() < 2 {
-        return None;
-    }
-    let each = by_release.iter();
-    let each = each.map(|(release, names)| format!("{release} on {}", names.join(", ")));
-    let text = format!(
-        "nodes run different releases: {}",
-        each.collect::<Vec<_>>().join("; ")
-    );
+    let text = mixed_releases(cluster)?;
     let todo =
         "Upgrade the remaining nodes one at a time. New features require all nodes to be upgraded.";
     Some(Finding::new(State::Warning, "release", text).todo(todo))

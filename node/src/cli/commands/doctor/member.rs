@@ -16,6 +16,7 @@ use crate::cli::commands::cluster::LAG_USUAL;
 use crate::cli::output::terminal::age;
 use crate::metrics::WRITE_MAX;
 use crate::settings::is_everywhere;
+use crate::version::release;
 
 /// So much free space, as a multiple of what is kept free, is enough.
 const FREE_ENOUGH: f64 = 2.0;
@@ -205,9 +206,10 @@ fn facts(node: &Node, member: Option<&Member>) -> String {
     let stale = stale.map(|seconds| format!("at most {} behind", age((seconds * 1_000.0) as u64)));
     let free = numbers.get("pennon_disk_free_bytes");
     let free = free.map(|bytes| format!("{:.0} MiB free", bytes / MIB));
+    let level = member.and_then(|member| member.feature_level);
     let release = numbers
         .about("release")
-        .map(|release| format!("release {release}"));
+        .map(|reported| format!("release {}", release(reported, level)));
     let all = [role, ready, stale, free, release];
     all.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

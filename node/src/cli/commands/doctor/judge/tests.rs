@@ -48,7 +48,7 @@ fn cluster() -> Value {
     let member = |n: u64| {
         json!({"id": n, "name": format!("n{n}"), "api": format!("10.0.0.{n}:7400"),
             "peer": format!("10.0.0.{n}:7500"), "role": if n == 1 { "leader" } else { "follower" },
-            "voter": true, "answers": true, "applied": 90, "lag": 0, "release": "0.1.0"})
+            "voter": true, "answers": true, "applied": 90, "lag": 0, "release": "0.1.0", "feature_level": 7})
     };
     json!({"cluster_id": "c1", "leader": 1, "term": 3, "version": 90, "failure_tolerance": 1, "verdict": "healthy",
         "members": [member(1), member(2), member(3)]})
@@ -173,7 +173,7 @@ fn of_a_cluster_that_is_well_every_line_is_good() {
     };
     assert_eq!(
         about("n1"),
-        ["leader, ready, at most 12ms behind, 4096 MiB free, release 0.1.0"]
+        ["leader, ready, at most 12ms behind, 4096 MiB free, release 0.2.0"]
     );
     assert_eq!((about("n2").len(), about("n3").len()), (1, 1));
 }
@@ -322,10 +322,10 @@ fn what_a_cluster_could_have_better_is_worth_a_look() {
     assert_has(&one, &["voters warning", "only 1 voter"]);
     let changing = changed(|all| all["changing"] = true.into());
     assert_has(&changing, &["change warning"]);
-    let releases = changed(|all| all["members"][2]["release"] = "0.2.0".into());
+    let releases = changed(|all| all["members"][2]["feature_level"] = 2.into());
     assert_has(
         &releases,
-        &["release warning", "0.1.0 on n1, n2; 0.2.0 on n3"],
+        &["release warning", "0.1.0 on n3; 0.2.0 on n1, n2"],
     );
 }
 

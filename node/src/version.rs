@@ -1,0 +1,45 @@
+//! The release of this build, and of other nodes.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use pennon_client::api::Cluster;
+use pennon_raft_store::level::{FEATURE_LEVEL, RELEASES};
+
+/// What `pennon --version` prints after the program's name.
+pub(crate) static DESCRIPTION: LazyLock<String> = LazyLock::new(|| {
+    let version = env!("CARGO_PKG_VERSION");
+    match env!("PENNON_BUILD_COMMIT") {
+        "" => format!("{version} (feature level {FEATURE_LEVEL})"),
+        commit => format!("{version} (commit {commit}, feature level {FEATURE_LEVEL})"),
+    }
+});
+
+/// The release that a node runs. Release 0.2.0 reports 0.1.0, and only its feature level tells them apart.
+pub(crate) fn release(reported: &str, feature_level: Option<u32>) -> &str {
+    match (reported, feature_level) {
+        ("0.1.0", Some(RELEASES)) => "0.2.0",
+        ("0.1.0", None) => "0.1.0 or 0.2.0",
+        _ => reported,
+    }
+}
+
+/// Lists the members of each release, if the reachable members run more than one.
+pub(crate) fn mixed_releases(cluster: &Cluster) -> Option<String> {
+    let mut members = BTreeMap::<&str, Vec<&str>>::new();
+    for member in &cluster.members {
+        if let Some(reported) = &member.release {
+            let release = release(reported, member.feature_level);
+            members.entry(release).or_default().push(&member.name);
+        }
+    }
+    if members.len() < 2 {
+        return None;
+    }
+    let groups = members.into_iter().map(|(release, mut names)| {
+        names.sort_unstable();
+        format!("{release} on {}", names.join(", "))
+    });
+    let groups = groups.collect::<Vec<_>>().join("; ");
+    Some(format!("nodes run different releases: {groups}"))
+}
