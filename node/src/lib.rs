@@ -40,6 +40,7 @@ pub mod cli;
 pub mod clock;
 mod cluster;
 pub mod core;
+mod duration;
 mod editing;
 pub mod experiments;
 pub mod exposures;

@@ -125,7 +125,7 @@ impl Provider {
                 .map_err(|why| format!("environment {name:?}: {why}"))?;
         }
         outbound::password(config.client_secret_file.as_ref())?;
-        let session = humantime::parse_duration(config.session.as_deref().unwrap_or("12h")).ok();
+        let session = crate::duration::parse(config.session.as_deref().unwrap_or("12h")).ok();
         Ok(Self {
             session: session
                 .filter(|session| (1..=90 * 86_400).contains(&session.as_secs()))

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{Api, flag, furnished};
+use crate::support::{Api, PATIENCE, flag, furnished};
 
 /// Calls every route of previews and usage.
 pub(crate) async fn exercise(api: &Api) {
@@ -74,5 +74,29 @@ async fn malformed_drafts_are_refused() {
     api.post("/v1/changes:preview", json!({}))
         .await
         .problem(400, "validation");
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_usage_period_is_not_cut_to_the_timeout_of_the_caller() {
+    let (node, api) = furnished().await;
+    let usage = async |period: &str| {
+        // A stale read does not wait, so the shortest timeout is enough for it.
+        let path = format!("/v1/environments/prod/usage?consistency=stale&period={period}");
+        let headers = [("pennon-timeout", "1ms")];
+        let listed = api.send("GET", &path, &headers, None).await.ok().json;
+        let flag = &listed["items"][0];
+        json!([flag["status"], flag["single_variant"]])
+    };
+    let is_older_than_the_timeout = async {
+        while usage("1ms").await != json!(["unused", "on"]) {
+            tokio::task::yield_now().await;
+        }
+    };
+    let aged = tokio::time::timeout(PATIENCE, is_older_than_the_timeout);
+    aged.await.unwrap();
+    for period in ["720h", "30d"] {
+        assert_eq!(usage(period).await, json!(["new", null]), "{period}");
+    }
     node.shutdown().await;
 }

@@ -489,8 +489,8 @@ fn wrong_values(name: &str, schema: &Value) -> Vec<String> {
         wrong.push((max + 1).to_string());
     } else if let Some(max) = schema["maxLength"].as_u64() {
         wrong.push("k".repeat(max as usize + 1));
-    } else if schema.get("pattern").is_some() {
-        wrong.extend(["5", "-1s", "1.5s", "soon"].map(str::to_owned));
+    } else if schema["examples"][0] == "5s" {
+        wrong.extend(["5", "-1s", "1.5", "soon"].map(str::to_owned));
         wrong.push(if name == "period" { "87601h" } else { "2h" }.into());
     } else {
         // A version.

@@ -121,10 +121,7 @@ fn guessed(text: &str) -> Result<Value, String> {
 
 /// Parses a duration such as `7d` into seconds.
 pub(crate) fn seconds(text: &str) -> Result<u32, &'static str> {
-    let duration = text
-        .parse::<jiff::Span>()
-        .and_then(|span| span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()));
-    let seconds = duration
+    let seconds = crate::duration::parse(text)
         .ok()
         .and_then(|duration| u32::try_from(duration.as_secs()).ok());
     seconds

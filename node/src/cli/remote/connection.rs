@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use clap::Args;
 use http::{HeaderMap, Method};
-use jiff::SignedDuration;
 use pennon_client::TcpConnector;
 use pennon_client::admin::{Admin, Answer};
 use serde::de::DeserializeOwned;
@@ -281,13 +280,11 @@ fn with_scheme(scheme: &str, url: &str) -> String {
     }
 }
 
-/// Reads a duration as people write it: `500ms`, `10s`, `1m 30s`.
+/// Reads a duration that is greater than zero.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let example = "is not a valid duration; expected a value such as 500ms, 10s or 2m";
-    let duration: SignedDuration = text.parse().map_err(|_| format!("{text:?} {example}"))?;
-    match Duration::try_from(duration) {
-        Ok(duration) if !duration.is_zero() => Ok(duration),
-        _ => Err(format!("{text:?} {example}, greater than zero")),
+    match crate::duration::parse(text)? {
+        Duration::ZERO => Err("the duration must be greater than zero".into()),
+        duration => Ok(duration),
     }
 }
 
@@ -299,6 +296,7 @@ mod tests {
     fn durations_are_written_as_people_do() {
         assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(parse_duration("1m 30s"), Ok(Duration::from_secs(90)));
+        assert_eq!(parse_duration("1d"), Ok(Duration::from_hours(24)));
         for wrong in ["5", "", "0s", "-3s", "soon"] {
             assert!(parse_duration(wrong).is_err(), "{wrong}");
         }

@@ -150,19 +150,26 @@ impl Call {
         self.query.get(name).map(String::as_str)
     }
 
-    /// A duration in the query, not longer than whoever asks says to wait for the answer.
+    /// A duration in the query.
     pub(crate) fn duration(
         &self,
         name: &str,
         default: Duration,
         max: Duration,
     ) -> Result<Duration, Problem> {
-        let given = match self.param(name) {
-            Some(text) => {
-                parse::duration(text, max).map_err(|why| Problem::parameter(name, why))?
-            }
-            None => default,
-        };
+        self.param(name).map_or(Ok(default), |text| {
+            parse::duration(text, max).map_err(|why| Problem::parameter(name, why))
+        })
+    }
+
+    /// How long this request may wait: a duration in the query, cut to the caller's own timeout.
+    pub(crate) fn time_limit(
+        &self,
+        name: &str,
+        default: Duration,
+        max: Duration,
+    ) -> Result<Duration, Problem> {
+        let given = self.duration(name, default, max)?;
         let Some(text) = self.header(TIMEOUT)? else {
             return Ok(given);
         };
@@ -190,7 +197,7 @@ impl Call {
 
     /// How long the request may wait for freshness.
     pub(crate) fn wait(&self) -> Result<Duration, Problem> {
-        self.duration("wait", route::WAIT_DEFAULT, route::WAIT_MAX)
+        self.time_limit("wait", route::WAIT_DEFAULT, route::WAIT_MAX)
     }
 
     /// The version the answer must have reached, from the query or the header; the greater one.

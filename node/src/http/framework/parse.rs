@@ -62,25 +62,9 @@ pub(crate) fn moment(text: &str) -> Result<u64, String> {
     u64::try_from(moment.as_millisecond()).map_err(|_| refused())
 }
 
-/// Reads `250ms`, `5s`, `2m` or `1h`, up to a bound.
+/// Reads a duration, up to a bound.
 pub(crate) fn duration(text: &str, max: Duration) -> Result<Duration, String> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let unit_ms = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => {
-            return Err(format!(
-                "invalid duration {text:?}; use a value such as 250ms or 5s"
-            ));
-        }
-    };
-    let number: u64 = number
-        .parse()
-        .map_err(|_| format!("invalid duration {text:?}; use a value such as 250ms or 5s"))?;
-    let found = Duration::from_millis(number.saturating_mul(unit_ms));
+    let found = crate::duration::parse(text)?;
     if found > max {
         return Err(format!(
             "{text} is longer than the {}s allowed",
@@ -315,8 +299,7 @@ mod tests {
             "5",
             "s",
             "-1s",
-            "1.5s",
-            "5 s",
+            "1d",
             "99999999999999999999s",
             "61s",
             "18446744073709551615h",

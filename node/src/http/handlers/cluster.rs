@@ -76,7 +76,7 @@ pub(crate) async fn remove(call: Call) -> Result<Answer, Problem> {
 
 /// Has another voter lead.
 pub(crate) async fn transfer_leader(call: Call) -> Result<Answer, Problem> {
-    let within = call.duration("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
+    let within = call.time_limit("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
     let core = call.core()?;
     let to = call.param("to").map(|to| member_of(core, to)).transpose()?;
     let leader = core.transfer_leader(to, within).await;
@@ -94,7 +94,7 @@ pub(crate) async fn transfer_leader(call: Call) -> Result<Answer, Problem> {
 }
 
 async fn change(call: &Call, change: MemberChange) -> Result<Answer, Problem> {
-    let within = call.duration("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
+    let within = call.time_limit("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
     let core = call.core()?;
     let member = member_of(core, call.segment("member").unwrap_or_default())?;
     let changed = core.change_member(member.id, change.clone(), within).await;

@@ -153,7 +153,7 @@ fn receipt(body: &Value) -> Result<(String, Version), Vec<Fault>> {
 
 /// Says who has a version.
 pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
-    let wait = call.duration("wait", LOOK_TIME, WAIT_MAX)?;
+    let wait = call.time_limit("wait", LOOK_TIME, WAIT_MAX)?;
     let asked = call.version("version")?;
     let read = read::environment(&call, Consistency::Stale, None).await?;
     let compiled = read.view.compiled(&read.key);

@@ -249,7 +249,7 @@ fn check_webhooks(call: &Call, writes: &[AskedWrite]) -> Result<(), Problem> {
 }
 
 fn timeout(call: &Call) -> Result<Duration, Problem> {
-    let timeout = call.duration("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
+    let timeout = call.time_limit("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
     Some(timeout)
         .filter(|timeout| !timeout.is_zero())
         .ok_or_else(|| Problem::parameter("timeout", "must be greater than 0"))

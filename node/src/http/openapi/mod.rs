@@ -284,7 +284,7 @@ fn query_parameter(param: &Param) -> Value {
             json!({ "type": "integer", "minimum": min, "maximum": max })
         }
         ParamKind::Duration { .. } => {
-            json!({ "type": "string", "pattern": "^[0-9]+(ms|s|m|h)$", "examples": ["5s", "250ms"] })
+            json!({ "type": "string", "examples": ["5s", "250ms"] })
         }
         ParamKind::Word(words) => json!({ "type": "string", "enum": words }),
     };

@@ -12,7 +12,7 @@ const PERIOD: &[Param] = &[Param {
     kind: ParamKind::Duration {
         max: usage::PERIOD_MAX,
     },
-    about: "How far to look back. Default: 720h.",
+    about: "How far to look back. Default: 30d.",
 }];
 
 pub(super) const ROUTES: &[Route] = &[
