@@ -158,6 +158,8 @@ pub struct Given {
 }
 
 /// Further settings. [`Given`] cannot gain fields, because programs may construct it.
+///
+/// `pennon serve` and `pennon dev` both accept them, and read them only through `serve::configure`.
 #[derive(Args, Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(crate) struct Additional {
@@ -169,7 +171,7 @@ pub(crate) struct Additional {
         value_name = "HOST,…",
         value_delimiter = ','
     )]
-    allowed_host: Vec<String>,
+    pub(crate) allowed_host: Vec<String>,
 
     /// Origin of web pages that may use OFREP and send events, such as `https://shop.example.com`, or `*` for all
     #[arg(
@@ -178,7 +180,7 @@ pub(crate) struct Additional {
         value_name = "ORIGIN,…",
         value_delimiter = ','
     )]
-    cors_origin: Vec<String>,
+    pub(crate) cors_origin: Vec<String>,
 
     /// TOML file of the ClickHouse, Kafka and file sinks that receive events. Use the same one on every node
     #[arg(long, env = "PENNON_SINKS_FILE", value_name = "FILE")]
@@ -220,13 +222,6 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// Which hosts and origins the requests of browsers may name.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct WebAccess {
-    pub(crate) allowed_hosts: Vec<String>,
-    pub(crate) cors_origins: Vec<String>,
-}
-
 /// Normalizes an origin to the form that browsers send.
 fn cors_origin(given: &str) -> Result<String, SettingsError> {
     let origin = given
@@ -250,34 +245,40 @@ fn cors_origin(given: &str) -> Result<String, SettingsError> {
     Ok(origin.strip_suffix(default_port).unwrap_or(&origin).into())
 }
 
-impl Additional {
-    /// The hosts and origins given here, or else in `below`.
-    pub(crate) fn web_access(self, below: Additional) -> Result<WebAccess, SettingsError> {
-        let origins = match self.cors_origin.is_empty() {
-            true => &below.cors_origin,
-            false => &self.cors_origin,
-        };
-        let origins = origins.iter().map(|origin| origin.trim());
-        let origins = origins.filter(|origin| !origin.is_empty()).map(cors_origin);
-        Ok(WebAccess {
-            cors_origins: origins.collect::<Result<_, _>>()?,
-            allowed_hosts: self.allowed_hosts(below)?,
-        })
-    }
+/// Checks and normalizes the values of `--cors-origin`.
+pub(crate) fn cors_origins(given: &[String]) -> Result<Vec<String>, SettingsError> {
+    non_empty(given).map(cors_origin).collect()
+}
 
-    /// The allowed hosts given here, or else in `below`.
-    pub(crate) fn allowed_hosts(self, below: Additional) -> Result<Vec<String>, SettingsError> {
-        let given = if self.allowed_host.is_empty() {
-            below
-        } else {
-            self
-        };
-        let hosts = given
-            .allowed_host
-            .iter()
-            .map(|host| host.trim())
-            .filter(|host| !host.is_empty());
-        hosts.map(|host| match host.contains(['/', '*', ' ', ',']) { true => refused(format!("invalid --allowed-host {host:?}: expected a host name such as flags.example.com")), false => Ok(host.to_owned()), }).collect()
+/// Checks the values of `--allowed-host`.
+pub(crate) fn allowed_hosts(given: &[String]) -> Result<Vec<String>, SettingsError> {
+    if let Some(host) = non_empty(given).find(|host| host.contains(['/', '*', ' ', ','])) {
+        return refused(format!(
+            "invalid --allowed-host {host:?}: expected a host name such as flags.example.com"
+        ));
+    }
+    Ok(non_empty(given).map(str::to_owned).collect())
+}
+
+fn non_empty(values: &[String]) -> impl Iterator<Item = &str> {
+    let trimmed = values.iter().map(|value| value.trim());
+    trimmed.filter(|value| !value.is_empty())
+}
+
+impl Additional {
+    /// Takes from `below` what is not given here.
+    pub(crate) fn or(self, below: Additional) -> Additional {
+        let list = |own: Vec<String>, below| if own.is_empty() { below } else { own };
+        Additional {
+            allowed_host: list(self.allowed_host, below.allowed_host),
+            cors_origin: list(self.cors_origin, below.cors_origin),
+            sinks_file: self.sinks_file.or(below.sinks_file),
+            autopilot: self.autopilot.or(below.autopilot),
+            oidc_file: self.oidc_file.or(below.oidc_file),
+            prometheus_url: self.prometheus_url.or(below.prometheus_url),
+            webhook_allow: self.webhook_allow.or(below.webhook_allow),
+            log_format: self.log_format.or(below.log_format),
+        }
     }
 }
 
@@ -291,11 +292,8 @@ pub(crate) fn read_file(file: &Path) -> Result<(Given, Additional), SettingsErro
 
 fn parse_file(text: &str) -> Result<(Given, Additional), SettingsError> {
     let parsed = toml::de::DeTable::parse(text).and_then(|mut table| {
-        table.get_mut().remove("allowed-host");
-        table.get_mut().remove("cors-origin");
-        table.get_mut().remove("sinks-file");
-        table.get_mut().remove("autopilot");
-        for name in ["log-format", "oidc-file", "prometheus-url", "webhook-allow"] {
+        let additional = Additional::augment_args(clap::Command::new("file"));
+        for name in additional.get_arguments().filter_map(clap::Arg::get_long) {
             table.get_mut().remove(name);
         }
         Ok((
@@ -811,8 +809,8 @@ mod tests {
     fn cors_origins_are_normalized_or_rejected() {
         let read = |origin: &str| {
             let (_, file) = parse_file(&format!("cors-origin = [{origin:?}]")).unwrap();
-            let access = Additional::default().web_access(file);
-            access.map(|access| access.cors_origins.concat())
+            let settings = Additional::default().or(file);
+            cors_origins(&settings.cors_origin).map(|origins| origins.concat())
         };
         for (given, expected) in [
             ("*", "*"),

@@ -19,7 +19,9 @@ use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub(crate) use self::commands::tls;
 use self::commands::{
@@ -159,10 +161,30 @@ fn command() -> clap::Command {
         })
 }
 
+/// Global options are parsed for every command, but `dev` connects to nothing: `--token` would not protect it, and
+/// `--url` would not move it. Their environment variables are meant for other commands, and `--output` formats errors.
+fn refuse_client_options_of_dev(matches: ArgMatches) -> Result<ArgMatches, clap::Error> {
+    let Some(dev) = matches.subcommand_matches("dev") else {
+        return Ok(matches);
+    };
+    for option in Cli::command().get_arguments() {
+        let id = option.get_id().as_str();
+        if id != "output" && dev.value_source(id) == Some(ValueSource::CommandLine) {
+            let name = option.get_long().unwrap_or(id);
+            let text = format!(
+                "--{name} applies to commands that connect to a cluster; remove it from pennon dev\n"
+            );
+            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, text));
+        }
+    }
+    Ok(matches)
+}
+
 /// Runs the command that the process was started with.
 pub fn main() -> ExitCode {
     let parsed = command()
         .try_get_matches()
+        .and_then(refuse_client_options_of_dev)
         .and_then(|matches| Cli::from_arg_matches(&matches));
     let cli = match parsed {
         Ok(cli) => cli,

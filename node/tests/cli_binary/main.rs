@@ -15,6 +15,7 @@
 
 mod backups;
 mod commands;
+mod dev;
 mod doctor;
 mod editing;
 mod encryption;

@@ -31,8 +31,8 @@ use crate::cli::remote::connection::Asking;
 use crate::cli::remote::pages::read_list;
 use crate::cli::signals::Signals;
 use crate::net::TcpConnect;
-use crate::server::{Node, NodeOptions};
-use crate::settings::{Additional, WebAccess};
+use crate::server::{Extensions, Node, NodeOptions};
+use crate::settings::{Additional, LogFormat};
 
 /// Nodes of a dev cluster at most.
 const NODES_MAX: u16 = 9;
@@ -47,6 +47,7 @@ const READY_MAX: Duration = Duration::from_secs(30);
 const MADE: &str = "dev.toml";
 
 #[derive(Args, Debug)]
+#[command(mut_arg("oidc_file", |option| option.hide(true)))]
 #[command(after_help = "\
 Examples:
   pennon dev                                     three nodes, http://127.0.0.1:7400 to 7402
@@ -174,11 +175,8 @@ impl Made {
 /// Runs the cluster until a signal ends it.
 pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), Failure> {
     let made = Made::decide(&command, Made::read(&command.data)?)?;
-    serve::start_logging(&command.log, Default::default())?;
-    let web = command
-        .additional
-        .clone()
-        .web_access(Additional::default())?;
+    let (extensions, log_format) = configure(&command.additional, made.nodes)?;
+    serve::start_logging(&command.log, log_format)?;
     serve::take_files();
     let mut signals = Signals::take()?;
     let listeners = listen(made).await?;
@@ -187,7 +185,7 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
         .iter()
         .map(|(api, _)| format!("http://{}", serve::address(api)))
         .collect();
-    let nodes = start(&command, listeners, &web).await?;
+    let nodes = start(&command, listeners, extensions).await?;
     terminal.note(format!("starting {} …", counted(nodes.len(), "node")));
     let life = async {
         tokio::select! {
@@ -214,6 +212,21 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
     failure.map_or(Ok(()), Err)
 }
 
+/// Gives each node its own sinks and connections, before anything is opened or written.
+fn configure(additional: &Additional, nodes: u16) -> Result<(Vec<Extensions>, LogFormat), Failure> {
+    if additional.oidc_file.is_some() {
+        let why = "pennon dev does not support --oidc-file, because sign-in needs an admin token";
+        let hint = "Run pennon serve --admin-token-file FILE --oidc-file FILE instead.";
+        return Err(Failure::usage(why).hint(hint));
+    }
+    let (first, log_format) = serve::configure(additional.clone())?;
+    let mut extensions = vec![first];
+    for _ in 1..nodes {
+        extensions.push(serve::configure(additional.clone())?.0);
+    }
+    Ok((extensions, log_format))
+}
+
 /// Opens all ports, or none.
 async fn listen(made: Made) -> Result<Vec<(TcpListener, TcpListener)>, Failure> {
     let mut listeners = Vec::new();
@@ -233,14 +246,14 @@ async fn listen(made: Made) -> Result<Vec<(TcpListener, TcpListener)>, Failure> 
 async fn start(
     command: &DevCommand,
     listeners: Vec<(TcpListener, TcpListener)>,
-    web: &WebAccess,
+    extensions: Vec<Extensions>,
 ) -> Result<Vec<Node>, Failure> {
     let join: Vec<String> = listeners
         .iter()
         .map(|(_, peer)| serve::address(peer))
         .collect();
     let mut nodes = Vec::new();
-    for (n, (api, peer)) in listeners.into_iter().enumerate() {
+    for (n, ((api, peer), extensions)) in listeners.into_iter().zip(extensions).enumerate() {
         let name = format!("n{}", n + 1);
         let expect = u32::try_from(join.len()).unwrap_or(u32::MAX);
         let options = NodeOptions {
@@ -254,20 +267,7 @@ async fn start(
             peer: Box::new(peer),
             identities: Vec::new(),
         };
-        let sinks = serve::read_sinks(command.additional.sinks_file.as_ref())?;
-        match serve::start(
-            options,
-            command.data.join(&name),
-            wires,
-            crate::server::Extensions {
-                allowed_hosts: web.allowed_hosts.clone(),
-                cors_origins: web.cors_origins.clone(),
-                sinks,
-                ..Default::default()
-            },
-        )
-        .await
-        {
+        match serve::start(options, command.data.join(&name), wires, extensions).await {
             Ok(node) => nodes.push(node),
             Err(failure) => {
                 join_all(nodes.into_iter().map(Node::shutdown)).await;

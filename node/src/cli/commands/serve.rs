@@ -68,35 +68,9 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
         .map(settings::read_file)
         .transpose()?;
     let (given, additional) = file.unwrap_or_default();
-    let sinks = read_sinks(
-        command
-            .additional
-            .sinks_file
-            .as_ref()
-            .or(additional.sinks_file.as_ref()),
-    )?;
-    let autopilot = command
-        .additional
-        .autopilot
-        .or(additional.autopilot)
-        .unwrap_or(false);
-    let log_format = command
-        .additional
-        .log_format
-        .or(additional.log_format)
-        .unwrap_or_default();
-    let (oidc, integrations) = integrations(&command.additional, &additional)?;
-    let web = command.additional.web_access(additional)?;
-    let extensions = Extensions {
-        allowed_hosts: web.allowed_hosts,
-        cors_origins: web.cors_origins,
-        oidc,
-        integrations,
-        autopilot,
-        sinks,
-    };
+    let (extensions, log_format) = configure(command.additional.or(additional))?;
     let settings = command.given.or(given).resolve()?;
-    if autopilot && settings.join.len() > settings.expect as usize {
+    if extensions.autopilot && settings.join.len() > settings.expect as usize {
         return Err(Failure::usage(
             "with --autopilot, all --join addresses form the cluster: remove --expect",
         ));
@@ -189,45 +163,43 @@ fn read_tokens(file: &Path) -> Result<AdminTokens, Failure> {
     AdminTokens::parse(&text).map_err(wrong)
 }
 
-pub(crate) fn read_sinks(file: Option<&PathBuf>) -> Result<Vec<Sink>, Failure> {
+fn read_sinks(file: Option<PathBuf>) -> Result<Vec<Sink>, Failure> {
     let Some(file) = file else {
         return Ok(Vec::new());
     };
-    sinks::config::read(file)
+    sinks::config::read(&file)
         .map_err(|why| Failure::usage(format!("--sinks-file {}: {why}", file.display())))
 }
 
-/// Reads the settings for outside systems, from the command line or else from the file.
-fn integrations(
-    given: &Additional,
-    below: &Additional,
-) -> Result<(Option<Provider>, Integrations), Failure> {
+/// Turns the settings that `serve` and `dev` share into what a node starts with, and reads the files that they name.
+pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat), Failure> {
+    // No `..` here: a new setting must fail to compile until it has an effect.
+    let Additional {
+        allowed_host,
+        cors_origin,
+        sinks_file,
+        autopilot,
+        oidc_file,
+        prometheus_url,
+        webhook_allow,
+        log_format,
+    } = additional;
     let invalid = |option: &'static str| move |why| Failure::usage(format!("{option}: {why}"));
-    let oidc = given
-        .oidc_file
-        .as_ref()
-        .or(below.oidc_file.as_ref())
-        .map(|file| Provider::read(file));
-    let prometheus = given
-        .prometheus_url
-        .as_ref()
-        .or(below.prometheus_url.as_ref())
-        .map(|url| Prometheus::new(url));
-    let allowed = given
-        .webhook_allow
-        .as_deref()
-        .or(below.webhook_allow.as_deref())
-        .unwrap_or_default();
-    let integrations = Integrations {
-        prometheus: prometheus
-            .transpose()
-            .map_err(invalid("--prometheus-url"))?,
-        webhooks: Webhooks::new(allowed).map_err(invalid("--webhook-allow"))?,
+    let oidc = oidc_file.as_deref().map(Provider::read).transpose();
+    let prometheus = prometheus_url.as_deref().map(Prometheus::new).transpose();
+    let webhooks = Webhooks::new(&webhook_allow.unwrap_or_default());
+    let extensions = Extensions {
+        allowed_hosts: settings::allowed_hosts(&allowed_host)?,
+        cors_origins: settings::cors_origins(&cors_origin)?,
+        autopilot: autopilot.unwrap_or(false),
+        sinks: read_sinks(sinks_file)?,
+        oidc: oidc.map_err(invalid("--oidc-file"))?,
+        integrations: Integrations {
+            prometheus: prometheus.map_err(invalid("--prometheus-url"))?,
+            webhooks: webhooks.map_err(invalid("--webhook-allow"))?,
+        },
     };
-    Ok((
-        oidc.transpose().map_err(invalid("--oidc-file"))?,
-        integrations,
-    ))
+    Ok((extensions, log_format.unwrap_or_default()))
 }
 
 /// What the environment asks to be broken; a release build refuses (I1, I9).

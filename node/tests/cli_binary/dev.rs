@@ -1,0 +1,96 @@
+//! Every option of `pennon dev` takes effect or is refused.
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::support::{Held, Process, Row, Said, eventually, run};
+
+/// Three nodes with the sample flags.
+struct Dev {
+    process: Process,
+    ports: Row,
+    directory: TempDir,
+}
+
+impl Dev {
+    fn spawn(options: &str) -> Dev {
+        let directory = TempDir::new().unwrap();
+        let ports = Row::of(6);
+        let first = ports.first;
+        let line = format!("dev --port {first} --peer-port {} {options}", first + 3);
+        let args: Vec<_> = line.split(' ').collect();
+        Dev {
+            process: Process::start_in(directory.path(), &args, &[]),
+            ports,
+            directory,
+        }
+    }
+
+    fn start(options: &str) -> Dev {
+        let mut dev = Dev::spawn(options);
+        dev.process.says("Pennon is ready");
+        dev
+    }
+
+    /// Runs a command against the last node.
+    fn run(&self, line: &str) -> Said {
+        let url = format!("http://127.0.0.1:{}", self.ports.first + 2);
+        let variables = [("PENNON_URL", url.as_str()), ("PENNON_ENV", "staging")];
+        run(&Vec::from_iter(line.split(' ')), &variables)
+    }
+}
+
+#[test]
+fn webhook_allow_admits_a_webhook() {
+    let receiver = Held::any();
+    let url = format!("http://{}", receiver.address);
+    let dev = Dev::start(&format!("--webhook-allow {url}/hooks"));
+    dev.run(&format!("webhook create chat {url}/hooks/chat"))
+        .exits(0);
+    dev.run(&format!("webhook create other {url}/other"))
+        .complains("--webhook-allow");
+}
+
+#[test]
+fn prometheus_url_admits_a_guard_query() {
+    let prometheus = Held::any();
+    let dev = Dev::start(&format!("--prometheus-url http://{}", prometheus.address));
+    dev.run("flag create guarded").exits(0);
+    dev.run("rollout start guarded --steps 10,100 --every 1d --guard-query up --guard-max 1")
+        .exits(0);
+}
+
+#[test]
+fn autopilot_stores_the_voter_target() {
+    let dev = Dev::start("--autopilot");
+    let stored = eventually("the voter target", || {
+        Some(dev.run("autopilot get cluster -o json")).filter(|said| said.code == Some(0))
+    });
+    assert_eq!(stored.json()["value"]["voters"], 3);
+}
+
+#[test]
+fn log_format_applies() {
+    let dev = Dev::start("--log info --log-format json");
+    let log = dev.process.err();
+    let line = log.lines().find(|line| line.contains("INFO")).unwrap();
+    let line: Value = serde_json::from_str(line).expect(line);
+    assert_eq!(line["level"], "INFO");
+}
+
+#[test]
+fn an_option_that_cannot_work_is_refused_before_anything_is_written() {
+    for (options, expected) in [
+        ("--oidc-file oidc.toml", "does not support --oidc-file"),
+        ("--prometheus-url nonsense", "--prometheus-url"),
+        ("--webhook-allow nonsense", "--webhook-allow"),
+        ("--sinks-file missing.toml", "--sinks-file"),
+        ("--token secret", "--token applies to commands"),
+        ("--url http://127.0.0.1:1", "--url applies to commands"),
+    ] {
+        let mut dev = Dev::spawn(options);
+        dev.process.says(expected);
+        assert_eq!(dev.process.ended(), Some(2), "{options}");
+        assert!(!dev.directory.path().join("pennon-dev").exists());
+    }
+}
