@@ -24,8 +24,14 @@ fn every_package_has_the_version_of_the_workspace() {
         ("client/python/Cargo.toml", locked("pennon-python")),
         ("client/python/Cargo.lock", locked("pennon-python")),
         ("client/python/Cargo.lock", locked("pennon-client")),
-        ("node/deploy/helm/Chart.yaml", format!("\nversion: {VERSION}\n")),
-        ("node/deploy/helm/Chart.yaml", format!("\nappVersion: {VERSION}\n")),
+        (
+            "node/deploy/helm/Chart.yaml",
+            format!("\nversion: {VERSION}\n"),
+        ),
+        (
+            "node/deploy/helm/Chart.yaml",
+            format!("\nappVersion: {VERSION}\n"),
+        ),
         ("docs/install.md", format!("pennon {VERSION} (")),
     ] {
         let has_it = read(file).contains(&expected);

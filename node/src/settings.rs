@@ -209,6 +209,11 @@ pub(crate) struct Additional {
     )]
     pub(crate) webhook_allow: Option<Vec<String>>,
 
+    /// The reason that OFREP gives for a disabled flag. The Go and Ruby providers discard the value of
+    /// a DISABLED result, so auto gives them STATIC [default: auto]
+    #[arg(long, env = "PENNON_OFREP_DISABLED_REASON", value_name = "REASON")]
+    pub(crate) ofrep_disabled_reason: Option<DisabledReason>,
+
     /// Log format [default: text]
     #[arg(long, env = "PENNON_LOG_FORMAT", value_name = "FORMAT")]
     pub(crate) log_format: Option<LogFormat>,
@@ -220,6 +225,16 @@ pub(crate) enum LogFormat {
     #[default]
     Text,
     Json,
+}
+
+/// The values of `--ofrep-disabled-reason`.
+#[derive(Clone, Copy, Debug, Default, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum DisabledReason {
+    #[default]
+    Auto,
+    Static,
+    Disabled,
 }
 
 /// Normalizes an origin to the form that browsers send.
@@ -277,6 +292,7 @@ impl Additional {
             oidc_file: self.oidc_file.or(below.oidc_file),
             prometheus_url: self.prometheus_url.or(below.prometheus_url),
             webhook_allow: self.webhook_allow.or(below.webhook_allow),
+            ofrep_disabled_reason: self.ofrep_disabled_reason.or(below.ofrep_disabled_reason),
             log_format: self.log_format.or(below.log_format),
         }
     }

@@ -96,6 +96,8 @@ api_types! {
         experiment?: String as "schema::Key",
         /// A code such as `BUCKETING_KEY_MISSING`.
         detail?: String,
+        /// Present and true if the reason `DISABLED` was replaced by `STATIC`, so that the provider keeps the value.
+        disabled?: bool,
     }
 
     /// An OFREP bulk evaluation.

@@ -10,6 +10,7 @@ use crate::core::Core;
 use crate::metrics::Metrics;
 use crate::oidc::Provider;
 use crate::releases::Integrations;
+use crate::settings::DisabledReason;
 
 mod framework;
 mod handlers;
@@ -36,6 +37,7 @@ pub struct App {
     pub(crate) allowed_hosts: Option<AllowedHosts>,
     pub(crate) cors_origins: CorsOrigins,
     pub(crate) oidc: Option<Provider>,
+    pub(crate) disabled_reason: DisabledReason,
     pub(crate) integrations: Arc<Integrations>,
 }
 
@@ -53,6 +55,7 @@ impl App {
             allowed_hosts: None,
             cors_origins: CorsOrigins::default(),
             oidc: None,
+            disabled_reason: DisabledReason::default(),
             integrations: Arc::default(),
         }
     }

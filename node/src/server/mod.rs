@@ -136,6 +136,7 @@ impl Node {
             autopilot,
             sinks,
             oidc,
+            disabled_reason,
             integrations,
         } = extensions;
         let Surroundings {
@@ -165,6 +166,7 @@ impl Node {
         let mut app = App::new(options.name.clone(), options.admin_tokens.clone());
         app.allowed_hosts = AllowedHosts::new(&api.address(), &member.api, &allowed_hosts);
         app.cors_origins = CorsOrigins(cors_origins);
+        app.disabled_reason = disabled_reason;
         (app.oidc, app.integrations) = (oidc, Arc::new(integrations));
         let shared = Arc::new(Shared {
             app: Arc::new(app),

@@ -16,6 +16,7 @@ use crate::exposures::{HELD_DEFAULT, RATE_DEFAULT};
 use crate::net::{Connect, Listen};
 use crate::oidc::Provider;
 use crate::releases::Integrations;
+use crate::settings::DisabledReason;
 use crate::sinks::Sink;
 
 /// How a node is started. The same on every node but for name, directory and addresses.
@@ -102,6 +103,7 @@ pub struct Extensions {
     pub autopilot: bool,
     pub(crate) sinks: Vec<Sink>,
     pub(crate) oidc: Option<Provider>,
+    pub(crate) disabled_reason: DisabledReason,
     pub(crate) integrations: Integrations,
 }
 

@@ -1,5 +1,8 @@
 //! Every option of `pennon dev` takes effect or is refused.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -38,6 +41,19 @@ impl Dev {
         let variables = [("PENNON_URL", url.as_str()), ("PENNON_ENV", "staging")];
         run(&Vec::from_iter(line.split(' ')), &variables)
     }
+
+    /// Evaluates a flag over OFREP on the last node, and returns the response with its head.
+    fn ofrep(&self, flag: &str, header: &str) -> String {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.ports.first + 2)).unwrap();
+        let request = format!(
+            "POST /v1/environments/staging/ofrep/v1/evaluate/flags/{flag} HTTP/1.0\r\n\
+             Host: localhost\r\nContent-Length: 2\r\n{header}\r\n\r\n{{}}"
+        );
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    }
 }
 
 #[test]
@@ -67,6 +83,35 @@ fn autopilot_stores_the_voter_target() {
         Some(dev.run("autopilot get cluster -o json")).filter(|said| said.code == Some(0))
     });
     assert_eq!(stored.json()["value"]["voters"], 3);
+}
+
+#[test]
+fn ofrep_disabled_reason_applies_to_every_caller() {
+    for (setting, reason) in [("static", "STATIC"), ("disabled", "DISABLED")] {
+        let dev = Dev::start(&format!("--ofrep-disabled-reason {setting}"));
+        dev.run("flag disable checkout.new-ui --ack applied")
+            .exits(0);
+        for header in ["User-Agent: shop/1.0", "User-Agent: Go-http-client/1.1"] {
+            let response = dev.ofrep("checkout.new-ui", header);
+            let expected = format!(r#""reason":"{reason}""#);
+            assert!(response.contains(&expected), "{header}: {response}");
+        }
+    }
+}
+
+#[test]
+fn cors_origin_adds_to_the_vary_header() {
+    let dev = Dev::start("--cors-origin https://shop.example");
+    dev.run("flag disable checkout.new-ui --ack applied")
+        .exits(0);
+    let response = dev.ofrep("checkout.new-ui", "Origin: https://shop.example");
+    for header in [
+        "allow-origin: https://shop.example",
+        "vary: origin",
+        "vary: user-agent",
+    ] {
+        assert!(response.contains(header), "{header}: {response}");
+    }
 }
 
 #[test]

@@ -173,7 +173,10 @@ async fn reported_usage_survives_a_restart_and_a_silent_client_makes_it_unknown(
     let node = node.restart();
     assert_eq!(stale(&node, "--unused 30d", "status"), json!(["unknown"]));
     assert_eq!(stale(&node, "--unused 1ms", "status")[2], "unused");
-    assert_eq!(stale(&node, "--single-variant 30d --timeout 1d", "key"), json!([]));
+    assert_eq!(
+        stale(&node, "--single-variant 30d --timeout 1d", "key"),
+        json!([])
+    );
     assert_eq!(
         stale(&node, "--single-variant 1ms", "single_variant"),
         json!(["off", "on"])

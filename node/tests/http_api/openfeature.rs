@@ -166,3 +166,76 @@ async fn providers_that_write_paths_in_their_own_way_are_understood() {
     refused.problem(404, "not-found");
     node.shutdown().await;
 }
+
+/// What OpenFeature's providers for Go and Ruby send, the second one through an HTTP/2 proxy.
+const DISCARDING_AGENTS: [&str; 3] = [
+    "Go-http-client/1.1",
+    "Go-http-client/2.0",
+    "Faraday v2.14.0",
+];
+
+#[tokio::test]
+async fn only_providers_that_discard_a_disabled_value_get_another_reason() {
+    let (node, api) = furnished().await;
+    let disable = "/v1/environments/prod/flags/a:disable";
+    let version = api.send("POST", disable, &[], None).await.ok().version();
+    let others = [
+        "",
+        "node",
+        "python-requests/2.32.5",
+        "Java-http-client/17.0.15",
+    ];
+    for agent in DISCARDING_AGENTS.into_iter().chain(others) {
+        let mut expected = json!({"key": "a", "variant": "off", "value": false});
+        expected["reason"] = json!("DISABLED");
+        expected["metadata"] = json!({"config_version": version});
+        if DISCARDING_AGENTS.contains(&agent) {
+            expected["reason"] = json!("STATIC");
+            expected["metadata"]["disabled"] = json!(true);
+        }
+        let min = version.to_string();
+        let headers = [("user-agent", agent), ("pennon-min-version", &min)];
+        let ask = async |path: &str| api.send("POST", path, &headers, Some(json!({}))).await.ok();
+        let one = ask(&format!("{PATH}/a")).await;
+        assert_eq!(one.json, expected, "{agent}");
+        let all = ask(PATH).await;
+        assert_eq!(all.json["flags"][0], expected, "{agent}");
+        assert_eq!(all.json["flags"][1]["metadata"].get("disabled"), None);
+        assert_eq!([one.header("vary"), all.header("vary")], ["user-agent"; 2]);
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_cached_disabled_reason_is_not_confirmed_to_the_go_provider() {
+    let (node, api) = furnished().await;
+    let disable = "/v1/environments/prod/flags/a:disable";
+    api.send("POST", disable, &[], None).await.ok();
+    let ask = async |agent: &str, tag: &str| {
+        let linearizable = ("pennon-consistency", "linearizable");
+        let headers = [("user-agent", agent), ("if-none-match", tag), linearizable];
+        api.send("POST", PATH, &headers, Some(json!({}))).await
+    };
+    let cached = ask("node", "").await.ok();
+    let go = ask(DISCARDING_AGENTS[0], cached.header("etag")).await.ok();
+    let again = ask(DISCARDING_AGENTS[0], go.header("etag")).await;
+    assert_eq!(again.status, StatusCode::NOT_MODIFIED);
+    assert_eq!(again.header("vary"), "user-agent");
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_off_variant_of_null_stays_disabled_for_the_go_provider() {
+    let (node, api) = furnished().await;
+    let variants = json!({"on": true, "off": null});
+    let flag = json!({"type": "boolean", "variants": variants, "off_variant": "off"});
+    api.replace("/v1/flags/a", flag).await.ok();
+    let disable = "/v1/environments/prod/flags/a:disable";
+    api.send("POST", disable, &[], None).await.ok();
+    let linearizable = ("pennon-consistency", "linearizable");
+    let headers = [("user-agent", DISCARDING_AGENTS[0]), linearizable];
+    let all = api.send("POST", PATH, &headers, Some(json!({}))).await.ok();
+    assert_eq!(all.json["flags"][0]["reason"], "DISABLED");
+    assert_eq!(all.json["flags"][0].get("value"), None);
+    node.shutdown().await;
+}

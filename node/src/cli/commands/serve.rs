@@ -182,6 +182,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         oidc_file,
         prometheus_url,
         webhook_allow,
+        ofrep_disabled_reason,
         log_format,
     } = additional;
     let invalid = |option: &'static str| move |why| Failure::usage(format!("{option}: {why}"));
@@ -194,6 +195,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         autopilot: autopilot.unwrap_or(false),
         sinks: read_sinks(sinks_file)?,
         oidc: oidc.map_err(invalid("--oidc-file"))?,
+        disabled_reason: ofrep_disabled_reason.unwrap_or_default(),
         integrations: Integrations {
             prometheus: prometheus.map_err(invalid("--prometheus-url"))?,
             webhooks: webhooks.map_err(invalid("--webhook-allow"))?,

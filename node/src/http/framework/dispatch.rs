@@ -102,7 +102,10 @@ async fn serve(app: Arc<App>, rows: Rows, request: Request) -> Response {
         .into_answer(),
     };
     let mut response = answer.into_response(&app);
-    response.headers_mut().extend(cors);
+    // Appended, because the handler may have set its own Vary.
+    for (name, value) in &cors {
+        response.headers_mut().append(name, value.clone());
+    }
     if let Some(operation) = asked.get() {
         let metrics = app.metrics();
         metrics.answered(operation, response.status(), began.elapsed());

@@ -12,7 +12,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use http::StatusCode;
-use http::header::{ETAG, HeaderValue, IF_NONE_MATCH};
+use http::header::{ETAG, HeaderValue, IF_NONE_MATCH, USER_AGENT, VARY};
 use pennon_client::api;
 use pennon_evaluator::{
     Detail, Evaluation, Fault, FlagKey, Freshness, Limits, OnStale, Reason, Subject, json_kind,
@@ -26,6 +26,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::Consistency;
+use crate::settings::DisabledReason;
 
 /// What went wrong, in the words of OpenFeature.
 type Code = &'static str;
@@ -35,12 +36,17 @@ const PARSE_ERROR: Code = "PARSE_ERROR";
 const INVALID_CONTEXT: Code = "INVALID_CONTEXT";
 const GENERAL: Code = "GENERAL";
 
+/// OpenFeature's providers for Go and Ruby return the default in the code for the reason `DISABLED`, which undoes a
+/// kill switch. They do not name themselves; these are the user agents of their HTTP libraries.
+const AGENTS_THAT_DISCARD_DISABLED: [&str; 2] = ["Go-http-client/", "Faraday v"];
+
 /// Evaluates one flag.
 pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
     let key = call.segment("flag").unwrap_or_default().to_owned();
     let told = |(problem, code)| told(problem, code, Some(key.clone()));
     let flag = call.flag().map_err(|why| told((why, FLAG_NOT_FOUND)))?;
     let caller = call.caller.clone();
+    let disabled_as_static = wants_static(&call);
     let decide = move |asked: Asked<'_>| {
         let evaluation = asked.evaluate(flag.as_str());
         if asked.freshness == Freshness::Fresh || evaluation.on_stale == OnStale::Serve {
@@ -56,12 +62,13 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
                 &evaluation,
                 asked.freshness,
                 asked.snapshot.has_float_variant(flag.as_str()),
+                disabled_as_static,
             ))),
         }
     };
     let (decided, found) = decided(&call, decide).await.map_err(told)?;
     match found {
-        Ok(text) => Ok(Answer::json(decided, text)),
+        Ok(text) => Ok(Answer::json(decided, text).named(VARY.as_str(), USER_AGENT)),
         Err(why) => {
             let missing = Problem::new(Slug::NotFound, why).decided(decided);
             Err(told((missing, FLAG_NOT_FOUND)))
@@ -78,13 +85,21 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
         reached.map_err(|why| told(Problem::read(&why), GENERAL, None))?;
     }
     let event_streams = ofrep_stream::advertised(&call);
+    let disabled_as_static = wants_static(&call);
     let decide = move |asked: Asked<'_>| {
         let flags = asked.snapshot.flags().filter_map(|flag| {
             let evaluation = asked.evaluate(flag.as_str());
             let as_float = asked.snapshot.has_float_variant(flag.as_str());
             // Of the flags that are there, only archived ones are not found.
-            (evaluation.reason != Reason::FlagNotFound)
-                .then(|| value_of(flag, &evaluation, asked.freshness, as_float))
+            (evaluation.reason != Reason::FlagNotFound).then(|| {
+                value_of(
+                    flag,
+                    &evaluation,
+                    asked.freshness,
+                    as_float,
+                    disabled_as_static,
+                )
+            })
         });
         json::text(&build!(api::OpenFeatureEvaluations {
             flags: flags.collect(),
@@ -93,6 +108,7 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
     };
     let answered = decided(&call, decide).await;
     let (decided, text) = answered.map_err(|(problem, code)| told(problem, code, None))?;
+    // The tag is a hash of the body, so callers that get different reasons never share one.
     let mut hasher = DefaultHasher::new();
     text.hash(&mut hasher);
     let tag = format!("\"{:016x}\"", hasher.finish());
@@ -103,7 +119,21 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
         false => Answer::json(decided, text),
     };
     let tag = HeaderValue::try_from(tag).map_err(|why| Problem::internal(&why.to_string()))?;
-    Ok(answer.header(ETAG, tag))
+    Ok(answer.header(ETAG, tag).named(VARY.as_str(), USER_AGENT))
+}
+
+/// Whether this caller gets the reason `STATIC` for a disabled flag.
+fn wants_static(call: &Call) -> bool {
+    match call.app.disabled_reason {
+        DisabledReason::Static => true,
+        DisabledReason::Disabled => false,
+        DisabledReason::Auto => {
+            let agent = call.header(USER_AGENT.as_str()).ok().flatten();
+            let agent = agent.unwrap_or_default();
+            let mut known = AGENTS_THAT_DISCARD_DISABLED.iter();
+            known.any(|name| agent.contains(name))
+        }
+    }
 }
 
 /// Decides for whom the body is about.
@@ -187,6 +217,7 @@ fn value_of(
     evaluation: &Evaluation<'_>,
     freshness: Freshness,
     as_float: bool,
+    disabled_as_static: bool,
 ) -> api::OpenFeatureEvaluation {
     let metadata = build!(api::OpenFeatureMetadata {
         config_version: evaluation.config_version,
@@ -207,6 +238,11 @@ fn value_of(
             Some(number) if as_float => number.into(),
             _ => value.to_json(),
         });
+        // Without a value the reason stays: then the default in the code is the right result.
+        if disabled_as_static && told.reason == "DISABLED" {
+            told.reason = "STATIC".into();
+            told.metadata.disabled = Some(true);
+        }
     }
     told
 }
@@ -274,7 +310,7 @@ mod tests {
             let snapshot = ConfigSnapshot::new(environment, at, states).unwrap();
             let snapshot = Snapshot::load(&snapshot).unwrap();
             let evaluation = snapshot.evaluate("a", &Subject::default());
-            let told = value_of(&flag, &evaluation, freshness, false);
+            let told = value_of(&flag, &evaluation, freshness, false, false);
             (told.value.is_some(), told.reason)
         };
         let stale = Freshness::Stale;
