@@ -27,6 +27,8 @@ def test_a_kill_switch_stays_off_without_a_quorum(cluster, client):
     cluster.cli("flag enable checkout -e production --ack applied")
     assert client.get_boolean_value("checkout", False)
     cluster.cli("flag disable checkout -e production --ack applied")
+    details = client.get_boolean_details("checkout", True)
+    assert (details.value, details.reason) == (False, "DISABLED")
     cluster.kill("n2", "n3")
 
     def reason():

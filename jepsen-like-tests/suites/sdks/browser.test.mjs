@@ -35,6 +35,15 @@ test('a kill switch reaches the page without polling', async (t) => {
   assert.equal(fetches.at(-1), disabled.headers.get('pennon-version'));
   assert.deepEqual(fetches.filter((etag) => etag === null), [null], 'an event caused every request but the first');
 
+  // The example's default is false. Only another off value shows that the provider uses it.
+  const inverted = await fetch(`${PENNON_URL}/v1/flags/checkout.new-ui`, {
+    method: 'PUT',
+    headers: { 'x-api-key': ADMIN_TOKEN, 'content-type': 'application/json', 'if-match': '*' },
+    body: JSON.stringify({ type: 'boolean', variants: { on: true, off: false }, off_variant: 'on' }),
+  });
+  assert.equal(inverted.status, 200);
+  await page.getByText('New checkout').waitFor();
+
   const status = (path, token, body) => page.evaluate(
     ([url, options]) => fetch(url, options).then((response) => response.status, () => 'blocked'),
     [`${base}/${path}`, { method: body ? 'POST' : 'GET', headers: { 'x-api-key': token, 'content-type': 'application/json' }, body: JSON.stringify(body) }],

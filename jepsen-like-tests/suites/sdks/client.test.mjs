@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { OFREPProvider } from '@openfeature/ofrep-provider';
 import { OpenFeature, ProviderEvents } from '@openfeature/server-sdk';
 import { Client } from 'pennon';
 import { PennonProvider } from 'pennon/openfeature';
@@ -86,6 +87,17 @@ test('the test client, typed getters and pins', async () => {
   assert.throws(() => flags.set('two words', true), /invalid flag key/);
   const { value, fresh } = flags.setStale(true).details('s');
   assert.deepEqual([value, fresh], ['x', false]);
+});
+
+test('local and OFREP providers serve the off variant instead of the default in the code', async () => {
+  const flags = await Client.fromEnv();
+  const remote = new OFREPProvider({ baseUrl: `${process.env.PENNON_URL}/v1/environments/production` });
+  for (const provider of [new PennonProvider(flags), remote]) {
+    await OpenFeature.setProviderAndWait(provider);
+    const found = await OpenFeature.getClient().getBooleanDetails('killed', true, { targetingKey: 'ada' });
+    assert.deepEqual([found.value, found.reason], [false, 'DISABLED'], provider.metadata.name);
+  }
+  await flags.close();
 });
 
 test('the OpenFeature provider', async () => {

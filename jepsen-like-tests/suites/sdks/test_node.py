@@ -1,6 +1,6 @@
 """Runs the tests that are particular to the JavaScript client."""
 
-from rig.documents import when
+from rig.documents import OFF, when
 from rig.processes import WORK, run
 
 
@@ -8,6 +8,7 @@ def test_node(cluster):
     cluster.flag("has", when("x", "exists"))
     cluster.flag("is", when("x", "in", "a\ufffd", 1e30, 0, "é" * 3000))
     cluster.flag("nested", when("org.plan", "in", "pro"))
+    cluster.flag("killed", OFF)
     command = ["node", "--expose-gc", WORK / "sdks/client.test.mjs"]
     run(*command, env=cluster.client_environ(), timeout=120)
 

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 from rig.cluster import Cluster
-from rig.documents import when
+from rig.documents import OFF, when
 from rig.processes import ROOT, WORK, free_addresses, run
 
 FLAG = "checkout.new-ui"
@@ -52,7 +52,12 @@ def test_an_example_sees_a_kill_switch(nodes, tmp_path, language, build, command
 
     assert output() == "true TARGETING_MATCH\n"
     nodes.disable(FLAG)
-    assert output() == "false DISABLED\n"
+    # The Go provider discards the value of a DISABLED result, so it gets another reason.
+    reason = "STATIC" if language == "go" else "DISABLED"
+    assert output() == f"false {reason}\n"
+    # The examples' default is false. Only another off value shows that the provider uses it.
+    nodes.flag(FLAG, OFF, off_variant="on")
+    assert output() == f"true {reason}\n"
 
 
 def test_a_page_on_another_origin_sees_a_kill_switch(nodes):

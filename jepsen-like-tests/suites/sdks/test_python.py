@@ -18,7 +18,7 @@ from openfeature.event import ProviderEvent
 from openfeature.track import TrackingEventDetails
 from pennon.openfeature import PennonProvider
 from pennon.testing import TestClient
-from rig.documents import put, when
+from rig.documents import OFF, put, when
 from rig.processes import WORK, free_addresses, until
 
 
@@ -126,6 +126,16 @@ def test_the_openfeature_provider():
     found = sdk.get_boolean_details("on", False)
     assert (found.value, found.reason) == (True, "STALE")
     api.shutdown()
+
+
+def test_the_openfeature_provider_serves_the_off_variant(cluster):
+    cluster.flag("killed", OFF)
+    flags = pennon.Client(cluster.urls, environment="production")
+    api.set_provider_and_wait(PennonProvider(flags))
+    found = api.get_client().get_boolean_details("killed", True)
+    assert (found.value, found.reason) == (False, "DISABLED")
+    api.shutdown()
+    flags.close()
 
 
 def test_events_are_sent_at_exit(cluster):
