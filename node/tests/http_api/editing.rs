@@ -95,8 +95,9 @@ async fn the_usage_period_is_not_cut_to_the_timeout_of_the_caller() {
     };
     let aged = tokio::time::timeout(PATIENCE, is_older_than_the_timeout);
     aged.await.unwrap();
+    // The node has recorded usage for far less than this period.
     for period in ["720h", "30d"] {
-        assert_eq!(usage(period).await, json!(["new", null]), "{period}");
+        assert_eq!(usage(period).await, json!(["unknown", null]), "{period}");
     }
     node.shutdown().await;
 }
