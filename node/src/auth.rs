@@ -18,7 +18,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use pennon_evaluator::{SecretHash, Token, TokenId, TokenKind, TokenRole};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Machine, View};
-use pennon_raft_store::plan::{Ask, AskedWrite};
+use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::PendingScope;
 use tokio::time::Instant;
 
@@ -201,18 +201,14 @@ impl Caller {
 
     /// What a write of theirs relies on, for the leader, who knows sooner. `None` when that is nothing, or the
     /// cluster cannot have tokens yet.
-    pub(crate) fn relies_on(&self, view: &Machine) -> Option<AskedWrite> {
+    pub(crate) fn relies_on(&self, view: &Machine) -> Option<RequestedWrite> {
         let (id, expected) = match self {
             Self::Anybody => (Arc::from(""), Expected::Absent),
             Self::Operator => return None,
             Self::Holder(token) => (token.id.shared(), Expected::Present),
         };
         let known = view.features().of_kind(ObjectKind::Token) <= view.level();
-        known.then(|| AskedWrite {
-            object: ObjectId::token(id),
-            ask: Ask::Rely,
-            expected,
-        })
+        known.then(|| RequestedWrite::new(ObjectId::token(id), Operation::Rely, expected))
     }
 
     /// Whether they may see an object of ground state.

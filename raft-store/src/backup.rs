@@ -29,7 +29,7 @@ use crate::history::{History, HistoryOptions, Keep, MemoryHistory};
 use crate::machine::Machine;
 use crate::model::command::{ClusterId, Expected, ObjectId};
 use crate::model::level::Features;
-use crate::plan::{Ask, AskedWrite};
+use crate::plan::{AskedWrite, Operation, RequestedWrite};
 use crate::storage::directory;
 use crate::storage::disk::{Disk, Space};
 use crate::storage::identity::Identity;
@@ -127,18 +127,18 @@ pub struct Difference {
 
 impl Difference {
     /// The write that takes it away.
+    pub fn to_write(&self) -> RequestedWrite {
+        let operation = self.then.clone().map_or(Operation::Delete, Operation::Put);
+        let expected = match &self.now {
+            Some((version, _)) => Expected::At(*version),
+            None => Expected::Absent,
+        };
+        RequestedWrite::new(self.object.clone(), operation, expected)
+    }
+
+    /// [`Self::to_write`] in the released form.
     pub fn write(&self) -> AskedWrite {
-        AskedWrite {
-            object: self.object.clone(),
-            ask: match &self.then {
-                Some(value) => Ask::Put(value.clone()),
-                None => Ask::Delete,
-            },
-            expected: match &self.now {
-                Some((version, _)) => Expected::At(*version),
-                None => Expected::Absent,
-            },
-        }
+        AskedWrite::from(&self.to_write())
     }
 }
 

@@ -49,7 +49,8 @@ use self::derive::{
     users_left,
 };
 pub use self::derive::{compile_extended, compile_one};
-pub use crate::model::request::{Ask, AskedWrite, ChangeRequest};
+pub use crate::model::compat::{Ask, AskedWrite, ChangeRequest};
+pub use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
 
 /// Bytes of one batch at most: values as written and compiled states. Half of the longest entry
 /// that the log takes, so that what is wrapped around them always fits.
@@ -116,8 +117,13 @@ impl Draft {
         &self.machine
     }
 
-    /// Decides one change set.
+    /// [`Self::plan_request`] for the released form.
     pub fn plan(&mut self, request: &ChangeRequest) -> Planned {
+        self.plan_request(&request.into())
+    }
+
+    /// Decides one change set.
+    pub fn plan_request(&mut self, request: &Request) -> Planned {
         if request.writes.iter().any(|write| self.is_touched(write)) {
             return Planned::Later;
         }
@@ -144,7 +150,7 @@ impl Draft {
         {
             return self.refused(Refusal::Moved);
         }
-        if let Err(refusal) = self.check_level(self.machine.features().of_request(request)) {
+        if let Err(refusal) = self.check_level(self.machine.features().required_by(request)) {
             return self.refused(refusal);
         }
         let remember = request.origin.request.is_some();
@@ -186,14 +192,20 @@ impl Draft {
                 };
                 (verdict, Outcome::Written { version, results })
             }
-            Err(refused) if !remember || matches!(refused.refusal, Refusal::NotEnabled { .. }) => {
+            Err(refused)
+                if !remember
+                    || matches!(
+                        refused.rejection,
+                        Rejection::Other(Refusal::NotEnabled { .. })
+                    ) =>
+            {
                 self.touch_refused(request, &refused);
-                return self.refused(refused.refusal);
+                return self.refused(refused.rejection.into());
             }
             Err(refused) => {
                 self.items += 1;
                 self.touch_refused(request, &refused);
-                let refusal = refused.refusal;
+                let refusal = Refusal::from(refused.rejection);
                 let verdict = Verdict::Refuse(refusal.clone());
                 (verdict, Outcome::Refused { version, refusal })
             }
@@ -214,10 +226,10 @@ impl Draft {
     }
 
     /// Whether the batch already decided something about this object.
-    fn is_touched(&self, asked: &AskedWrite) -> bool {
-        match (asked.object.kind(), &asked.ask) {
+    fn is_touched(&self, asked: &RequestedWrite) -> bool {
+        match (asked.object.kind(), &asked.operation) {
             // Judged by the batch so far, so that all writes of one token fit into a batch.
-            (_, Ask::Rely) => false,
+            (_, Operation::Rely) => false,
             // Which tokens there may be depends on which there are.
             (ObjectKind::Token, _) => {
                 let mut tokens = self.touched.range(tokens::any()..);
@@ -229,8 +241,11 @@ impl Draft {
     }
 
     /// What a change set relies on and is no longer so.
-    fn fallen(&self, request: &ChangeRequest) -> Option<Refusal> {
-        let relied = request.writes.iter().filter(|write| write.ask == Ask::Rely);
+    fn fallen(&self, request: &Request) -> Option<Refusal> {
+        let relied = request
+            .writes
+            .iter()
+            .filter(|write| write.operation == Operation::Rely);
         relied
             .map(|write| (write, tokens::found(&self.machine, &write.object)))
             .find(|(write, found)| !write.expected.holds(*found))
@@ -267,53 +282,56 @@ impl Draft {
 
     /// A refusal that is stamped with the version of the batch must still be true when the batch
     /// is complete: what it speaks of is not written by this batch any more.
-    fn touch_refused(&mut self, request: &ChangeRequest, refused: &Refused) {
+    fn touch_refused(&mut self, request: &Request, refused: &Refused) {
         if self.items == 0 {
             return;
         }
         let asked = written(request);
         self.touched.extend(asked.chain(&refused.about).cloned());
-        match &refused.refusal {
-            Refusal::Conflict { object, .. }
-            | Refusal::NotFound { object }
-            | Refusal::InUse { object, .. } => {
-                self.touched.insert(object.clone());
+        let about = match &refused.rejection {
+            Rejection::ApprovalRequired(object, _) | Rejection::WrongState(object, _) => {
+                object.clone()
             }
-            // Other limits might allow it.
-            Refusal::Invalid { .. } | Refusal::Quota { .. } => {
-                let limits = Setting::Limits.as_str();
-                self.touched.insert(ObjectId::setting(limits));
-            }
-            Refusal::IdempotencyMismatch { .. } | Refusal::Moved | Refusal::NotEnabled { .. } => {}
-        }
+            Rejection::Other(refusal) => match refusal {
+                Refusal::Conflict { object, .. }
+                | Refusal::NotFound { object }
+                | Refusal::InUse { object, .. } => object.clone(),
+                // Other limits might allow it.
+                Refusal::Invalid { .. } | Refusal::Quota { .. } => {
+                    ObjectId::setting(Setting::Limits.as_str())
+                }
+                Refusal::IdempotencyMismatch { .. }
+                | Refusal::Moved
+                | Refusal::NotEnabled { .. } => return,
+            },
+        };
+        self.touched.insert(about);
     }
 
     /// What to write, and the machine with that written.
-    fn decide(&self, request: &ChangeRequest) -> Result<(Decided, Machine), Refused> {
-        let is_pending = |write: &&AskedWrite| write.object.kind() == ObjectKind::Pending;
-        let mut of_pending = request.writes.iter().filter(is_pending);
-        let approved = match of_pending.clone().any(AskedWrite::is_override) {
+    fn decide(&self, request: &Request) -> Result<(Decided, Machine), Refused> {
+        let mut changes = request.changes();
+        if let (Some(write), None) = (changes.next(), changes.next())
+            && let Operation::Pending(action) = &write.operation
+            && write.object.kind() == ObjectKind::Pending
+        {
+            return pending::decide(self, &request.origin, write, action);
+        }
+        let approved = match request.overrides_approval {
             true => Approved::Everywhere,
             false => Approved::In(&[]),
         };
-        match of_pending.find_map(|write| Some((write, write.ask.action()?))) {
-            Some((write, action)) if written(request).count() == 1 => {
-                pending::decide(self, &request.origin, write, action)
-            }
-            _ => self.decide_writes(
-                request,
-                Authority {
-                    approved,
-                    pending: None,
-                    is_rollback: false,
-                },
-            ),
-        }
+        let authority = Authority {
+            approved,
+            pending: None,
+            is_rollback: false,
+        };
+        self.decide_writes(request, authority)
     }
 
     fn decide_writes(
         &self,
-        request: &ChangeRequest,
+        request: &Request,
         authority: Authority<'_>,
     ) -> Result<(Decided, Machine), Refused> {
         let mut decided = Decided {
@@ -322,7 +340,7 @@ impl Draft {
         };
         check_shape(request)?;
         for (at, asked) in request.writes.iter().enumerate() {
-            if asked.ask == Ask::Rely {
+            if asked.operation == Operation::Rely {
                 continue; // It holds (`fallen`).
             }
             self.resolve(at as u32, asked, &mut decided)?;
@@ -376,7 +394,7 @@ impl Draft {
         Ok((decided, next))
     }
 
-    fn fits_packed(&self, request: &ChangeRequest, decided: &Decided) -> bool {
+    fn fits_packed(&self, request: &Request, decided: &Decided) -> bool {
         let verdict = Verdict::Commit {
             writes: decided.writes.clone(),
             compiled: decided.compiled.clone(),
@@ -399,7 +417,12 @@ impl Draft {
     }
 
     /// Turns what was asked into a concrete write, or into the answer that nothing needs doing.
-    fn resolve(&self, at: u32, asked: &AskedWrite, decided: &mut Decided) -> Result<(), Refusal> {
+    fn resolve(
+        &self,
+        at: u32,
+        asked: &RequestedWrite,
+        decided: &mut Decided,
+    ) -> Result<(), Refusal> {
         let object = &asked.object;
         let found = self.machine.object(object);
         let version = found.map(|object| object.version);
@@ -419,34 +442,37 @@ impl Draft {
                 previous: Some(version),
             }
         };
-        let value = match &asked.ask {
-            ask if let Some(edit) = ask.member_edit() => {
-                match self.edit_members(at, object, edit, decided)? {
-                    None => {
-                        decided.unchanged.push(unchanged());
-                        return Ok(());
-                    }
-                    text => text,
-                }
+        let value = match &asked.operation {
+            Operation::Pending(_) => {
+                let message = "an action on a pending change must be the only write";
+                let faults = vec![Fault::new("", message)];
+                return Err(Refusal::Invalid { write: at, faults });
             }
-            Ask::Put(text) if text.len() > STATE_LEN_MAX => {
+            Operation::Members(edit) => match self.edit_members(at, object, edit, decided)? {
+                None => {
+                    decided.unchanged.push(unchanged());
+                    return Ok(());
+                }
+                text => text,
+            },
+            Operation::Put(text) if text.len() > STATE_LEN_MAX => {
                 return Err(Refusal::Quota {
                     what: "bytes of one value".into(),
                     max: STATE_LEN_MAX as u64,
                 });
             }
-            Ask::Put(text) => {
+            Operation::Put(text) => {
                 let invalid = |faults| Refusal::Invalid { write: at, faults };
                 Some(compact_json(text).map_err(invalid)?.into())
             }
-            Ask::Delete if found.is_none() => {
+            Operation::Delete if found.is_none() => {
                 return Err(Refusal::NotFound {
                     object: object.clone(),
                 });
             }
-            Ask::Delete => None,
-            Ask::Rely => return Ok(()),
-            Ask::Enable(on) => match self.switched(object, found, *on)? {
+            Operation::Delete => None,
+            Operation::Rely => return Ok(()),
+            Operation::Enable(on) => match self.switched(object, found, *on)? {
                 Some(text) => {
                     decided.switched.insert(object.clone());
                     Some(text)
@@ -715,14 +741,20 @@ struct Authority<'a> {
 
 /// A refusal on its way to an answer, and the objects that it speaks of besides those asked for.
 struct Refused {
-    refusal: Refusal,
+    rejection: Rejection,
     about: Vec<ObjectId>,
 }
 
 impl From<Refusal> for Refused {
     fn from(refusal: Refusal) -> Self {
+        Rejection::Other(refusal).into()
+    }
+}
+
+impl From<Rejection> for Refused {
+    fn from(rejection: Rejection) -> Self {
         let about = Vec::new();
-        Self { refusal, about }
+        Self { rejection, about }
     }
 }
 
@@ -803,10 +835,8 @@ impl Decided {
 }
 
 /// What a change set is to write.
-fn written(request: &ChangeRequest) -> impl Iterator<Item = &ObjectId> {
-    let writes = request.writes.iter();
-    let writes = writes.filter(|write| write.ask != Ask::Rely);
-    writes.map(|write| &write.object)
+fn written(request: &Request) -> impl Iterator<Item = &ObjectId> {
+    request.changes().map(|write| &write.object)
 }
 
 /// What a flag serves that is switched on for the first time and has no rules: of two variants the one that it does not
@@ -821,7 +851,7 @@ fn variant_when_on(config: &Value) -> &str {
     }
 }
 
-fn check_shape(request: &ChangeRequest) -> Result<(), Refusal> {
+fn check_shape(request: &Request) -> Result<(), Refusal> {
     if request.onto.is_none() && request.writes.len() > WRITES_MAX {
         return Err(Refusal::Quota {
             what: "writes in one change set".into(),
@@ -830,7 +860,7 @@ fn check_shape(request: &ChangeRequest) -> Result<(), Refusal> {
     }
     let mut seen = BTreeSet::new();
     let writes = request.writes.iter().enumerate();
-    for (at, write) in writes.filter(|(_, write)| write.ask != Ask::Rely) {
+    for (at, write) in writes.filter(|(_, write)| write.operation != Operation::Rely) {
         if !seen.insert(&write.object) {
             let fault = Fault::new(
                 "",

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Origin};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::{Change, MemberChange, Role};
 use pennon_raft_store::values::{AutopilotConfig, StoredValue};
 use tokio::sync::watch;
@@ -137,23 +137,16 @@ async fn store_target(writer: &Writer, view: &Machine, mut config: AutopilotConf
     let expected = view
         .object(&object)
         .map_or(Expected::Absent, |found| Expected::At(found.version));
-    let ask = Ask::Put(serde_json::json!(config).to_string().into());
+    let operation = Operation::Put(serde_json::json!(config).to_string().into());
     let origin = Origin {
         actor: "autopilot".into(),
         request: None,
         reason: Some("keep the current number of voters".into()),
     };
-    let request = ChangeRequest {
-        writes: vec![AskedWrite {
-            object,
-            ask,
-            expected,
-        }],
-        onto: None,
-        origin,
-    };
+    let write = RequestedWrite::new(object, operation, expected);
+    let request = Request::new(vec![write], origin);
     // The next round shows whether it was stored.
     writer
-        .write(Arc::new(request), Instant::now() + CHANGE_MAX)
+        .enqueue(Arc::new(request), Instant::now() + CHANGE_MAX)
         .await;
 }

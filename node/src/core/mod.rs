@@ -11,7 +11,7 @@ use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome, Refusal};
 use pennon_raft_store::exposures::{Exposure, Exposures, Stored};
 use pennon_raft_store::machine::View;
-use pennon_raft_store::plan::ChangeRequest;
+use pennon_raft_store::plan::{ChangeRequest, Request};
 use pennon_raft_store::raft::{Blocking, Member, MemberChange, MemberStatus, Raft, Status};
 use pennon_raft_store::snapshot_file::SnapshotInfo;
 use pennon_raft_store::values::PhaseSums;
@@ -29,11 +29,12 @@ use crate::exposures::sharing::Sharing;
 use crate::exposures::usage::Usage;
 use crate::exposures::{Collector, ExposureError, retention};
 use crate::peer::PeerClient;
+use crate::peer::compat::ClientKey;
 use crate::sinks::Sinks;
 pub use crate::store::read_index::ReadError;
 use crate::store::replica::{self, Replica};
 use crate::store::space::{Shortage, SpaceWatch};
-use crate::store::writer::{WriteError, Writer};
+use crate::store::writer::{WriteError, Writer, write_through_leader};
 use crate::streams::delivery::{Delivery, NodePart, Tracker};
 use crate::streams::hub::{Hub, Streaming, Subscription};
 
@@ -156,18 +157,23 @@ impl Core {
         self.replica.at_least(version, within).await
     }
 
-    /// Writes through the leader, wherever it is.
-    ///
-    /// # Errors
-    /// See [`WriteError`]; only some of them mean that nothing happened.
+    /// [`Core::submit`] for the released form of a request.
     pub async fn write(
         &self,
         request: ChangeRequest,
         within: Duration,
     ) -> Result<Outcome, WriteError> {
+        self.submit(Request::from(&request), within).await
+    }
+
+    /// Writes through the leader, wherever it is.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; only some of them mean that nothing happened.
+    pub async fn submit(&self, request: Request, within: Duration) -> Result<Outcome, WriteError> {
         let deadline = Instant::now() + within;
         // An older leader could not even read it.
-        let needs = self.view().features().of_request(&request);
+        let needs = self.view().features().required_by(&request);
         if needs > self.view().level() {
             let confirmed = self.confirmed(within).await;
             let view = confirmed.map_err(|_| WriteError::NoQuorum)?; // I1
@@ -177,7 +183,7 @@ impl Core {
                 return Ok(Outcome::Refused { version, refusal });
             }
         }
-        crate::store::writer::submit(&self.writer, &self.raft, &self.peers, request, deadline).await
+        write_through_leader(&self.writer, &self.raft, &self.peers, request, deadline).await
     }
 
     /// The environment's settings in a view; `None` when it does not exist.
@@ -269,6 +275,18 @@ impl Core {
     /// The streams.
     pub fn hub(&self) -> &Hub {
         &self.hub
+    }
+
+    /// As [`Hub::open`], with `client` in place of the subscription's plain id.
+    pub(crate) fn open_stream(
+        &self,
+        subscription: Subscription,
+        client: Option<&ClientKey>,
+        started: Duration,
+    ) -> Streaming {
+        let hub = self.hub.clone();
+        let draining = self.draining.clone();
+        Hub::subscribe(hub, subscription, client, started, draining, self.blocking)
     }
 
     /// The exposures.
@@ -427,7 +445,7 @@ impl Hub {
     /// Opens a stream; the request began at `started` of the node's monotonic clock. The caller
     /// has made sure that this node is proved fresh and has reached `since`.
     pub fn open(core: &Arc<Core>, subscription: Subscription, started: Duration) -> Streaming {
-        let (hub, draining) = (core.hub.clone(), core.draining.clone());
-        Self::subscribe(hub, subscription, started, draining, core.blocking)
+        let client = subscription.client.as_deref().map(ClientKey::plain);
+        core.open_stream(subscription, client.as_ref(), started)
     }
 }

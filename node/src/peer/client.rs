@@ -8,7 +8,7 @@ use bytes::Bytes;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::codec;
 use pennon_raft_store::command::ClusterId;
-use pennon_raft_store::plan::ChangeRequest;
+use pennon_raft_store::plan::{ChangeRequest, Request};
 use pennon_raft_store::raft::{
     self, CallError, Member, MemberChange, MemberStatus, PeerTransport, Rpc, Standing,
 };
@@ -122,9 +122,10 @@ impl PeerClient {
     pub(crate) async fn write(
         &self,
         leader: &MemberStatus,
-        request: Arc<ChangeRequest>,
+        request: &Request,
         deadline: Instant,
     ) -> Result<Written, PeerError> {
+        let request = Arc::new(ChangeRequest::from(request));
         self.forward(self.address(&leader.member), request, deadline)
             .await
     }
@@ -166,7 +167,7 @@ impl PeerClient {
     }
 
     /// Asks a member who has a version in an environment, after it has waited until `waits_until`.
-    async fn receipts(
+    pub(crate) async fn receipts(
         &self,
         to: &Member,
         environment: &EnvironmentKey,

@@ -17,6 +17,8 @@ use pennon_raft_store::raft::{Blocking, Member, MemberChange};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::compat::{ClientList, Report};
+
 /// The format tag in front of every message.
 pub(crate) const FORMAT: u8 = 1;
 
@@ -244,9 +246,9 @@ pub(crate) struct Tally {
     /// If entries were left out: how many of them are connected, all with the version.
     pub(crate) counted: Option<u64>,
     /// The requested client lists that this member keeps.
-    pub(crate) remembered: Vec<(u64, Present)>,
+    pub(crate) remembered: Vec<(u64, ClientList)>,
     /// The clients that members had before a recent restart, and the milliseconds since it was noticed.
-    pub(crate) lost: Vec<(u64, Present, u64)>,
+    pub(crate) lost: Vec<(u64, ClientList, u64)>,
 }
 
 /// What a member says of a version in an environment.
@@ -254,7 +256,7 @@ pub(crate) struct Tally {
 pub(crate) struct Said {
     /// Whether it has applied the version.
     pub(crate) applied: bool,
-    pub(crate) count: Count,
+    pub(crate) count: Report,
 }
 
 /// What a node knows of an evaluator.

@@ -7,6 +7,7 @@
 //! show each other on every connection that they have the same one, and take nothing from others (I12).
 
 mod client;
+pub(crate) mod compat;
 mod forward;
 pub(crate) mod line;
 mod lines;

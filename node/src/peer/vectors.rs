@@ -8,17 +8,21 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
 
-use pennon_evaluator::{Digest, EnvironmentKey, Version};
+use pennon_evaluator::{Digest, EnvironmentKey, MemberAction, MemberEdit, Version};
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{
     ClusterId, Expected, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
 use pennon_raft_store::exposures::{Counted, Dated, Exposure, Place};
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
+use pennon_raft_store::plan::{
+    Ask, AskedWrite, ChangeRequest, Operation, Rejection, Request, RequestedWrite,
+};
 use pennon_raft_store::raft::{Member, MemberChange, Standing};
+use pennon_raft_store::values::PendingAction;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::compat::{ClientKey, ClientList, ClientReport, Report};
 use super::messages::*;
 
 fn hex(bytes: &[u8]) -> String {
@@ -171,13 +175,14 @@ fn questions_are_frozen() {
         within_ms: 500,
     };
     frozen("receipts", &receipts);
-    let known = Known {
-        id: "shop-1".into(),
+    let known = ClientReport {
+        key: ClientKey::plain("shop-1"),
+        has_ended: false,
         version: v(6),
         connected: true,
         seen_ms: 8,
     };
-    let count = Count {
+    let count = Report {
         evaluators: vec![known],
         unnamed: 2,
         doubt_ms: Some(3),
@@ -206,8 +211,8 @@ fn questions_are_frozen() {
     let tally = Tally {
         said,
         counted: Some(5),
-        remembered: vec![(2, present.clone())],
-        lost: vec![(3, present.clone(), 9)],
+        remembered: vec![(2, present.clone().into())],
+        lost: vec![(3, present.clone().into(), 9)],
     };
     frozen("tally-answer", &tally);
     let roll = Roll {
@@ -338,5 +343,97 @@ fn writes_are_frozen() {
         ("full", WriteReply::Full(shortage)),
     ] {
         frozen(&format!("write-answer-{name}"), &reply);
+    }
+}
+
+#[test]
+fn typed_requests_keep_the_bytes_of_0_2_0() {
+    let edit = MemberEdit {
+        action: MemberAction::Add,
+        ids: vec!["u".into()],
+    };
+    let segment = ObjectId::segment(environment(), "s");
+    let writes = vec![
+        RequestedWrite::new(segment, Operation::Members(edit.into()), Expected::Any),
+        PendingAction::Pause.into_write("7", Expected::Any),
+        PendingAction::Cancel.into_write("8", Expected::Any),
+        RequestedWrite::new(ObjectId::token("t"), Operation::Rely, Expected::Present),
+    ];
+    let origin = Origin {
+        actor: "ana".into(),
+        request: None,
+        reason: None,
+    };
+    let mut request = Request::new(writes, origin);
+    request.overrides_approval = true;
+    let call = WriteCall {
+        cluster: cluster(),
+        within_ms: 500,
+        request: Arc::new(ChangeRequest::from(&request)),
+    };
+    frozen("write-marked", &call);
+    assert_eq!(Request::from(&*call.request), request);
+}
+
+#[test]
+fn typed_rejections_keep_the_bytes_of_0_2_0() {
+    let environment = ObjectId::environment_object("e");
+    let rejections = [
+        Rejection::ApprovalRequired(environment, "why".into()),
+        Rejection::WrongState(ObjectId::pending("7"), "why".into()),
+        Rejection::Other(Refusal::InUse {
+            object: ObjectId::flag("f"),
+            users: vec!["a".into(), "b".into()],
+        }),
+    ];
+    let refusals = rejections.clone().map(Refusal::from);
+    frozen("refusals-marked", &refusals);
+    assert_eq!(refusals.each_ref().map(Rejection::from), rejections);
+}
+
+fn client(key: ClientKey, has_ended: bool) -> ClientReport {
+    ClientReport {
+        key,
+        version: v(6),
+        connected: !has_ended,
+        seen_ms: 8,
+        has_ended,
+    }
+}
+
+#[test]
+fn typed_clients_keep_the_bytes_of_0_2_0() {
+    let evaluators = vec![
+        client(ClientKey::plain("a"), true),
+        client(ClientKey::new("b", Some("1"), 1), false),
+        client(ClientKey::new("c", Some("2"), 2), false),
+    ];
+    let list = ClientList {
+        evaluators: evaluators.iter().map(|one| one.key.clone()).collect(),
+        bound_ms: 10_000,
+    };
+    let report = Report {
+        evaluators,
+        unnamed: 2,
+        doubt_ms: None,
+        bound_ms: 10_000,
+    };
+    frozen("clients-marked", &(report, list));
+}
+
+#[test]
+fn a_client_id_cannot_claim_an_instance_or_a_format() {
+    for id in ["a\u{1f}1", "a\u{1e}", "a\u{1f}1\u{1e}", "\u{1f}"] {
+        for instance in [None, Some("1"), Some("1\u{1e}")] {
+            let sent = ClientList {
+                evaluators: vec![ClientKey::new(id, instance, 1)],
+                bound_ms: 0,
+            };
+            let received = ClientList::from(Present::from(sent.clone()));
+            assert_eq!(received, sent);
+            let key = &received.evaluators[0];
+            assert_eq!(key.has_instance(), instance.is_some(), "{key:?}");
+            assert!(!key.reads_format_2(), "{key:?}");
+        }
     }
 }

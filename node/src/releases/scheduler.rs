@@ -9,7 +9,7 @@ use std::time::Duration;
 use pennon_evaluator::{Token, Version};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Origin};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::Leader;
 use pennon_raft_store::values::{
     PendingAction, PendingChange, PendingOp, PendingState, RollbackReceipt,
@@ -140,23 +140,27 @@ impl Entry {
             }
             _ => {}
         }
-        write(core, vec![action.on(&self.key, expected)], actor, reason).await
+        write(
+            core,
+            vec![action.into_write(&self.key, expected)],
+            actor,
+            reason,
+        )
+        .await
     }
 }
 
-async fn write(core: &Core, writes: Vec<AskedWrite>, actor: &str, reason: String) -> bool {
+async fn write(core: &Core, writes: Vec<RequestedWrite>, actor: &str, reason: String) -> bool {
     let origin = Origin {
         actor: actor.into(),
         request: None,
         reason: Some(reason.into()),
     };
-    let request = Arc::new(ChangeRequest {
-        writes,
-        onto: None,
-        origin,
-    });
+    let request = Arc::new(Request::new(writes, origin));
     matches!(
-        core.writer.write(request, Instant::now() + WRITE_MAX).await,
+        core.writer
+            .enqueue(request, Instant::now() + WRITE_MAX)
+            .await,
         Written::Outcome(_)
     )
 }
@@ -240,11 +244,9 @@ async fn clean(core: &Core, now_ms: u64) {
     let objects = obsolete(&core.view(), now_ms)
         .into_iter()
         .take(DELETIONS_MAX);
-    let writes = Vec::from_iter(objects.map(|object| AskedWrite {
-        object,
-        ask: Ask::Delete,
-        expected: Expected::Present,
-    }));
+    let writes = Vec::from_iter(
+        objects.map(|object| RequestedWrite::new(object, Operation::Delete, Expected::Present)),
+    );
     if !writes.is_empty() {
         write(
             core,

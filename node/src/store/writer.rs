@@ -9,7 +9,7 @@
 //!
 //! A kill switch goes ahead of queued writes, in a small batch, and has places of its own in the queue.
 //!
-//! `submit` is the way in on every node: to the local Writer, or once to the leader's.
+//! `write_through_leader` is the way in on every node: to the local Writer, or once to the leader's.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use pennon_raft_store::codec;
 use pennon_raft_store::command::{Batch, Expected, Item, ObjectId, Outcome};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, View};
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
+use pennon_raft_store::plan::{ChangeRequest, Draft, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::raft::{Leader, ProposeError, Raft, Role};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{mpsc, oneshot};
@@ -78,7 +78,7 @@ pub enum WriteError {
 }
 
 struct Waiting {
-    request: Arc<ChangeRequest>,
+    request: Arc<Request>,
     deadline: Instant,
     taken: Arc<AtomicU8>,
     answer: oneshot::Sender<Written>,
@@ -136,8 +136,14 @@ impl Writer {
         self.queue.closed().await;
     }
 
-    /// Hands a change set to the local Writer and waits for its answer.
+    /// Hands a change set in its released form, as peers send it, to the local Writer.
     pub async fn write(&self, request: Arc<ChangeRequest>, deadline: Instant) -> Written {
+        let request = Request::from(&*request);
+        self.enqueue(Arc::new(request), deadline).await
+    }
+
+    /// Hands a change set to the local Writer and waits for its answer.
+    pub(crate) async fn enqueue(&self, request: Arc<Request>, deadline: Instant) -> Written {
         let is_kill_switch = request.is_kill_switch();
         if !is_kill_switch && self.queue.capacity() <= KILL_SWITCH_PLACES {
             return Written::Busy;
@@ -175,17 +181,27 @@ pub async fn submit(
     request: ChangeRequest,
     deadline: Instant,
 ) -> Result<Outcome, WriteError> {
+    write_through_leader(writer, raft, peers, Request::from(&request), deadline).await
+}
+
+pub(crate) async fn write_through_leader(
+    writer: &Writer,
+    raft: &Raft,
+    peers: &PeerClient,
+    request: Request,
+    deadline: Instant,
+) -> Result<Outcome, WriteError> {
     let request = Arc::new(request);
     let repeatable = request.origin.request.is_some();
     let mut handed_over = false;
     let moved = Instant::now() + HAND_OVER_MAX;
     while Instant::now() < deadline {
         let written = match raft.leader() {
-            Leader::Here => writer.write(request.clone(), deadline).await,
+            Leader::Here => writer.enqueue(request.clone(), deadline).await,
             Leader::There(leader) => {
                 let replaced = replaced(raft, leader.id);
                 let answered = tokio::select! {
-                    answered = peers.write(&leader, request.clone(), deadline) => answered,
+                    answered = peers.write(&leader, &request, deadline) => answered,
                     // A leader that was replaced may never answer, and need not: the next one knows.
                     () = replaced, if repeatable => Err(PeerError::Unanswered("the log entry was replaced".into())),
                 };
@@ -332,14 +348,15 @@ impl Task {
     }
 
     /// Whether it is a kill switch or a deletion for which the log has room: that goes on while space is short.
-    fn has_room_for(&self, view: &View, request: &ChangeRequest) -> bool {
-        let switches =
-            |ask: &Ask| matches!(ask, Ask::Enable(_) | Ask::Delete | Ask::Rely) || ask.is_stop();
-        if !request.writes.iter().all(|write| switches(&write.ask)) {
+    fn has_room_for(&self, view: &View, request: &Request) -> bool {
+        let switches = |operation: &Operation| {
+            matches!(operation, Operation::Enable(_) | Operation::Delete) || operation.is_stop()
+        };
+        if !request.changes().all(|write| switches(&write.operation)) {
             return false;
         }
         match aside(request_bytes(view, request), || {
-            Draft::on(view).plan(request)
+            Draft::on(view).plan_request(request)
         }) {
             Planned::Batched(item, _) => codec::encode(COMMAND_FORMAT, &item)
                 .is_ok_and(|bytes| self.raft.has_room(bytes.len() as u64)),
@@ -373,7 +390,7 @@ impl Task {
             if let Some(shortage) = &shortage
                 && !self.has_room_for(&view, &waiting.request)
             {
-                match aside(size, || Draft::on(&view).plan(&waiting.request)) {
+                match aside(size, || Draft::on(&view).plan_request(&waiting.request)) {
                     Planned::Answered(outcome) => decided.push((waiting, outcome)),
                     Planned::Batched(..) | Planned::Later => {
                         let _ = waiting.answer.send(Written::Full(shortage.clone()));
@@ -381,7 +398,7 @@ impl Task {
                 }
                 continue;
             }
-            match aside(size, || draft.plan(&waiting.request)) {
+            match aside(size, || draft.plan_request(&waiting.request)) {
                 Planned::Batched(item, outcome) => {
                     bytes += size;
                     items.push(item);
@@ -490,14 +507,13 @@ fn aside<T>(bytes: usize, plan: impl FnOnce() -> T) -> T {
 
 /// Moves kill switches to the front, and keeps the order otherwise. One stays behind an unconditional write of its
 /// flag, which would turn the flag on again. True if one is at the front.
-fn kill_switches_first<T>(queue: &mut VecDeque<T>, request: fn(&T) -> &ChangeRequest) -> bool {
+fn kill_switches_first<T>(queue: &mut VecDeque<T>, request: fn(&T) -> &Request) -> bool {
     let switches = queue
         .iter()
         .map(request)
         .filter(|request| request.is_kill_switch());
     let switched: BTreeSet<ObjectId> = switches
-        .flat_map(|request| &request.writes)
-        .filter(|write| write.ask != Ask::Rely)
+        .flat_map(Request::changes)
         .map(|write| write.object.clone())
         .collect();
     let mut rewritten = BTreeSet::new();
@@ -520,16 +536,16 @@ fn kill_switches_first<T>(queue: &mut VecDeque<T>, request: fn(&T) -> &ChangeReq
 }
 
 /// The JSON bytes that planning a change set goes through.
-fn request_bytes(view: &View, request: &ChangeRequest) -> usize {
-    let value = |write: &AskedWrite| match &write.ask {
-        Ask::Put(text) if write.ask.member_edit().is_some() => {
-            text.len()
-                + view
-                    .object(&write.object)
-                    .map_or(0, |found| found.value.len())
+fn request_bytes(view: &View, request: &Request) -> usize {
+    let value = |write: &RequestedWrite| match &write.operation {
+        Operation::Put(text) => text.len(),
+        Operation::Members(edit) => {
+            let ids: usize = edit.ids.iter().map(|id| id.len() + 3).sum();
+            let segment = view.object(&write.object);
+            ids + segment.map_or(0, |found| found.value.len())
         }
-        Ask::Put(text) => text.len(),
-        Ask::Delete | Ask::Enable(_) | Ask::Rely => 0,
+        Operation::Pending(action) => serde_json::to_vec(action).map_or(0, |json| json.len()),
+        _ => 0,
     };
     request.writes.iter().map(|write| value(write) + 256).sum()
 }
@@ -543,30 +559,27 @@ mod tests {
     #[test]
     fn kill_switches_pass_everything_but_unconditional_writes_of_their_flag() {
         let (put, off, exactly) = (
-            Ask::Put("{}".into()),
-            Ask::Enable(false),
+            Operation::Put("{}".into()),
+            Operation::Enable(false),
             Expected::At(pennon_evaluator::Version::ZERO),
         );
         let asked = [
             ("a", &put, Expected::Any),
             ("b", &put, exactly),
-            ("c", &Ask::Enable(true), exactly),
+            ("c", &Operation::Enable(true), exactly),
             ("a", &off, Expected::Any),
             ("b", &off, Expected::Any),
             ("d", &off, Expected::Any),
         ];
-        let requests = asked.map(|(flag, ask, expected)| ChangeRequest {
-            writes: vec![AskedWrite {
-                object: ObjectId::policy("e".parse().unwrap(), flag),
-                ask: ask.clone(),
-                expected,
-            }],
-            onto: None,
-            origin: Origin {
+        let requests = asked.map(|(flag, operation, expected)| {
+            let object = ObjectId::policy("e".parse().unwrap(), flag);
+            let write = RequestedWrite::new(object, operation.clone(), expected);
+            let origin = Origin {
                 actor: "test".into(),
                 request: None,
                 reason: None,
-            },
+            };
+            Request::new(vec![write], origin)
         });
         let mut queue: VecDeque<_> = requests.into_iter().enumerate().collect();
         assert!(kill_switches_first(&mut queue, |(_, request)| request));

@@ -22,10 +22,10 @@ use tokio::time::Instant;
 
 use self::evaluators::{Known, evaluators};
 use crate::peer::PeerClient;
+use crate::peer::compat::{ClientKey, ClientList};
 use crate::peer::messages::{Said, Tally, TallyQuery};
 use crate::store::replica::{self, Replica};
 use crate::streams::hub::Hub;
-use crate::streams::hub::receipts::{Present, client_id, reads_format_2};
 
 mod evaluators;
 mod rolls;
@@ -152,7 +152,7 @@ struct Heard {
     /// When the answer arrived, on this node's clock.
     at: Duration,
     /// Who was connected to it, when it does not answer.
-    remembered: Present,
+    remembered: ClientList,
     /// Who was connected to it before it restarted.
     lost: Lost,
 }
@@ -160,7 +160,7 @@ struct Heard {
 /// Who was connected to a member before it restarted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Lost {
-    present: Present,
+    present: ClientList,
     /// How long ago that was noticed, in milliseconds.
     noticed_ms: u64,
 }
@@ -240,7 +240,7 @@ fn merge(
             continue;
         }
         delivery.laggards.push(Laggard {
-            id: client_id(&id).to_owned(),
+            id: id.id().to_owned(),
             environment: environment.clone(),
             node: one.node,
             version: one.version,
@@ -270,7 +270,7 @@ fn unreachable(
     environment: &EnvironmentKey,
     version: Version,
     member: &Heard,
-    by_id: &mut BTreeMap<String, Known>,
+    by_id: &mut BTreeMap<ClientKey, Known>,
     left: u64,
 ) -> Vec<Laggard> {
     let mut lost = Vec::new();
@@ -281,7 +281,7 @@ fn unreachable(
         }
         let known = by_id.remove(id);
         lost.push(Laggard {
-            id: client_id(id).to_owned(),
+            id: id.id().to_owned(),
             environment: environment.clone(),
             node: member.name.clone(),
             version: known.as_ref().map_or(Version::ZERO, |one| one.version),
@@ -485,13 +485,13 @@ impl Tracker {
         let mut delivery = merge(environment, version, heard, bound, left_of(bound, since));
         // These have the version, but with a substitute for what it changed.
         for (id, one) in known {
-            if !reads_format_2(&id)
+            if !id.reads_format_2()
                 && one.version >= version
                 && (one.connected || one.seen_ms <= bound)
             {
                 delivery.acknowledged -= usize::from(one.connected);
                 delivery.laggards.push(Laggard {
-                    id: client_id(&id).to_owned(),
+                    id: id.id().to_owned(),
                     environment: environment.clone(),
                     node: one.node,
                     version: one.version,
@@ -549,7 +549,7 @@ impl Tracker {
             .map(|(member, (tally, at))| Heard {
                 name: member.member.name.clone(),
                 remembered: match tally {
-                    Some(_) => Present::default(),
+                    Some(_) => ClientList::default(),
                     None => remembered
                         .remove(&member.id)
                         .or_else(|| self.rolls.of(member.id, environment))
@@ -643,8 +643,8 @@ impl Tracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::messages::Roll;
-    use crate::streams::hub::receipts::{Count, Known};
+    use crate::peer::compat::{ClientReport, Report};
+    use crate::peer::messages::{Present, Roll};
 
     fn e() -> EnvironmentKey {
         "e".parse().unwrap()
@@ -654,28 +654,29 @@ mod tests {
         Version::new(n).unwrap()
     }
 
-    fn known(id: &str, version: u64, connected: bool, seen_ms: u64) -> Known {
-        Known {
-            id: id.into(),
+    fn known(id: &str, version: u64, connected: bool, seen_ms: u64) -> ClientReport {
+        ClientReport {
+            key: ClientKey::plain(id),
+            has_ended: false,
             version: v(version),
             connected,
             seen_ms,
         }
     }
 
-    fn heard(name: &str, evaluators: Vec<Known>) -> Heard {
+    fn heard(name: &str, evaluators: Vec<ClientReport>) -> Heard {
         Heard {
             at: Duration::ZERO,
             counted: None,
             name: name.into(),
             said: Some(Said {
                 applied: true,
-                count: Count {
+                count: Report {
                     evaluators,
-                    ..Count::default()
+                    ..Report::default()
                 },
             }),
-            remembered: Present::default(),
+            remembered: ClientList::default(),
             lost: Lost::default(),
         }
     }
@@ -704,18 +705,16 @@ mod tests {
 
     #[test]
     fn who_moved_is_counted_once_and_where_it_is() {
+        let instance = |version, connected, seen_ms| ClientReport {
+            key: ClientKey::new("b", Some("1"), 1),
+            ..known("b", version, connected, seen_ms)
+        };
         let heard = vec![
             heard(
                 "n1",
-                vec![
-                    known("a", 6, false, 5_000),
-                    known("b\u{1f}1", 7, false, 100),
-                ],
+                vec![known("a", 6, false, 5_000), instance(7, false, 100)],
             ),
-            heard(
-                "n2",
-                vec![known("a", 7, true, 10), known("b\u{1f}1", 0, true, 10)],
-            ),
+            heard("n2", vec![known("a", 7, true, 10), instance(0, true, 10)]),
         ];
         let found = merge(&e(), v(7), heard, 10_000, 9_000);
         assert_eq!((found.connected, found.acknowledged), (2, 2));
@@ -773,8 +772,8 @@ mod tests {
             said.count.doubt_ms = Some(3_000);
         }
         restarted.lost = Lost {
-            present: Present {
-                evaluators: ["cut", "late", "moved", "old"].map(str::to_owned).into(),
+            present: ClientList {
+                evaluators: ["cut", "late", "moved", "old"].map(ClientKey::plain).into(),
                 bound_ms: 10_000,
             },
             noticed_ms: 2_500,
@@ -815,8 +814,8 @@ mod tests {
             counted: None,
             name: "n3".into(),
             said: None,
-            remembered: Present {
-                evaluators: ["cut", "moved", "left"].map(str::to_owned).into(),
+            remembered: ClientList {
+                evaluators: ["cut", "moved", "left"].map(ClientKey::plain).into(),
                 bound_ms: 10_000,
             },
             lost: Lost::default(),
@@ -866,7 +865,7 @@ mod tests {
             counted: None,
             name: "n3".into(),
             said: None,
-            remembered: Present::default(),
+            remembered: ClientList::default(),
             lost: Lost::default(),
         };
         let found = merge(&e(), v(7), vec![silent], 10_000, 9_000);

@@ -41,6 +41,7 @@ use self::shown::heartbeat_of;
 pub use self::shown::{Scope, Shown};
 use crate::auth::Caller;
 use crate::clock::Clock;
+use crate::peer::compat::ClientKey;
 use crate::store::read_index::Confirm;
 
 /// What a draining node asks of its clients: within how long to connect again, each at a moment of
@@ -170,6 +171,7 @@ impl Hub {
     pub(crate) fn subscribe(
         hub: Arc<Self>,
         subscription: Subscription,
+        client: Option<&ClientKey>,
         started: Duration,
         draining: CancellationToken,
         blocking: Blocking,
@@ -179,7 +181,6 @@ impl Hub {
         channel.streams().fetch_add(1, Ordering::Relaxed);
         let clock = hub.source.clock.clone();
         let environment = &subscription.scope.environment;
-        let client = subscription.client.as_deref();
         let now = Box::new(move || clock.monotonic());
         let (seat, floor) = hub.receipts.sit(environment, client, now);
         let least = floor.max(subscription.since.unwrap_or(Version::ZERO));
@@ -327,7 +328,7 @@ pub(crate) struct Receiving {
     stream: u64,
     hub: Arc<Hub>,
     environment: EnvironmentKey,
-    client: Option<Arc<str>>,
+    client: Option<ClientKey>,
 }
 
 impl Receiving {

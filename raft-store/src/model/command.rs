@@ -358,7 +358,7 @@ impl Outcome {
     }
 }
 
-/// Why a change set was refused.
+/// Why a change set was refused, as stored. [`Rejection`](crate::plan::Rejection) lists every case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Refusal {
     /// A precondition did not hold.
@@ -411,34 +411,6 @@ pub enum Refusal {
         /// The feature level of the cluster.
         level: u32,
     },
-}
-
-impl Refusal {
-    /// The code of a write that the environment's approval requirement blocks.
-    pub const APPROVAL_REQUIRED: &str = "\0approval-required";
-    /// The code of an action that the state of a pending change does not allow.
-    pub const WRONG_STATE: &str = "\0wrong-state";
-
-    /// A refusal with a code and a sentence. It is an [`InUse`](Self::InUse), because the released enum cannot gain a variant.
-    pub(crate) fn blocked(object: ObjectId, code: &str, why: String) -> Self {
-        Self::InUse {
-            object,
-            users: vec![code.into(), why],
-        }
-    }
-
-    /// The code and the sentence, if it has one of the codes above.
-    pub fn as_blocked(&self) -> Option<(&str, &str)> {
-        match self {
-            Self::InUse { users, .. }
-                if let [code, why] = &users[..]
-                    && code.starts_with('\0') =>
-            {
-                Some((code, why))
-            }
-            _ => None,
-        }
-    }
 }
 
 /// One line of an object's history, kept in `state/` and shown by the API.

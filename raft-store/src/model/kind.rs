@@ -1,7 +1,7 @@
 //! The table of stored object kinds.
 //!
-//! A kind whose values can be validated on their own needs one row here and nothing else in this
-//! crate. Rules that involve other objects belong to `plan`.
+//! A row validates a value on its own. Rules that involve other objects belong to `plan`. Before
+//! adding a row, read "Add an object kind" in `docs/contributing.md`.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -31,7 +31,7 @@ pub(crate) struct KindSpec {
 /// Declares the enum, its list and its rows together, so that none can omit a kind.
 macro_rules! object_kinds {
     ($($(#[$doc:meta])* $kind:ident => $spec:expr,)*) => {
-        /// The kinds of source configuration. Stored by position: grows at the end only.
+        /// The kinds of source configuration. Released and exhaustive, so it gains no variant.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum ObjectKind {
             $($(#[$doc])* $kind,)*
@@ -221,7 +221,9 @@ mod tests {
 
     #[test]
     fn released_kinds_keep_their_stored_positions() {
-        let released = "environment flag segment policy setting application token";
+        let released = "environment flag segment policy setting application token \
+                        metric experiment retention autopilot pending webhook";
+        assert_eq!(ObjectKind::ALL.len(), 13, "a released enum cannot grow");
         for (position, name) in released.split(' ').enumerate() {
             let id = ObjectId::unchecked(name.parse().unwrap(), None, "key");
             assert_eq!(usize::from(id.history_key()[0]), position);

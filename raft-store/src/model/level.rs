@@ -28,7 +28,8 @@
 use pennon_evaluator::StateKind;
 
 use crate::model::command::{CompiledChange, Item, ObjectKind, Verdict, Write};
-use crate::model::request::ChangeRequest;
+use crate::model::compat::ChangeRequest;
+use crate::model::request::{Operation, Request};
 
 /// The level of a cluster that never raised it.
 pub const FIRST_LEVEL: u32 = 1;
@@ -201,17 +202,20 @@ impl Features {
     }
 
     /// The level that a change set needs, as far as that is seen before it is compiled.
-    pub fn of_request(&self, request: &ChangeRequest) -> u32 {
+    pub fn required_by(&self, request: &Request) -> u32 {
         let kinds = request.writes.iter().map(|write| write.object.kind());
-        let edits_members = request
-            .writes
-            .iter()
-            .any(|write| write.ask.member_edit().is_some());
-        self.highest(kinds.map(Part::Object)).max(if edits_members {
-            LARGE_VALUES
-        } else {
-            FIRST_LEVEL
-        })
+        let kinds = kinds.chain(request.overrides_approval.then_some(ObjectKind::Pending));
+        let level = self.highest(kinds.map(Part::Object));
+        let mut operations = request.writes.iter().map(|write| &write.operation);
+        match operations.any(|operation| matches!(operation, Operation::Members(_))) {
+            true => level.max(LARGE_VALUES),
+            false => level,
+        }
+    }
+
+    /// [`Self::required_by`] for the released form.
+    pub fn of_request(&self, request: &ChangeRequest) -> u32 {
+        self.required_by(&request.into())
     }
 
     /// The level that objects of a kind need.

@@ -1,6 +1,7 @@
 //! The replicated data model: object kinds, requests, commands, feature levels and deduplication.
 
 pub mod command;
+pub(crate) mod compat;
 pub(crate) mod kind;
 pub mod level;
 pub(crate) mod line;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Decided, Refused};
+use super::{Decided, Refused, Rejection};
 use crate::machine::Machine;
 use crate::model::command::{ObjectId, ObjectKind, Refusal};
 use crate::model::level::RELEASES;
@@ -51,14 +51,8 @@ pub(super) fn check(
             && !is_harmless(before, object, value)
         {
             let about = ObjectId::environment_object(environment.as_str());
-            return Err(Refused {
-                refusal: Refusal::blocked(
-                    about,
-                    Refusal::APPROVAL_REQUIRED,
-                    format!("{environment} requires approval to change the {object}"),
-                ),
-                about: Vec::new(),
-            });
+            let why = format!("{environment} requires approval to change the {object}");
+            return Err(Rejection::ApprovalRequired(about, why).into());
         }
     }
     Ok(())

@@ -12,7 +12,7 @@ use super::pending::Transition;
 use super::{Authority, Decided, Draft};
 use crate::model::command::{Expected, ObjectId, ObjectKind, Refusal, Write};
 use crate::model::level::Planted;
-use crate::model::request::{Ask, ChangeRequest};
+use crate::model::request::{Operation, Request};
 use crate::model::values::{PendingChange, PendingState};
 
 enum Interruption<'a> {
@@ -22,7 +22,7 @@ enum Interruption<'a> {
 
 pub(super) fn update(
     draft: &Draft,
-    request: &ChangeRequest,
+    request: &Request,
     authority: Authority<'_>,
     decided: &mut Decided,
 ) -> Result<(), Refusal> {
@@ -55,7 +55,7 @@ pub(super) fn update(
         request
             .writes
             .iter()
-            .filter(|write| write.ask == Ask::Enable(false))
+            .filter(|write| write.operation == Operation::Enable(false))
             .map(|write| &write.object),
     );
     for Write { object, value, .. } in &decided.writes {

@@ -21,15 +21,13 @@ impl Draft {
         &self,
         at: u32,
         object: &ObjectId,
-        edit: &str,
+        edit: &MemberEdit,
         decided: &mut Decided,
     ) -> Result<Option<Arc<str>>, Refusal> {
         let invalid = |pointer: &str, message: &str| Refusal::Invalid {
             write: at,
             faults: vec![Fault::new(pointer, message)],
         };
-        let edit: MemberEdit =
-            serde_json::from_str(edit).map_err(|why| invalid("", &why.to_string()))?;
         let (ObjectKind::Segment, Some(environment), Ok(key)) = (
             object.kind(),
             object.environment(),
@@ -58,7 +56,7 @@ impl Draft {
             .ok_or_else(unreadable)?;
         let (state, lists) = old
             .encoded
-            .with_members(&edit, self.version)
+            .with_members(edit, self.version)
             .ok_or_else(unreadable)?;
         let (mut text, max) = (
             Cow::Borrowed(&*found.value),

@@ -13,7 +13,7 @@ use super::{Authority, Decided, Draft, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Expected, ObjectId, ObjectKind, Origin, Refusal};
 use crate::model::level::Planted;
-use crate::model::request::{Ask, AskedWrite, ChangeRequest};
+use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
 use crate::model::values::{
     PendingAction, PendingChange, PendingEvent, PendingOp, PendingScope, PendingState, Ramp,
     StoredValue,
@@ -35,9 +35,13 @@ pub(super) struct Transition<'a> {
     pub(super) change: PendingChange,
 }
 
-pub(super) fn decide(draft: &Draft, origin: &Origin, asked: &AskedWrite, action: &str) -> Decision {
-    let action =
-        serde_json::from_str(action).map_err(|why| invalid(Fault::new("", why.to_string())))?;
+pub(super) fn decide(
+    draft: &Draft,
+    origin: &Origin,
+    asked: &RequestedWrite,
+    action: &PendingAction,
+) -> Decision {
+    let action = action.clone();
     let id = asked.object.clone();
     if let PendingAction::Create(change) = action {
         return Transition {
@@ -77,12 +81,9 @@ fn invalid(fault: Fault) -> Refusal {
     }
 }
 
-fn put(object: ObjectId, value: &Value) -> AskedWrite {
-    AskedWrite {
-        object,
-        ask: Ask::Put(value.to_string().into()),
-        expected: Expected::Any,
-    }
+fn put(object: ObjectId, value: &Value) -> RequestedWrite {
+    let operation = Operation::Put(value.to_string().into());
+    RequestedWrite::new(object, operation, Expected::Any)
 }
 
 impl Transition<'_> {
@@ -131,12 +132,8 @@ impl Transition<'_> {
     }
 
     fn blocked(&self, why: String) -> Refused {
-        Refusal::blocked(
-            self.id.clone(),
-            Refusal::WRONG_STATE,
-            format!("pending change {} {why}", self.id.key()),
-        )
-        .into()
+        let why = format!("pending change {} {why}", self.id.key());
+        Rejection::WrongState(self.id.clone(), why).into()
     }
 
     /// Makes it active, unless it waits for an approval.
@@ -210,12 +207,8 @@ impl Transition<'_> {
                 .pending_on(policy)
                 .find(|(_, other)| other.rollout.is_some())
             {
-                return Err(Refusal::blocked(
-                    policy.clone(),
-                    Refusal::WRONG_STATE,
-                    format!("the {policy} already has the rollout {key}; abort it first"),
-                )
-                .into());
+                let why = format!("the {policy} already has the rollout {key}; abort it first");
+                return Err(Rejection::WrongState(policy.clone(), why).into());
             }
             let found = machine.object(&flag).ok_or(Refusal::NotFound {
                 object: flag.clone(),
@@ -338,7 +331,7 @@ impl Transition<'_> {
     }
 
     /// The writes of the next step.
-    fn step(&self) -> Vec<AskedWrite> {
+    fn step(&self) -> Vec<RequestedWrite> {
         let (change, name) = (&self.change, self.change.rule_name());
         let (Some(ramp), Some(policy)) = (&change.rollout, change.objects().next()) else {
             return change
@@ -356,7 +349,7 @@ impl Transition<'_> {
         {
             let config = json!({"flag": policy.key(), "control": ramp.control, "metrics": [metric], "min_subjects": ramp.min_subjects,
                 "description": format!("The guard of rollout {}", self.id.key())});
-            writes.push(AskedWrite {
+            writes.push(RequestedWrite {
                 expected: Expected::Absent,
                 ..put(ObjectId::experiment(environment.clone(), name), &config)
             });
@@ -410,7 +403,7 @@ impl Transition<'_> {
                 self.change = unapplied;
                 self.suspend(format!(
                     "it cannot be applied: {}",
-                    explained(&refused.refusal)
+                    explained(refused.rejection)
                 ));
                 self.save()
             }
@@ -442,16 +435,12 @@ impl Transition<'_> {
     /// Decides these writes together with the new state of the pending change.
     fn decide(
         &self,
-        mut writes: Vec<AskedWrite>,
+        mut writes: Vec<RequestedWrite>,
         approved: Approved<'_>,
         is_rollback: bool,
     ) -> Decision {
         writes.push(put(self.id.clone(), &json!(self.change)));
-        let request = ChangeRequest {
-            writes,
-            onto: None,
-            origin: self.origin.clone(),
-        };
+        let request = Request::new(writes, self.origin.clone());
         self.draft.decide_writes(
             &request,
             Authority {
@@ -463,9 +452,12 @@ impl Transition<'_> {
     }
 }
 
-fn explained(refusal: &Refusal) -> String {
+fn explained(rejection: Rejection) -> String {
+    let refusal = match rejection {
+        Rejection::ApprovalRequired(_, why) | Rejection::WrongState(_, why) => return why,
+        Rejection::Other(refusal) => refusal,
+    };
     match refusal {
-        _ if let Some((_, why)) = refusal.as_blocked() => why.into(),
         Refusal::NotFound { object } => format!("there is no {object}"),
         Refusal::Conflict { object, .. } => format!("the {object} has changed"),
         Refusal::InUse { object, .. } => format!("the {object} is still in use"),

@@ -16,6 +16,7 @@ mod hostile;
 mod hostile_property;
 mod large;
 mod levels;
+mod markers;
 mod pending;
 mod property;
 mod restore;

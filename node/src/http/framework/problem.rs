@@ -18,6 +18,7 @@ use http::header::{ALLOW, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE
 use pennon_client::api;
 use pennon_evaluator::{Fault, Version};
 use pennon_raft_store::command::{Expected, ObjectId, Refusal};
+use pennon_raft_store::plan::Rejection;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -727,9 +728,19 @@ impl Problem {
     /// Everything but a conflict, which needs the object as it was. `in_list`: the body is a list
     /// of writes with their values.
     pub(crate) fn refusal(refusal: &Refusal, in_list: bool) -> Self {
+        match Rejection::from(refusal) {
+            Rejection::ApprovalRequired(_, why) => {
+                let detail = format!("{why}; nothing was changed");
+                Self::new(Slug::ApprovalRequired, detail)
+            }
+            Rejection::WrongState(_, why) => Self::new(Slug::WrongState, why),
+            Rejection::Other(refusal) => Self::other_refusal(&refusal, in_list),
+            unknown => Self::internal(&format!("unknown rejection: {unknown:?}")),
+        }
+    }
+
+    fn other_refusal(refusal: &Refusal, in_list: bool) -> Self {
         match refusal {
-            _ if let Some((Refusal::APPROVAL_REQUIRED, why)) = refusal.as_blocked() => Self::new(Slug::ApprovalRequired, format!("{why}; nothing was changed")),
-            _ if let Some((_, why)) = refusal.as_blocked() => Self::new(Slug::WrongState, why),
             Refusal::Conflict { object, expected, found } => Self::conflict(object, *expected, *found, None),
             Refusal::NotFound { object } => Self::missing(object),
             Refusal::Invalid { write, faults } if in_list => {

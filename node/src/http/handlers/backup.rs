@@ -126,7 +126,7 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
         if dry_run || differing.is_empty() {
             return Ok(answer(&view, onto, decided, &wanted, &differing, None));
         }
-        let writes = differing.iter().map(Difference::write).collect();
+        let writes = differing.iter().map(Difference::to_write).collect();
         match write::submit(&call, writes, Some(found), true).await {
             Ok(Submitted::Deferred(answer)) => return Ok(answer),
             Ok(Submitted::Done(done)) => {

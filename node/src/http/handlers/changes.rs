@@ -10,7 +10,7 @@ use std::sync::Arc;
 use pennon_client::api;
 use pennon_evaluator::{EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, WriteResult};
-use pennon_raft_store::plan::{Ask, AskedWrite};
+use pennon_raft_store::plan::{Operation, RequestedWrite};
 use serde_json::{Map, Value};
 
 use super::objects;
@@ -51,7 +51,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let asked: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
     let deleted: Vec<bool> = writes
         .iter()
-        .map(|write| write.ask == Ask::Delete)
+        .map(|write| write.operation == Operation::Delete)
         .collect();
     let submitted = match call.param("restore") {
         Some("true") => restore_part(&call, writes).await?,
@@ -81,7 +81,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
 }
 
 /// Writes one part of a large restore. The writes have their own preconditions, so any digest will do.
-async fn restore_part(call: &Call, writes: Vec<AskedWrite>) -> Result<Submitted, Problem> {
+async fn restore_part(call: &Call, writes: Vec<RequestedWrite>) -> Result<Submitted, Problem> {
     if !call.caller.is_admin() {
         return Err(Problem::forbidden(
             "restoring requires an admin token".into(),
@@ -127,7 +127,7 @@ fn shown(result: &WriteResult, deleted: bool) -> api::ChangeWritten {
 }
 
 /// Reads the list of writes.
-fn writes(body: Value) -> Result<Vec<AskedWrite>, Vec<Fault>> {
+fn writes(body: Value) -> Result<Vec<RequestedWrite>, Vec<Fault>> {
     let items = match body {
         Value::Array(items) if items.is_empty() => {
             return Err(vec![Fault::new(
@@ -252,17 +252,15 @@ impl Item {
         }
     }
 
-    fn read(at: usize, item: Value) -> Result<AskedWrite, Vec<Fault>> {
+    fn read(at: usize, item: Value) -> Result<RequestedWrite, Vec<Fault>> {
         let mut item = Self::open(&format!("/{at}"), item, &FIELDS)?;
         let object = item.object();
-        let ask = item.ask();
+        let operation = item.operation();
         let expected = item.expected();
-        match (object, ask) {
-            (Some(object), Some(ask)) if item.faults.is_empty() => Ok(AskedWrite {
-                object,
-                ask,
-                expected,
-            }),
+        match (object, operation) {
+            (Some(object), Some(operation)) if item.faults.is_empty() => {
+                Ok(RequestedWrite::new(object, operation, expected))
+            }
             _ => Err(item.faults),
         }
     }
@@ -317,20 +315,20 @@ impl Item {
         object.map_err(|why| self.fault("key", why)).ok()
     }
 
-    fn ask(&mut self) -> Option<Ask> {
+    fn operation(&mut self) -> Option<Operation> {
         let op = self.string("op")?;
         match (op.as_str(), self.fields.remove("value")) {
-            ("put", Some(value)) => Some(Ask::Put(value.to_string().into())),
+            ("put", Some(value)) => Some(Operation::Put(value.to_string().into())),
             ("members", Some(value)) => {
                 let edit = serde_json::from_value(value)
                     .map_err(|why| self.fault("value", why.to_string()));
-                edit.ok().as_ref().map(Ask::members)
+                edit.ok().map(Operation::Members)
             }
             ("put" | "members", None) => {
                 self.fault("value", format!("the field \"value\" is required for {op}"));
                 None
             }
-            ("delete", None | Some(Value::Null)) => Some(Ask::Delete),
+            ("delete", None | Some(Value::Null)) => Some(Operation::Delete),
             ("delete", Some(_)) => {
                 self.fault("value", "must be omitted for delete");
                 None
@@ -386,7 +384,7 @@ mod tests {
         ]);
         let read = writes(body).unwrap();
         assert_eq!(read[0].object, ObjectId::flag("a/b"));
-        assert_eq!(read[0].ask, Ask::Put(r#"{"z":1,"a":2}"#.into()));
+        assert_eq!(read[0].operation, Operation::Put(r#"{"z":1,"a":2}"#.into()));
         let expected: Vec<_> = read.iter().map(|write| write.expected).collect();
         assert_eq!(
             expected,

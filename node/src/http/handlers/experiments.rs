@@ -7,7 +7,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Extended, Fault, FlagConfig};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::Object;
-use pennon_raft_store::plan::{Ask, AskedWrite};
+use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{ExperimentConfig, PhaseSums, StoredValue};
 use pennon_raft_store::window::Known;
 use serde::de::DeserializeOwned;
@@ -84,17 +84,13 @@ impl Request {
             .is_some_and(|id| !matches!(self.read.view.window().look_up(&id), Known::New)))
     }
 
-    fn put(&self, object: &ObjectId, value: String) -> AskedWrite {
+    fn put(&self, object: &ObjectId, value: String) -> RequestedWrite {
         let expected = self
             .read
             .view
             .object(object)
             .map_or(Expected::Absent, |found| Expected::At(found.version));
-        AskedWrite {
-            object: object.clone(),
-            ask: Ask::Put(value.into()),
-            expected,
-        }
+        RequestedWrite::new(object.clone(), Operation::Put(value.into()), expected)
     }
 
     async fn commit(

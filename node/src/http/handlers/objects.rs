@@ -12,7 +12,7 @@ use pennon_client::api;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Change, Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Object, View};
-use pennon_raft_store::plan::Ask;
+use pennon_raft_store::plan::Operation;
 use serde_json::Value;
 
 use super::write;
@@ -163,21 +163,21 @@ pub(crate) async fn put(call: Call) -> Result<Answer, Problem> {
     let object = writable(&call)?;
     let expected = write::required(&call)?;
     let value = json::compact(&call.body)?;
-    write::one(&call, object, Ask::Put(value.into()), expected).await
+    write::one(&call, object, Operation::Put(value.into()), expected).await
 }
 
 /// Deletes one object.
 pub(crate) async fn delete(call: Call) -> Result<Answer, Problem> {
     let object = writable(&call)?;
     let expected = write::required(&call)?;
-    write::one(&call, object, Ask::Delete, expected).await
+    write::one(&call, object, Operation::Delete, expected).await
 }
 
 /// Enables or disables a flag. As the kill switch, it is idempotent and needs no precondition.
 pub(crate) async fn set_enabled(call: Call, enabled: bool) -> Result<Answer, Problem> {
     let expected = call.expected()?.unwrap_or(Expected::Any);
     let policy = ObjectId::policy(call.environment()?, call.flag()?.shared());
-    write::one(&call, policy, Ask::Enable(enabled), expected).await
+    write::one(&call, policy, Operation::Enable(enabled), expected).await
 }
 
 /// An object as it is shown: `{key, version, value, updated_at, updated_by}`.

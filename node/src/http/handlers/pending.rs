@@ -7,7 +7,7 @@ use pennon_client::api;
 use pennon_evaluator::{Fault, TokenRole, Version};
 use pennon_raft_store::command::{Expected, ObjectId};
 use pennon_raft_store::machine::View;
-use pennon_raft_store::plan::{Ask, AskedWrite};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{
     Author, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp, StoredValue,
     Webhook,
@@ -34,17 +34,14 @@ pub(super) fn is_deferred(call: &Call) -> bool {
 }
 
 /// Stores a change set as a pending change.
-pub(super) async fn defer(call: &Call, writes: Vec<AskedWrite>) -> Result<Answer, Problem> {
+pub(super) async fn defer(call: &Call, writes: Vec<RequestedWrite>) -> Result<Answer, Problem> {
     let change = build!(PendingChange {
-        writes: writes.iter().map(PendingWrite::of).collect()
+        writes: writes.iter().map(PendingWrite::deferred).collect()
     });
     let preconditions = writes
         .into_iter()
         .filter(|write| write.expected != Expected::Any)
-        .map(|write| AskedWrite {
-            ask: Ask::Rely,
-            ..write
-        });
+        .map(|write| RequestedWrite::new(write.object, Operation::Rely, write.expected));
     Ok(create(call, change, preconditions.collect())
         .await?
         .with_status(StatusCode::ACCEPTED))
@@ -65,11 +62,9 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
         writes: vec![PendingWrite::new(&object, PendingOp::Rollout, Value::Null)],
         rollout: Some(ramp)
     });
-    let precondition = call.expected()?.map(|expected| AskedWrite {
-        object,
-        ask: Ask::Rely,
-        expected,
-    });
+    let precondition = call
+        .expected()?
+        .map(|expected| RequestedWrite::new(object, Operation::Rely, expected));
     create(&call, change, Vec::from_iter(precondition)).await
 }
 
@@ -83,7 +78,7 @@ fn author(call: &Call) -> Result<Author, Problem> {
 async fn create(
     call: &Call,
     mut change: PendingChange,
-    mut writes: Vec<AskedWrite>,
+    mut writes: Vec<RequestedWrite>,
 ) -> Result<Answer, Problem> {
     if call.param("ack").is_some_and(|ack| ack != "committed") {
         return Err(Problem::parameter(
@@ -109,15 +104,14 @@ async fn create(
     change.needs_approval = call.param("approval") == Some("request");
     change.approved_by = write::is_override(call).then(|| author.actor.clone());
     change.authors.push(author);
-    writes.push(PendingAction::Create(change.into()).on("new", Expected::Any));
+    writes.push(PendingAction::Create(change.into()).into_write("new", Expected::Any));
     commit(call, writes).await
 }
 
-async fn commit(call: &Call, writes: Vec<AskedWrite>) -> Result<Answer, Problem> {
-    let (core, (decided, results)) = (
-        call.core()?,
-        write::decide(call, writes, None, false).await?,
-    );
+async fn commit(call: &Call, writes: Vec<RequestedWrite>) -> Result<Answer, Problem> {
+    let core = call.core()?;
+    let request = Request::new(writes, write::origin(call)?);
+    let (decided, results) = write::decide(call, request, false).await?;
     let object = results
         .into_iter()
         .map(|result| result.object)
@@ -222,7 +216,7 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
             }
         }
     };
-    commit(&call, vec![action.on(object.key(), expected)]).await
+    commit(&call, vec![action.into_write(object.key(), expected)]).await
 }
 
 pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {

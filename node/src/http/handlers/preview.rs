@@ -10,7 +10,7 @@ use pennon_raft_store::command::{
 };
 use pennon_raft_store::level::{LARGE_VALUES, RELEASES};
 use pennon_raft_store::machine::{Machine, View};
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 use serde_json::{Value, json};
 
 use super::{evaluate, history, objects, warnings};
@@ -276,11 +276,11 @@ impl Editor {
         let mut change = json!(named(&object));
         (change["op"], change["value"]) = ("members".into(), json!(edit));
         preview.changes.push(change);
-        let planned = self.plan(vec![AskedWrite {
+        let planned = self.plan(vec![RequestedWrite::new(
             object,
-            ask: Ask::members(edit),
-            expected: Expected::Any,
-        }])?;
+            Operation::Members(edit.clone().into()),
+            Expected::Any,
+        )])?;
         Ok(self.with_effects(preview, &planned, subjects))
     }
 
@@ -357,14 +357,12 @@ impl Editor {
         if values.is_empty() {
             return Ok(preview);
         }
-        let writes = values.iter().map(|(object, value)| AskedWrite {
-            object: object.clone(),
-            ask: if value.is_null() {
-                Ask::Delete
-            } else {
-                Ask::Put(value.to_string().into())
-            },
-            expected: Expected::Any,
+        let writes = values.iter().map(|(object, value)| {
+            let operation = match value.is_null() {
+                true => Operation::Delete,
+                false => Operation::Put(value.to_string().into()),
+            };
+            RequestedWrite::new(object.clone(), operation, Expected::Any)
         });
         let planned = self.plan(writes.collect())?;
         let after = planned.0.machine();
@@ -389,22 +387,17 @@ impl Editor {
         Ok(self.with_effects(preview, &planned, subjects))
     }
 
-    fn plan(&self, mut writes: Vec<AskedWrite>) -> Result<DryRun, Problem> {
+    fn plan(&self, writes: Vec<RequestedWrite>) -> Result<DryRun, Problem> {
+        let origin = Origin {
+            actor: "preview".into(),
+            request: None,
+            reason: None,
+        };
+        let mut request = Request::new(writes, origin);
         // What needs an approval is reviewed first.
-        writes.extend((self.view.level() >= RELEASES).then(AskedWrite::approval_override));
-        let (mut draft, origin) = (
-            Draft::on(&self.view).at(self.now_ms),
-            Origin {
-                actor: "preview".into(),
-                request: None,
-                reason: None,
-            },
-        );
-        let (writes, compiled) = match draft.plan(&ChangeRequest {
-            onto: None,
-            writes,
-            origin,
-        }) {
+        request.overrides_approval = self.view.level() >= RELEASES;
+        let mut draft = Draft::on(&self.view).at(self.now_ms);
+        let (writes, compiled) = match draft.plan_request(&request) {
             Planned::Batched(
                 Item {
                     verdict:

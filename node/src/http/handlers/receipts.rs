@@ -108,7 +108,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let version = version.min(view.version());
     core.hub()
         .receipts()
-        .acknowledge(&environment, &client, version, core.now());
+        .acknowledge_on(None, &environment, &client, version, core.now());
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
 

@@ -6,7 +6,7 @@ use pennon_client::api;
 use pennon_evaluator::{TokenKind, TokenRole};
 use pennon_raft_store::command::{Expected, ObjectId, Origin, Outcome};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -94,25 +94,18 @@ pub(crate) async fn finish(call: Call) -> Result<Answer, Problem> {
     if value["kind"] == "writer" {
         value["roles"] = json!(roles);
     }
-    let write = AskedWrite {
-        object: ObjectId::token(token.id()),
-        ask: Ask::Put(value.to_string().into()),
-        expected: Expected::Absent,
-    };
+    let write = RequestedWrite::new(
+        ObjectId::token(token.id()),
+        Operation::Put(value.to_string().into()),
+        Expected::Absent,
+    );
     let origin = Origin {
         actor: format!("token/{} ({name})", token.id()).into(),
         request: None,
         reason: Some("sign-in".into()),
     };
     let version = match core
-        .write(
-            ChangeRequest {
-                writes: vec![write],
-                onto: None,
-                origin,
-            },
-            TIMEOUT_DEFAULT,
-        )
+        .submit(Request::new(vec![write], origin), TIMEOUT_DEFAULT)
         .await
         .map_err(|why| Problem::write(&why, false))?
     {
@@ -168,7 +161,7 @@ pub(crate) async fn sign_out(call: Call) -> Result<Answer, Problem> {
     write::one(
         &call,
         object,
-        Ask::Put(value.to_string().into()),
+        Operation::Put(value.to_string().into()),
         Expected::Present,
     )
     .await

@@ -40,11 +40,11 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
         Tags::Of(versions) => since.max(versions.iter().max().copied()),
         Tags::Any => since,
     };
-    let (receipts, client) = (core.hub().receipts(), client.as_deref());
+    let receipts = core.hub().receipts();
     let mut read = read::environment(&call, Consistency::Bounded, have).await?; // I6
     loop {
         let bound = read.environment.staleness_bound();
-        let least = receipts.polled(&read.key, client, since, bound, core.now()); // I5
+        let least = receipts.polled(&read.key, client.as_ref(), since, bound, core.now()); // I5
         if read.decided.version >= least {
             break;
         }

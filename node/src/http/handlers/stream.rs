@@ -31,8 +31,8 @@ use crate::http::framework::call::Call;
 use crate::http::framework::parse;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read;
-use crate::streams::hub::receipts::{evaluator_key, with_format};
-use crate::streams::hub::{Encoding, Hub, Reads, Scope, Subscription};
+use crate::peer::compat::ClientKey;
+use crate::streams::hub::{Encoding, Reads, Scope, Subscription};
 use pennon_raft_store::command::ObjectId;
 
 /// The longest id of a client, in bytes.
@@ -91,12 +91,12 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
             environment,
             application: application.map(Arc::from),
         },
-        client,
+        client: None,
         since,
         encoding,
         caller: call.caller.clone(),
     };
-    let mut streaming = Hub::open(core, subscription, call.started());
+    let mut streaming = core.open_stream(subscription, client.as_ref(), call.started());
     let encodings = call
         .header(HEADER_ENCODINGS)?
         .filter(|_| encoding == Encoding::Frames);
@@ -151,23 +151,20 @@ pub(super) fn is_foreign(call: &Call, core: &Core) -> bool {
 }
 
 /// The key of the evaluator that the query names. The route has checked the length of the id.
-pub(super) fn client(call: &Call) -> Result<Option<String>, Problem> {
+pub(super) fn client(call: &Call) -> Result<Option<ClientKey>, Problem> {
     call.param("client")
         .map(|id| evaluator(call, id))
         .transpose()
 }
 
 /// The key that the caller's receipts are kept under.
-pub(super) fn evaluator(call: &Call, id: &str) -> Result<String, Problem> {
+pub(super) fn evaluator(call: &Call, id: &str) -> Result<ClientKey, Problem> {
     match call.header(HEADER_CLIENT_INSTANCE)? {
         Some(instance) if !(1..=64).contains(&instance.len()) => Err(Problem::in_header(
             HEADER_CLIENT_INSTANCE,
             "must have 1 to 64 bytes",
         )),
-        instance => Ok(with_format(
-            evaluator_key(id, instance),
-            state_format(call)?,
-        )),
+        instance => Ok(ClientKey::new(id, instance, state_format(call)?)),
     }
 }
 

@@ -11,7 +11,7 @@ use pennon_evaluator::Version;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{ObjectId, ObjectKind, WriteResult};
 use pennon_raft_store::machine::Object;
-use pennon_raft_store::plan::{Ask, AskedWrite};
+use pennon_raft_store::plan::{Operation, RequestedWrite};
 
 use crate::core::Core;
 use crate::lint;
@@ -70,13 +70,13 @@ impl Put {
 
 impl Review {
     /// Call before the write.
-    pub(super) fn begin(core: &Core, writes: &[AskedWrite]) -> Review {
+    pub(super) fn begin(core: &Core, writes: &[RequestedWrite]) -> Review {
         let view = core.view();
         let puts = writes
             .iter()
             .enumerate()
-            .filter_map(|(index, write)| match &write.ask {
-                Ask::Put(value) => Some(Put {
+            .filter_map(|(index, write)| match &write.operation {
+                Operation::Put(value) => Some(Put {
                     index,
                     object: write.object.clone(),
                     value: value.clone(),

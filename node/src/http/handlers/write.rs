@@ -15,7 +15,7 @@ use pennon_raft_store::command::{
     Expected, ObjectId, ObjectKind, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
 use pennon_raft_store::level::RELEASES;
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{StoredValue, Webhook};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
@@ -68,18 +68,14 @@ pub(crate) enum Submitted {
 pub(crate) async fn one(
     call: &Call,
     object: ObjectId,
-    ask: Ask,
+    operation: Operation,
     expected: Expected,
 ) -> Result<Answer, Problem> {
-    let gone = ask == Ask::Delete;
+    let gone = operation == Operation::Delete;
     let expected = matching(call, &object)
         .await?
         .map_or(expected, Expected::At);
-    let asked = AskedWrite {
-        object: object.clone(),
-        ask,
-        expected,
-    };
+    let asked = RequestedWrite::new(object.clone(), operation, expected);
     let done = match submit(call, vec![asked], None, false).await? {
         Submitted::Done(done) => *done,
         Submitted::Deferred(answer) => return Ok(answer),
@@ -124,11 +120,11 @@ pub(crate) fn required(call: &Call) -> Result<Expected, Problem> {
     call.expected()?.ok_or_else(Problem::precondition_required)
 }
 
-/// Writes a change set. `onto`: a restore, see [`ChangeRequest::onto`]. `in_list`: the body is a list
+/// Writes a change set. `onto`: a restore, see [`Request::onto`]. `in_list`: the body is a list
 /// of writes with their values.
 pub(crate) async fn submit(
     call: &Call,
-    writes: Vec<AskedWrite>,
+    writes: Vec<RequestedWrite>,
     onto: Option<Digest>,
     in_list: bool,
 ) -> Result<Submitted, Problem> {
@@ -146,11 +142,10 @@ pub(crate) async fn submit(
         };
     }
     let review = onto.is_none().then(|| Review::begin(core, &writes));
-    let mut writes = writes;
-    writes.extend(
-        (is_override(call) && core.view().level() >= RELEASES).then(AskedWrite::approval_override),
-    );
-    let (decided, results) = decide(call, writes, onto, in_list).await?;
+    let mut request = Request::new(writes, origin(call)?);
+    request.onto = onto;
+    request.overrides_approval = is_override(call) && core.view().level() >= RELEASES;
+    let (decided, results) = decide(call, request, in_list).await?;
     let left = deadline.saturating_duration_since(Instant::now());
     let delivery =
         receipts::waited(core, receipts::ack(call), &written, decided.version, left).await;
@@ -230,12 +225,12 @@ pub(super) async fn authorize(call: &Call, objects: &[ObjectId]) -> Result<(), P
 }
 
 /// The leader checks again before each delivery.
-fn check_webhooks(call: &Call, writes: &[AskedWrite]) -> Result<(), Problem> {
+fn check_webhooks(call: &Call, writes: &[RequestedWrite]) -> Result<(), Problem> {
     for write in writes
         .iter()
         .filter(|write| write.object.kind() == ObjectKind::Webhook)
     {
-        if let Ask::Put(text) = &write.ask
+        if let Operation::Put(text) = &write.operation
             && let Ok(webhook) = Webhook::parse(text)
         {
             call.app
@@ -258,20 +253,15 @@ fn timeout(call: &Call) -> Result<Duration, Problem> {
 /// Has the leader decide a change set in the caller's name.
 pub(super) async fn decide(
     call: &Call,
-    writes: Vec<AskedWrite>,
-    onto: Option<Digest>,
+    mut request: Request,
     in_list: bool,
 ) -> Result<(Decided, Vec<WriteResult>), Problem> {
     let core = call.core()?;
     let relied = call.caller.relies_on(&core.view()); // I12
-    let request = ChangeRequest {
-        onto,
-        writes: writes.into_iter().chain(relied.clone()).collect(),
-        origin: origin(call)?,
-    };
+    request.writes.extend(relied.clone());
     let repeatable = request.origin.request.is_some();
     let outcome = core
-        .write(request, timeout(call)?)
+        .submit(request, timeout(call)?)
         .await
         .map_err(|why| Problem::write(&why, repeatable))?;
     let decided = Decided {

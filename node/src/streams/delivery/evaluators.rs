@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pennon_evaluator::Version;
 
 use super::Heard;
-use crate::streams::hub::receipts::{OF_ENDED_STREAM, client_id, has_instance};
+use crate::peer::compat::ClientKey;
 
 /// What the members together say of one evaluator.
 pub(super) struct Known {
@@ -30,8 +30,8 @@ struct Sighting<'a> {
     is_detached: bool,
 }
 
-pub(super) fn evaluators(heard: &[Heard]) -> BTreeMap<String, Known> {
-    let mut sightings: BTreeMap<&str, Vec<Sighting<'_>>> = BTreeMap::new();
+pub(super) fn evaluators(heard: &[Heard]) -> BTreeMap<ClientKey, Known> {
+    let mut sightings: BTreeMap<&ClientKey, Vec<Sighting<'_>>> = BTreeMap::new();
     for member in heard {
         let sighting = |version, connected: bool, seen_ms| Sighting {
             node: &member.name,
@@ -42,11 +42,9 @@ pub(super) fn evaluators(heard: &[Heard]) -> BTreeMap<String, Known> {
             is_detached: !connected,
         };
         for said in member.said.iter().flat_map(|said| &said.count.evaluators) {
-            let all = sightings.entry(&said.id).or_default();
-            match all.last_mut() {
-                Some(marked) if said.seen_ms == OF_ENDED_STREAM => marked.is_detached = false,
-                _ => all.push(sighting(said.version, said.connected, said.seen_ms)),
-            }
+            let mut seen = sighting(said.version, said.connected, said.seen_ms);
+            seen.is_detached &= !said.has_ended;
+            sightings.entry(&said.key).or_default().push(seen);
         }
         for key in &member.lost.present.evaluators {
             sightings.entry(key).or_default().push(sighting(
@@ -58,18 +56,18 @@ pub(super) fn evaluators(heard: &[Heard]) -> BTreeMap<String, Known> {
     }
     let combined = sightings
         .into_iter()
-        .filter_map(|(key, all)| Some((key.to_owned(), combine(key, &all)?)));
-    let mut by_key: BTreeMap<String, Known> = combined.collect();
+        .filter_map(|(key, all)| Some((key.clone(), combine(key, &all)?)));
+    let mut by_key: BTreeMap<ClientKey, Known> = combined.collect();
     // A client leaves its plain id on older nodes, and with requests made beside its stream.
     let streaming = by_key.iter().filter(|(_, known)| known.connected);
-    let streaming: BTreeSet<String> = streaming
-        .map(|(key, _)| client_id(key).to_owned())
-        .collect();
-    by_key.retain(|key, known| known.connected || !streaming.contains(key));
+    let streaming: BTreeSet<String> = streaming.map(|(key, _)| key.id().to_owned()).collect();
+    by_key.retain(|key, known| {
+        known.connected || key.has_instance() || !streaming.contains(key.id())
+    });
     by_key
 }
 
-fn combine(key: &str, all: &[Sighting<'_>]) -> Option<Known> {
+fn combine(key: &ClientKey, all: &[Sighting<'_>]) -> Option<Known> {
     let current = all.iter().max_by_key(|one| (one.connected, one.seen_at))?;
     let credited = |stream: &Sighting<'_>| {
         let later = all
@@ -79,7 +77,7 @@ fn combine(key: &str, all: &[Sighting<'_>]) -> Option<Known> {
             .map(|one| one.version)
             .fold(stream.version, Version::max)
     };
-    let version = match has_instance(key) {
+    let version = match key.has_instance() {
         true => all.iter().map(|one| one.version).max(),
         false => all.iter().filter(|one| one.connected).map(credited).min(),
     };

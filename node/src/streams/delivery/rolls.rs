@@ -11,7 +11,8 @@ use tokio::time::Instant;
 
 use super::tally::keepers;
 use super::{Lost, Tracker};
-use crate::streams::hub::receipts::{Present, Roll};
+use crate::peer::compat::ClientList;
+use crate::peer::messages::Roll;
 
 /// How often members are asked who is connected to them.
 const ROLL_CALL: Duration = Duration::from_secs(1);
@@ -28,17 +29,18 @@ pub(crate) struct Rolls {
     by_node: Mutex<BTreeMap<u64, Kept>>,
 }
 
+type Lists = BTreeMap<EnvironmentKey, ClientList>;
+
 struct Kept {
-    newest: Roll,
+    generation: u64,
+    newest: Lists,
     /// The last one by an earlier start of the member, and when that was noticed.
-    before: Option<(Roll, Duration)>,
+    before: Option<(Lists, Duration)>,
 }
 
 impl Kept {
-    fn of(roll: &Roll, environment: &EnvironmentKey) -> Present {
-        let mut here = roll.environments.iter();
-        let here = here.find(|(key, _)| key == environment);
-        here.map(|(_, here)| here.clone()).unwrap_or_default()
+    fn of(lists: &Lists, environment: &EnvironmentKey) -> ClientList {
+        lists.get(environment).cloned().unwrap_or_default()
     }
 }
 
@@ -47,7 +49,7 @@ impl Rolls {
         self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn of(&self, node: u64, environment: &EnvironmentKey) -> Option<Present> {
+    pub(super) fn of(&self, node: u64, environment: &EnvironmentKey) -> Option<ClientList> {
         self.lock()
             .get(&node)
             .map(|kept| Kept::of(&kept.newest, environment))
@@ -82,7 +84,7 @@ impl Rolls {
     }
 
     fn generation(&self, node: u64) -> Option<u64> {
-        self.lock().get(&node).map(|kept| kept.newest.generation)
+        self.lock().get(&node).map(|kept| kept.generation)
     }
 
     /// Forgets who is no member any more.
@@ -91,16 +93,21 @@ impl Rolls {
             .retain(|node, _| members.iter().any(|member| member.id == *node));
     }
 
-    pub(super) fn keep(&self, node: u64, newest: Roll, now: Duration) {
+    pub(super) fn keep(&self, node: u64, roll: Roll, now: Duration) {
         let mut by_node = self.lock();
-        let before = by_node.remove(&node).and_then(|kept| {
-            let follows = newest.follows(&kept.newest);
-            match follows {
+        let before = by_node
+            .remove(&node)
+            .and_then(|kept| match roll.follows(kept.generation) {
                 true => kept.before,
                 false => Some((kept.newest, now)),
-            }
-        });
-        by_node.insert(node, Kept { newest, before });
+            });
+        let lists = roll.environments.into_iter();
+        let kept = Kept {
+            generation: roll.generation,
+            newest: lists.map(|(key, list)| (key, list.into())).collect(),
+            before,
+        };
+        by_node.insert(node, kept);
     }
 }
 

@@ -8,8 +8,7 @@ use std::collections::BTreeSet;
 use pennon_evaluator::Version;
 
 use super::Heard;
-use crate::peer::messages::{Count, Known};
-use crate::streams::hub::receipts::{OF_ENDED_STREAM, client_id};
+use crate::peer::compat::{ClientReport, Report};
 
 /// How many other members keep a member's client list, to name its clients if it dies. In a cluster of five, all do.
 pub(super) const KEEPERS: usize = 4;
@@ -29,7 +28,7 @@ pub(super) fn keepers(members: &BTreeSet<u64>, node: u64) -> impl Iterator<Item 
 /// Keeps the entries of possible laggards and of the client ids in `wanted`. Returns how many connected clients were
 /// dropped, or `None` if nothing was. `bound_ms` is the longest that a client of this member stays fresh.
 pub(super) fn summarize(
-    count: &mut Count,
+    count: &mut Report,
     version: Version,
     bound_ms: u64,
     wanted: &BTreeSet<String>,
@@ -37,18 +36,19 @@ pub(super) fn summarize(
     if count.evaluators.len() <= NAMED_MAX {
         return None;
     }
-    let lags = |one: &&Known| one.version < version && (one.connected || one.seen_ms <= bound_ms);
+    let lags =
+        |one: &&ClientReport| one.version < version && (one.connected || one.seen_ms <= bound_ms);
     let lagging: BTreeSet<String> = count
         .evaluators
         .iter()
         .filter(lags)
-        .map(|one| client_id(&one.id).to_owned())
+        .map(|one| one.key.id().to_owned())
         .collect();
     let mut counted = 0;
     count.evaluators.retain(|one| {
         let is_named = [&lagging, wanted]
             .iter()
-            .any(|ids| ids.contains(client_id(&one.id)));
+            .any(|ids| ids.contains(one.key.id()));
         counted += u64::from(!is_named && one.connected);
         is_named
     });
@@ -60,8 +60,8 @@ pub(super) fn suspects(heard: &[Heard], version: Version) -> BTreeSet<String> {
     let keys = heard.iter().flat_map(|member| {
         let named = member.said.iter().flat_map(|said| &said.count.evaluators);
         let lagging = named
-            .filter(move |one| one.version < version && one.seen_ms != OF_ENDED_STREAM)
-            .map(|one| &one.id);
+            .filter(move |one| one.version < version)
+            .map(|one| &one.key);
         let lost = member
             .lost
             .present
@@ -70,7 +70,7 @@ pub(super) fn suspects(heard: &[Heard], version: Version) -> BTreeSet<String> {
             .filter(|_| member.lost.is_recent());
         lagging.chain(&member.remembered.evaluators).chain(lost)
     });
-    keys.map(|key| client_id(key).to_owned()).collect()
+    keys.map(|key| key.id().to_owned()).collect()
 }
 
 #[cfg(test)]
@@ -82,8 +82,8 @@ mod tests {
 
     use super::super::{Lost, merge};
     use super::*;
-    use crate::peer::messages::{Present, Said};
-    use crate::streams::hub::receipts::evaluator_key;
+    use crate::peer::compat::{ClientKey, ClientList};
+    use crate::peer::messages::Said;
 
     const BOUND: u64 = 10_000;
 
@@ -110,14 +110,14 @@ mod tests {
         ) {
             let (version, mut lists) = (Version::new(1).unwrap(), vec![BTreeMap::new(); 6]);
             for (n, (home, acknowledged, other, left, seen_ms, has_instance)) in clients.into_iter().enumerate() {
-                let id = evaluator_key(&format!("c{n}"), has_instance.then_some("i"));
-                let known = |version, connected| Known { id: id.clone(), version: Version::new(version).unwrap(), connected, seen_ms };
+                let id = ClientKey::new(&format!("c{n}"), has_instance.then_some("i"), 1);
+                let known = |version, connected| ClientReport { key: id.clone(), has_ended: false, version: Version::new(version).unwrap(), connected, seen_ms };
                 lists[other].insert(n, known(left, false));
                 lists[home].insert(n, known(acknowledged, true));
             }
             let ask = |wanted: Option<&BTreeSet<String>>| Vec::from_iter(lists.iter().take(4).enumerate().map(|(n, list)| {
-                let mut count = Count { evaluators: list.values().cloned().collect(), ..Count::default() };
-                let remembered = Present { evaluators: list.values().filter(|_| n == 3).map(|one| one.id.clone()).collect(), bound_ms: 0 };
+                let mut count = Report { evaluators: list.values().cloned().collect(), ..Report::default() };
+                let remembered = ClientList { evaluators: list.values().filter(|_| n == 3).map(|one| one.key.clone()).collect(), bound_ms: 0 };
                 let counted = wanted.filter(|_| n < 3).and_then(|wanted| summarize(&mut count, version, BOUND, wanted));
                 Heard { name: format!("n{n}"), said: (n < 3).then_some(Said { applied: true, count }), counted, at: Duration::ZERO, remembered, lost: Lost::default() }
             }));

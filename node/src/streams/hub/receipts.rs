@@ -22,6 +22,7 @@ use std::time::Duration;
 use pennon_evaluator::{EnvironmentKey, Version};
 use tokio::sync::Notify;
 
+use crate::peer::compat::{ClientKey, ClientList, ClientReport, Report};
 pub use crate::peer::messages::{Count, Known, Present, Roll};
 
 /// How long an evaluator is remembered after it left, at least as long as it could act on what it
@@ -30,46 +31,6 @@ const REMEMBERED: Duration = Duration::from_secs(10 * 60);
 
 /// Evaluators that left and are remembered, per environment at most; the oldest go first.
 const GONE_MAX: usize = 10_000;
-
-/// Joins a client id and its instance in the key that receipts are kept under, also between nodes.
-const INSTANCE_SEPARATOR: char = '\u{1f}';
-
-/// The `seen_ms` that marks a receipt of a stream that has ended; see [`Receipts::report`].
-pub(crate) const OF_ENDED_STREAM: u64 = u64::MAX;
-
-/// The key of an evaluator.
-pub(crate) fn evaluator_key(id: &str, instance: Option<&str>) -> String {
-    match instance {
-        Some(instance) => format!("{id}{INSTANCE_SEPARATOR}{instance}"),
-        None => id.to_owned(),
-    }
-}
-
-/// The client id in a key.
-pub(crate) fn client_id(key: &str) -> &str {
-    key.rsplit_once(INSTANCE_SEPARATOR)
-        .map_or(key, |(id, _)| id)
-}
-
-/// Whether a key stands for exactly one process. Otherwise every stream or poll may be a new one.
-pub(crate) fn has_instance(key: &str) -> bool {
-    key.contains(INSTANCE_SEPARATOR)
-}
-
-/// Ends the instance of a client that reads state format 2. Older nodes take it for a part of the instance.
-const FORMAT_2: char = '\u{1e}';
-
-/// Adds a client's state format to its key. Without an instance, the key may be shared by clients of any format.
-pub(crate) fn with_format(mut key: String, format: u8) -> String {
-    if format >= 2 && has_instance(&key) {
-        key.push(FORMAT_2);
-    }
-    key
-}
-
-pub(crate) fn reads_format_2(key: &str) -> bool {
-    key.ends_with(FORMAT_2)
-}
 
 /// The receipts of one node.
 pub struct Receipts {
@@ -88,9 +49,9 @@ struct Inner {
 
 #[derive(Default)]
 struct Evaluators {
-    by_id: BTreeMap<Arc<str>, Evaluator>,
+    by_id: BTreeMap<ClientKey, Evaluator>,
     /// Those without a stream, by when they were last heard of.
-    gone: BTreeSet<(Duration, Arc<str>)>,
+    gone: BTreeSet<(Duration, ClientKey)>,
     unnamed: usize,
     /// When somebody who is not known by name was given something last, unless it still has a stream.
     doubt: Option<Duration>,
@@ -124,7 +85,7 @@ struct Told {
 /// Somebody who waits for receipts of a version.
 struct Waiting {
     version: Version,
-    missing: Mutex<BTreeSet<Arc<str>>>,
+    missing: Mutex<BTreeSet<ClientKey>>,
     done: Notify,
 }
 
@@ -137,7 +98,7 @@ pub(crate) struct Seat {
     number: u64,
     receipts: Arc<Receipts>,
     environment: EnvironmentKey,
-    id: Option<Arc<str>>,
+    id: Option<ClientKey>,
     bound: Option<Duration>,
     now: Box<dyn Fn() -> Duration + Send + Sync>,
 }
@@ -188,20 +149,19 @@ impl Receipts {
     pub(crate) fn sit(
         self: &Arc<Self>,
         environment: &EnvironmentKey,
-        id: Option<&str>,
+        id: Option<&ClientKey>,
         now: Box<dyn Fn() -> Duration + Send + Sync>,
     ) -> (Seat, Version) {
-        let id: Option<Arc<str>> = id.map(Arc::from);
         let mut inner = self.lock();
         inner.generation += 1;
         let number = inner.generation;
         let here = inner.environments.entry(environment.clone()).or_default();
-        match &id {
+        match id {
             None => here.unnamed += 1,
             Some(id) => {
                 let evaluator = here.by_id.entry(id.clone()).or_default();
                 here.gone.remove(&(evaluator.seen, id.clone()));
-                if !has_instance(id) {
+                if !id.has_instance() {
                     evaluator.acknowledged = Version::ZERO;
                 }
                 evaluator.streams.push((number, evaluator.acknowledged));
@@ -215,7 +175,7 @@ impl Receipts {
             number,
             receipts: self.clone(),
             environment: environment.clone(),
-            id,
+            id: id.cloned(),
             bound: None,
             now,
         };
@@ -230,21 +190,21 @@ impl Receipts {
         version: Version,
         now: Duration,
     ) {
-        self.acknowledge_on(None, environment, id, version, now);
+        self.acknowledge_on(None, environment, &ClientKey::plain(id), version, now);
     }
 
-    /// The same for a receipt that came over a known stream.
+    /// The same by key, with the stream that the receipt came over, if any.
     pub(crate) fn acknowledge_on(
         &self,
         stream: Option<u64>,
         environment: &EnvironmentKey,
-        id: &str,
+        id: &ClientKey,
         version: Version,
         now: Duration,
     ) {
         let mut inner = self.lock();
         let here = inner.environments.entry(environment.clone()).or_default();
-        here.acknowledge(stream.filter(|_| !has_instance(id)), id, version, now);
+        here.acknowledge(stream.filter(|_| !id.has_instance()), id, version, now);
     }
 
     /// Notes a poll: what an evaluator asks to go on from, it has applied. What it is given now it may
@@ -253,7 +213,7 @@ impl Receipts {
     pub(crate) fn polled(
         &self,
         environment: &EnvironmentKey,
-        id: Option<&str>,
+        id: Option<&ClientKey>,
         have: Option<Version>,
         bound: Duration,
         now: Duration,
@@ -265,7 +225,7 @@ impl Receipts {
         match id {
             None => here.doubt = Some(now),
             Some(id) => {
-                if let Some(known) = here.by_id.get_mut(id).filter(|_| !has_instance(id)) {
+                if let Some(known) = here.by_id.get_mut(id).filter(|_| !id.has_instance()) {
                     known.acknowledged = Version::ZERO;
                 }
                 here.acknowledge(None, id, have.unwrap_or(Version::ZERO), now);
@@ -300,54 +260,34 @@ impl Receipts {
 
     /// Says who has what in an environment.
     pub fn count(&self, environment: &EnvironmentKey, now: Duration) -> Count {
-        self.list(environment, now, |known, _| {
-            let id = client_id(&known.id).to_owned();
-            [Some(Known { id, ..known }), None]
-        })
+        self.report(environment, now).into()
     }
 
-    /// The same for other nodes, by key. An ended stream without an instance has a second entry marked
-    /// [`OF_ENDED_STREAM`], so that its receipt is not credited to a stream elsewhere. Older nodes
-    /// merge the two entries into the first.
-    pub(crate) fn report(&self, environment: &EnvironmentKey, now: Duration) -> Count {
-        self.list(environment, now, |known, is_detached| {
-            let ended = !known.connected && !is_detached && !has_instance(&known.id);
-            let mark = ended.then(|| Known {
-                seen_ms: OF_ENDED_STREAM,
-                ..known.clone()
-            });
-            [Some(known), mark]
-        })
-    }
-
-    fn list(
-        &self,
-        environment: &EnvironmentKey,
-        now: Duration,
-        entries: fn(Known, bool) -> [Option<Known>; 2],
-    ) -> Count {
+    /// The same by key.
+    pub(crate) fn report(&self, environment: &EnvironmentKey, now: Duration) -> Report {
         let inner = self.lock();
         let since = |then: Duration| {
             let passed = now.saturating_sub(then).as_millis();
             u64::try_from(passed).unwrap_or(u64::MAX)
         };
         let Some(here) = inner.environments.get(environment) else {
-            return Count {
+            return Report {
                 doubt_ms: inner.doubt.map(since),
-                ..Count::default()
+                ..Report::default()
             };
         };
-        let known = here.by_id.iter().flat_map(|(id, evaluator)| {
-            let known = Known {
-                id: id.to_string(),
+        let known = here.by_id.iter().map(|(key, evaluator)| {
+            let connected = !evaluator.streams.is_empty();
+            ClientReport {
+                key: key.clone(),
                 version: evaluator.acknowledged,
-                connected: !evaluator.streams.is_empty(),
+                connected,
                 seen_ms: since(evaluator.seen),
-            };
-            entries(known, evaluator.is_detached)
+                has_ended: !connected && !evaluator.is_detached && !key.has_instance(),
+            }
         });
-        Count {
-            evaluators: known.flatten().collect(),
+        Report {
+            evaluators: known.collect(),
             unnamed: here.unnamed as u64,
             doubt_ms: inner.doubt.max(here.doubt).map(since),
             bound_ms: here.bound_ms(now),
@@ -362,11 +302,11 @@ impl Receipts {
         }
         let here = inner.environments.iter().map(|(environment, here)| {
             let ids = here.by_id.iter().filter(|(_, one)| !one.streams.is_empty());
-            let present = Present {
-                evaluators: ids.map(|(id, _)| id.to_string()).collect(),
+            let list = ClientList {
+                evaluators: ids.map(|(id, _)| id.clone()).collect(),
                 bound_ms: here.bound_ms(now),
             };
-            (environment.clone(), present)
+            (environment.clone(), Present::from(list))
         });
         Some(Roll {
             generation: inner.generation,
@@ -385,10 +325,10 @@ impl Start {
 }
 
 impl Roll {
-    /// Whether it is by the same start of the node as an earlier one. Of more than a million changes
+    /// Whether it is by the same start of the node as an earlier generation. Of more than a million changes
     /// between the two it is not known, and denied.
-    pub(crate) fn follows(&self, earlier: &Roll) -> bool {
-        let changes = self.generation.checked_sub(earlier.generation);
+    pub(crate) fn follows(&self, earlier: u64) -> bool {
+        let changes = self.generation.checked_sub(earlier);
         changes.is_some_and(|changes| changes >> Start::CHANGES == 0)
     }
 }
@@ -426,16 +366,22 @@ impl Evaluators {
         self.told.retain(|bound, told| told.counts(*bound, now));
     }
 
-    fn missing(&self, version: Version) -> BTreeSet<Arc<str>> {
+    fn missing(&self, version: Version) -> BTreeSet<ClientKey> {
         let missing = self.by_id.iter();
         let missing =
             missing.filter(|(_, one)| !one.streams.is_empty() && one.acknowledged < version);
         missing.map(|(id, _)| id.clone()).collect()
     }
 
-    fn acknowledge(&mut self, stream: Option<u64>, id: &str, version: Version, now: Duration) {
+    fn acknowledge(
+        &mut self,
+        stream: Option<u64>,
+        id: &ClientKey,
+        version: Version,
+        now: Duration,
+    ) {
         let known = self.by_id.get_key_value(id);
-        let id = known.map_or_else(|| Arc::from(id), |(id, _)| id.clone());
+        let id = known.map_or(id, |(id, _)| id).clone();
         let evaluator = self.by_id.entry(id.clone()).or_default();
         for (number, acknowledged) in &mut evaluator.streams {
             if stream.is_none_or(|stream| stream == *number) {
@@ -457,7 +403,7 @@ impl Evaluators {
 
     /// Notes that an evaluator without a stream was heard of, and forgets who left long ago, and of
     /// too many the oldest.
-    fn gone(&mut self, id: &Arc<str>, now: Duration) {
+    fn gone(&mut self, id: &ClientKey, now: Duration) {
         if let Some(evaluator) = self.by_id.get_mut(id) {
             self.gone.remove(&(evaluator.seen, id.clone()));
             evaluator.seen = now;
@@ -477,12 +423,12 @@ impl Evaluators {
 
 impl Waiting {
     /// Takes a receipt; true when it was the last one.
-    fn hears(&self, id: &str, version: Version) -> bool {
+    fn hears(&self, id: &ClientKey, version: Version) -> bool {
         version >= self.version && self.lacks(id)
     }
 
     /// Waits for one less; true when there is none left.
-    fn lacks(&self, id: &str) -> bool {
+    fn lacks(&self, id: &ClientKey) -> bool {
         let mut missing = self.missing.lock().unwrap_or_else(PoisonError::into_inner);
         missing.remove(id);
         if missing.is_empty() {
@@ -498,7 +444,7 @@ impl Seat {
     }
 
     /// What the evaluator calls itself.
-    pub(crate) fn client(&self) -> Option<Arc<str>> {
+    pub(crate) fn client(&self) -> Option<ClientKey> {
         self.id.clone()
     }
 
@@ -565,7 +511,8 @@ mod tests {
     }
 
     fn sit(receipts: &Arc<Receipts>, id: Option<&str>) -> Seat {
-        receipts.sit(&e(), id, Box::new(|| NOW)).0
+        let key = id.map(ClientKey::plain);
+        receipts.sit(&e(), key.as_ref(), Box::new(|| NOW)).0
     }
 
     fn named(receipts: &Receipts) -> Vec<(String, u64, bool)> {
@@ -584,13 +531,19 @@ mod tests {
         receipts.acknowledge(&e(), "a", v(5), NOW);
         assert_eq!(named(&receipts), [("a".to_owned(), 7, true)], "never back");
         let again = sit(&receipts, Some("a"));
-        receipts.acknowledge_on(Some(a.number()), &e(), "a", v(8), NOW);
+        receipts.acknowledge_on(Some(a.number()), &e(), &ClientKey::plain("a"), v(8), NOW);
         assert_eq!(
             named(&receipts),
             [("a".to_owned(), 0, true)],
             "may be another process"
         );
-        receipts.acknowledge_on(Some(again.number()), &e(), "a", v(7), NOW);
+        receipts.acknowledge_on(
+            Some(again.number()),
+            &e(),
+            &ClientKey::plain("a"),
+            v(7),
+            NOW,
+        );
         drop(a);
         assert_eq!(named(&receipts), [("a".to_owned(), 7, true)]);
         drop(again);
@@ -602,7 +555,7 @@ mod tests {
     fn who_polls_is_known_by_what_it_asks_to_go_on_from() {
         let receipts = Arc::new(Receipts::new(Start::default(), None));
         let bound = Duration::from_secs(10);
-        receipts.polled(&e(), Some("p"), None, bound, NOW);
+        receipts.polled(&e(), Some(&ClientKey::plain("p")), None, bound, NOW);
         let later = NOW + Duration::from_secs(3);
         let of = |now| receipts.count(&e(), now);
         let known = |version, seen_ms| Known {
@@ -612,7 +565,13 @@ mod tests {
             seen_ms,
         };
         assert_eq!(of(later).evaluators, [known(0, 3_000)]);
-        receipts.polled(&e(), Some("p"), Version::new(7), bound, later);
+        receipts.polled(
+            &e(),
+            Some(&ClientKey::plain("p")),
+            Version::new(7),
+            bound,
+            later,
+        );
         assert_eq!(of(later).evaluators, [known(7, 0)]);
         assert_eq!((of(later).doubt_ms, of(later).bound_ms), (None, 10_000));
         receipts.polled(&e(), None, Version::new(7), bound, later);
@@ -655,7 +614,7 @@ mod tests {
         receipts.say(&e(), v(7));
         receipts.say(&e(), v(5));
         assert_eq!(floor(&receipts), v(7));
-        let polled = receipts.polled(&e(), Some("p"), None, NOW, NOW);
+        let polled = receipts.polled(&e(), Some(&ClientKey::plain("p")), None, NOW, NOW);
         assert_eq!(polled, v(7));
     }
 
@@ -665,9 +624,18 @@ mod tests {
             generation: Start::at(at).0 + changes,
             environments: Vec::new(),
         };
-        assert!(roll(5, 9).follows(&roll(5, 9)) && roll(5, 1 << 19).follows(&roll(5, 0)));
-        assert!(!roll(6, 0).follows(&roll(5, 0)) && !roll(6, 9).follows(&roll(4, 12)));
-        assert!(!roll(5, 9).follows(&roll(5, 10)), "a clock was set back");
+        assert!(
+            roll(5, 9).follows(roll(5, 9).generation)
+                && roll(5, 1 << 19).follows(roll(5, 0).generation)
+        );
+        assert!(
+            !roll(6, 0).follows(roll(5, 0).generation)
+                && !roll(6, 9).follows(roll(4, 12).generation)
+        );
+        assert!(
+            !roll(5, 9).follows(roll(5, 10).generation),
+            "a clock was set back"
+        );
     }
 
     #[test]

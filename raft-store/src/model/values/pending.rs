@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{Ramp, StoredValue, require};
 use crate::model::command::{Expected, ObjectId};
-use crate::model::request::{Ask, AskedWrite};
+use crate::model::request::{Operation, RequestedWrite};
 
 /// A change set that waits for an approval, a time or a guard. Only actions change it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -196,16 +196,9 @@ pub enum PendingAction {
 
 impl PendingAction {
     /// The write that asks for it. The key of a creation is ignored.
-    pub fn on(&self, key: &str, expected: Expected) -> AskedWrite {
-        let ask = Ask::of_action(
-            &serde_json::json!(self),
-            matches!(self, Self::Cancel | Self::RollBack(_)),
-        );
-        AskedWrite {
-            object: ObjectId::pending(key),
-            ask,
-            expected,
-        }
+    pub fn into_write(self, key: &str, expected: Expected) -> RequestedWrite {
+        let operation = Operation::Pending(self.into());
+        RequestedWrite::new(ObjectId::pending(key), operation, expected)
     }
 }
 
@@ -274,14 +267,16 @@ impl PendingWrite {
     }
 
     /// Defers a write.
-    pub fn of(write: &AskedWrite) -> Self {
+    pub fn deferred(write: &RequestedWrite) -> Self {
         let parsed = |text: &str| serde_json::from_str(text).unwrap_or_default();
-        let (op, value) = match &write.ask {
-            ask if let Some(edit) = ask.member_edit() => (PendingOp::Members, parsed(edit)),
-            Ask::Put(text) => (PendingOp::Put, parsed(text)),
-            Ask::Delete => (PendingOp::Delete, Value::Null),
-            Ask::Enable(true) => (PendingOp::Enable, Value::Null),
-            Ask::Enable(false) | Ask::Rely => (PendingOp::Disable, Value::Null),
+        let (op, value) = match &write.operation {
+            Operation::Members(edit) => (PendingOp::Members, serde_json::json!(edit)),
+            // Null is no valid value, so the leader rejects it.
+            Operation::Pending(_) => (PendingOp::Put, Value::Null),
+            Operation::Put(text) => (PendingOp::Put, parsed(text)),
+            Operation::Delete => (PendingOp::Delete, Value::Null),
+            Operation::Enable(true) => (PendingOp::Enable, Value::Null),
+            Operation::Enable(false) | Operation::Rely => (PendingOp::Disable, Value::Null),
         };
         Self::new(&write.object, op, value)
     }
@@ -300,19 +295,21 @@ impl PendingWrite {
         )
     }
 
-    pub(crate) fn asked(&self) -> Option<AskedWrite> {
-        let ask = match self.op {
-            PendingOp::Put => Ask::Put(self.value.to_string().into()),
-            PendingOp::Delete => Ask::Delete,
-            PendingOp::Enable | PendingOp::Disable => Ask::Enable(self.op == PendingOp::Enable),
-            PendingOp::Members => Ask::members(&Deserialize::deserialize(&self.value).ok()?),
+    pub(crate) fn asked(&self) -> Option<RequestedWrite> {
+        let operation = match self.op {
+            PendingOp::Put => Operation::Put(self.value.to_string().into()),
+            PendingOp::Delete => Operation::Delete,
+            PendingOp::Enable | PendingOp::Disable => {
+                Operation::Enable(self.op == PendingOp::Enable)
+            }
+            PendingOp::Members => Operation::Members(Deserialize::deserialize(&self.value).ok()?),
             PendingOp::Rollout => return None,
         };
-        Some(AskedWrite {
-            object: self.object()?,
-            ask,
-            expected: Expected::Any,
-        })
+        Some(RequestedWrite::new(
+            self.object()?,
+            operation,
+            Expected::Any,
+        ))
     }
 }
 

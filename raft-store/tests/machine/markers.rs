@@ -1,0 +1,61 @@
+//! Text from users is never read as a marker of the released encoding, forwarded or not.
+
+use pennon_raft_store::command::{Command, Expected, ObjectId, Outcome, Refusal};
+use pennon_raft_store::level::RELEASES;
+use pennon_raft_store::plan::{
+    ChangeRequest, Draft, Operation, Planned, Rejection, Request, RequestedWrite,
+};
+
+use crate::support::{Cluster, env, policy, put, request, segment};
+
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::with_flag();
+    cluster.apply(Command::Raise(RELEASES));
+    cluster
+}
+
+/// The rejections of a change set made on the leader, and of the same one forwarded to it.
+fn rejections(cluster: &Cluster, writes: Vec<RequestedWrite>) -> [Rejection; 2] {
+    let local = Request::new(writes, request(Vec::new()).origin);
+    let encoded = ChangeRequest::from(&local);
+    assert!(!encoded.is_kill_switch(), "{encoded:?}");
+    let forwarded = Request::from(&encoded);
+    [local, forwarded].map(
+        |request| match Draft::on(&cluster.machine).plan_request(&request) {
+            Planned::Answered(Outcome::Refused { refusal, .. }) => Rejection::from(&refusal),
+            other => panic!("{request:?}: {other:?}"),
+        },
+    )
+}
+
+#[test]
+fn a_value_that_starts_with_a_marker_is_invalid() {
+    let cluster = cluster();
+    for (object, text) in [
+        (segment("s"), "\0{\"action\":\"add\",\"ids\":[\"u\"]}"),
+        (ObjectId::pending("7"), "\u{1}\"Pause\""),
+        (ObjectId::pending("7"), "\u{2}\"Cancel\""),
+    ] {
+        let write = RequestedWrite::new(object, Operation::Put(text.into()), Expected::Any);
+        for rejection in rejections(&cluster, vec![write]) {
+            let is_invalid = matches!(rejection, Rejection::Other(Refusal::Invalid { .. }));
+            assert!(is_invalid, "{text:?}: {rejection:?}");
+        }
+    }
+}
+
+#[test]
+fn a_precondition_on_a_key_named_override_overrides_nothing() {
+    let mut cluster = cluster();
+    cluster.written(vec![put(env("e"), r#"{"require_approval":true}"#)]);
+    for expected in [Expected::Any, Expected::Absent] {
+        let writes = vec![
+            RequestedWrite::new(policy("f"), Operation::Delete, Expected::Any),
+            RequestedWrite::new(ObjectId::pending("override"), Operation::Rely, expected),
+        ];
+        for rejection in rejections(&cluster, writes) {
+            let is_gated = matches!(rejection, Rejection::ApprovalRequired(..));
+            assert!(is_gated, "{expected:?}: {rejection:?}");
+        }
+    }
+}
