@@ -2,9 +2,13 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use hyper::body::Incoming;
+use pennon_node::net::MemoryNetwork;
+use pennon_node::server::NodeOptions;
 use serde_json::{Value, json};
 
-use crate::support::{Api, flag, furnished};
+use crate::support::{Api, PATIENCE, flag, furnished, options, start};
 
 const PROD: &str = "/v1/environments/prod";
 
@@ -51,6 +55,7 @@ async fn older_clients_lose_only_the_flags_that_depend_on_newer_constructs() {
         )
         .await;
     }
+    let _old = connect(&api, "prod/stream?client=old", "1").await;
     let clause =
         json!({"attribute": "$now", "op": "after", "values": ["2020-01-01"], "lenient": true});
     let written = api
@@ -82,4 +87,130 @@ async fn older_clients_lose_only_the_flags_that_depend_on_newer_constructs() {
         .ok();
     assert!(archived(&api, "1").await.is_empty());
     node.shutdown().await;
+}
+
+/// Streams or polls as a client of a state format. A stream stays open until it is dropped.
+async fn connect(api: &Api, path: &str, format: &str) -> Incoming {
+    let headers = [
+        ("pennon-state-format", format),
+        ("pennon-client-instance", "1"),
+    ];
+    let path = format!("/v1/environments/{path}");
+    let response = api.open("GET", &path, &headers, Bytes::new()).await;
+    assert_eq!(response.status(), 200);
+    response.into_body()
+}
+
+/// Creates a policy of flag `a` that needs state format 2. True if the response warns about that.
+async fn is_warned(api: &Api, environment: &str) -> bool {
+    let clause =
+        json!({"attribute": "$now", "op": "after", "values": ["2020-01-01"], "lenient": true});
+    let rules = json!([{"when": [clause], "serve": {"variant": "on"}}]);
+    let policy = json!({"enabled": true, "rules": rules, "default": {"variant": "off"}});
+    let path = format!("/v1/environments/{environment}/policies/a");
+    let written = api.create(&path, policy).await.json;
+    let mut warnings = written["warnings"].as_array().into_iter().flatten();
+    warnings.any(|warning| warning["code"] == "needs-newer-client")
+}
+
+/// One environment for each kind of client, and whether a write there is warned about.
+const CLIENTS: [(&str, &str, &str, bool); 7] = [
+    ("new-stream", "stream?client=c", "2", false),
+    ("new-poll", "snapshot?client=c", "2", false),
+    ("old-stream", "stream?client=c", "1", true),
+    ("unnamed-stream", "stream", "1", true),
+    ("marker-in-id", "stream?client=c%1F1%1E", "1", true),
+    ("unnamed-poll", "snapshot", "1", true),
+    ("old-poll", "snapshot?client=c", "1", true),
+];
+
+async fn create_environments(api: &Api) {
+    api.upgraded().await;
+    api.create("/v1/flags/a", flag()).await;
+    let names = CLIENTS.map(|(name, ..)| name);
+    for name in names.into_iter().chain(["unused"]) {
+        let path = format!("/v1/environments/{name}");
+        api.create(&path, json!({"staleness_bound_ms": 600_000}))
+            .await;
+    }
+}
+
+async fn connect_all(api: &Api) -> Vec<Incoming> {
+    let mut streams = Vec::new();
+    for (environment, path, format, _) in CLIENTS {
+        // A linearizable read, so that this node has the environment.
+        api.get(&format!("/v1/environments/{environment}"))
+            .await
+            .ok();
+        streams.push(connect(api, &format!("{environment}/{path}"), format).await);
+    }
+    streams
+}
+
+async fn until(holds: impl Fn() -> bool) {
+    let polling = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, polling).await.unwrap();
+}
+
+#[tokio::test]
+async fn only_environments_with_older_clients_are_warned_about() {
+    let (node, api) = Api::single().await;
+    create_environments(&api).await;
+    let _streams = connect_all(&api).await;
+    assert!(!is_warned(&api, "unused").await);
+    for (environment, .., expected) in CLIENTS {
+        assert_eq!(
+            is_warned(&api, environment).await,
+            expected,
+            "{environment}"
+        );
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn older_clients_of_another_node_and_unreachable_nodes_are_warned_about() {
+    let network = MemoryNetwork::new();
+    let names = ["n1", "n2", "n3"];
+    let mut nodes = Vec::new();
+    for (name, seed) in names.into_iter().zip(1..) {
+        let options = NodeOptions {
+            join: names.map(|name| format!("{name}:peer")).to_vec(),
+            expect: 3,
+            raft: Default::default(),
+            ..options(name)
+        };
+        nodes.push(start(&network, options, seed).await);
+    }
+    let [here, other, _] = names.map(|name| Api::new(&network, name));
+    here.ready().await;
+    other.ready().await;
+    create_environments(&here).await;
+    let core = nodes[0].core().await;
+    let may_have =
+        |environment: &str| core.may_have_format_1_clients(&environment.parse().unwrap());
+    let _streams = connect_all(&other).await;
+    until(|| {
+        CLIENTS
+            .iter()
+            .all(|(name, .., expected)| may_have(name) == *expected)
+    })
+    .await;
+    for (environment, .., expected) in CLIENTS {
+        assert_eq!(
+            is_warned(&here, environment).await,
+            expected,
+            "{environment}"
+        );
+    }
+    assert!(!may_have("unused"));
+    nodes.pop().unwrap().shutdown().await;
+    until(|| may_have("unused")).await;
+    for node in nodes {
+        node.shutdown().await;
+    }
 }

@@ -1,5 +1,7 @@
 //! A dry run of an edit: the leader's planner on a copy of the state. It needs the permissions of the write.
 
+use std::sync::Arc;
+
 use pennon_client::api;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{
@@ -59,6 +61,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         None => None,
     };
     let editor = Editor {
+        core: core.clone(),
         view: read.view,
         caller: call.caller.clone(),
         now_ms: core.sharing.time_ms(),
@@ -105,6 +108,7 @@ selected.map(|change| { let before = history::before(&change, changes.replaced_b
 }
 
 struct Editor {
+    core: Arc<Core>,
     view: View,
     caller: Caller,
     now_ms: u64,
@@ -443,6 +447,7 @@ impl Editor {
                     (stored(before, &object)["protected"] == true).then(|| environment.to_string()),
                 );
                 preview.warnings.extend(warnings::withheld(
+                    &self.core,
                     after,
                     environment,
                     before.next_version(),

@@ -90,7 +90,7 @@ impl Review {
     /// Call after the commit. `in_list`: pointers lead into a change set.
     pub(super) async fn finish(
         self,
-        core: &Core,
+        core: &Arc<Core>,
         version: Version,
         results: &[WriteResult],
         in_list: bool,
@@ -118,6 +118,7 @@ impl Review {
         }
         let bytes: usize = puts.iter().map(|put| put.value.len()).sum();
         let view = core.view();
+        let node = core.clone();
         let check = move || {
             let all = puts.iter().zip(previous).flat_map(|(put, previous)| {
                 let mut found =
@@ -133,7 +134,7 @@ impl Review {
                     .any(|scope| scope.as_ref().is_none_or(|scope| scope == *key))
             });
             environments
-                .filter_map(|key| withheld(&view, key, version))
+                .filter_map(|key| withheld(&node, &view, key, version))
                 .chain(all)
                 .take(WARNINGS_MAX)
                 .collect()
@@ -145,14 +146,18 @@ impl Review {
     }
 }
 
-/// Names the changed flags that clients of state format 1 cannot evaluate.
+/// Names the changed flags that clients of state format 1 cannot evaluate, if there may be such clients.
 pub(super) fn withheld(
+    core: &Core,
     view: &pennon_raft_store::machine::Machine,
     environment: &pennon_evaluator::EnvironmentKey,
     version: Version,
 ) -> Option<Warning> {
     let flags =
         Some(view.downgrade(environment)?.withheld(version)).filter(|flags| !flags.is_empty())?;
+    if !core.may_have_format_1_clients(environment) {
+        return None;
+    }
     let mut names: Vec<String> = flags
         .iter()
         .take(WARNINGS_MAX)

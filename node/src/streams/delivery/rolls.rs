@@ -1,15 +1,16 @@
-//! The client lists of other members, kept to name the clients of one that dies or restarts.
+//! The client lists of other members, kept to name the clients of one that dies or restarts, and
+//! the environments in which they may have clients of state format 1.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use pennon_evaluator::EnvironmentKey;
+use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::raft::MemberStatus;
 use tokio::time::Instant;
 
-use super::tally::keepers;
+use super::tally::{KEEPERS, keepers};
 use super::{Lost, Tracker};
 use crate::peer::compat::ClientList;
 use crate::peer::messages::Roll;
@@ -27,6 +28,15 @@ const ROLL_CALLS_WHOLE: u64 = 60;
 #[derive(Default)]
 pub(crate) struct Rolls {
     by_node: Mutex<BTreeMap<u64, Kept>>,
+    formats: Mutex<BTreeMap<u64, Formats>>,
+}
+
+#[derive(Default)]
+struct Formats {
+    /// Whether the member answered the last roll call.
+    is_current: bool,
+    /// The environments in which it may have clients of state format 1.
+    format_1: BTreeSet<EnvironmentKey>,
 }
 
 type Lists = BTreeMap<EnvironmentKey, ClientList>;
@@ -47,6 +57,10 @@ impl Kept {
 impl Rolls {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Kept>> {
         self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn formats(&self) -> MutexGuard<'_, BTreeMap<u64, Formats>> {
+        self.formats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn of(&self, node: u64, environment: &EnvironmentKey) -> Option<ClientList> {
@@ -89,8 +103,9 @@ impl Rolls {
 
     /// Forgets who is no member any more.
     fn retain(&self, members: &[MemberStatus]) {
-        self.lock()
-            .retain(|node, _| members.iter().any(|member| member.id == *node));
+        let is_member = |node: &u64| members.iter().any(|member| member.id == *node);
+        self.lock().retain(|node, _| is_member(node));
+        self.formats().retain(|node, _| is_member(node));
     }
 
     pub(super) fn keep(&self, node: u64, roll: Roll, now: Duration) {
@@ -111,6 +126,52 @@ impl Rolls {
     }
 }
 
+impl Tracker {
+    /// See `Core::may_have_format_1_clients`.
+    pub(crate) fn may_have_format_1_clients(&self, environment: &EnvironmentKey) -> bool {
+        let members = self.replica.raft.status().members;
+        let mut others = members
+            .iter()
+            .filter(|member| member.id != self.replica.node);
+        let elsewhere = others.any(|member| {
+            let formats = self.rolls.formats();
+            let known = formats.get(&member.id).filter(|known| known.is_current);
+            known.is_none_or(|known| known.format_1.contains(environment))
+        });
+        let receipts = self.hub.receipts();
+        elsewhere
+            || receipts
+                .report(environment, self.replica.now())
+                .may_have_format_1()
+    }
+
+    /// Keeps a member's new list, and finds out where it may have clients of state format 1.
+    async fn take_roll(&self, member: &MemberStatus, roll: Roll, is_large: bool) {
+        let in_use = roll
+            .environments
+            .iter()
+            .filter(|(_, list)| list.bound_ms > 0);
+        let in_use = Vec::from_iter(in_use.map(|(environment, _)| environment.clone()));
+        self.rolls.keep(member.id, roll, self.replica.now());
+        // A list has neither polling nor unnamed clients, but a report has.
+        let calls = in_use.into_iter().map(|environment| async move {
+            let said = match is_large {
+                // Some lists are missing here anyway, so the answer would not help.
+                true => None,
+                false => {
+                    self.peers
+                        .receipts(&member.member, &environment, Version::ZERO, Instant::now())
+                        .await
+                }
+            };
+            said.is_none_or(|said| said.count.may_have_format_1())
+                .then_some(environment)
+        });
+        let format_1 = join_all(calls).await.into_iter().flatten().collect();
+        self.rolls.formats().entry(member.id).or_default().format_1 = format_1;
+    }
+}
+
 /// Asks the members whose keeper this node is now and then who is connected to them, until the node stops.
 pub(crate) async fn call_rolls(tracker: Weak<Tracker>) {
     for round in 0_u64.. {
@@ -124,6 +185,7 @@ pub(crate) async fn call_rolls(tracker: Weak<Tracker>) {
             tracker.rolls.retain(&status.members);
             let ids = status.members.iter().map(|member| member.id).collect();
             let keeps = |node| keepers(&ids, node).any(|id| id == tracker.replica.node);
+            let is_large = status.members.len() > KEEPERS + 1;
             // The list of a dead member stays when the ring changes, because its new keeper cannot get it.
             let others = status
                 .members
@@ -134,11 +196,15 @@ pub(crate) async fn call_rolls(tracker: Weak<Tracker>) {
                 let known = tracker.rolls.generation(member.id);
                 let known = known.filter(|_| !round.is_multiple_of(ROLL_CALLS_WHOLE));
                 let deadline = Instant::now() + ROLL_CALL_MAX;
-                match tracker.peers.roll(&member.member, known, deadline).await {
+                let roll = tracker.peers.roll(&member.member, known, deadline).await;
+                let is_current = roll.is_some() && keeps(member.id);
+                match roll {
                     Some(_) if !keeps(member.id) => drop(tracker.rolls.lock().remove(&member.id)),
-                    Some(Some(roll)) => tracker.rolls.keep(member.id, roll, tracker.replica.now()),
+                    Some(Some(roll)) => tracker.take_roll(member, roll, is_large).await,
                     Some(None) | None => {}
                 }
+                let mut formats = tracker.rolls.formats();
+                formats.entry(member.id).or_default().is_current = is_current;
             });
             join_all(calls).await;
         }

@@ -60,6 +60,8 @@ struct Evaluators {
     /// The staleness bounds that streams go by or went by.
     told: BTreeMap<Duration, Told>,
     waiting: Vec<Arc<Waiting>>,
+    /// The last poll by a client that is not known to read state format 2.
+    format_1_polled: Option<Duration>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -231,7 +233,15 @@ impl Receipts {
                 here.acknowledge(None, id, have.unwrap_or(Version::ZERO), now);
             }
         }
-        here.floor
+        let floor = here.floor;
+        if !id.is_some_and(ClientKey::reads_format_2) {
+            let before = here.format_1_polled.replace(now);
+            if before.is_none_or(|before| now >= before + bound) {
+                // Other members ask about formats when the generation changes.
+                inner.generation += 1;
+            }
+        }
+        floor
     }
 
     /// Waits until every evaluator that is connected has acknowledged a version. Cancelling is how
