@@ -111,6 +111,7 @@ pub use eval::subject::{Attribute, AttributeValue, Scalar, Subject};
 pub use model::config::{
     Application, Environment, FlagConfig, OnStale, Setting, UnknownSetting, ValueType,
 };
+pub use model::document;
 pub use model::extended::{Extended, NOW};
 pub use model::fault::{FAULTS_MAX, Fault, compact as compact_json, parse as parse_json};
 pub use model::ids::{

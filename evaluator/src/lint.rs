@@ -1,12 +1,15 @@
 //! Finds policies that are valid but almost surely mistakes. Warnings never change an assignment.
 
 mod clauses;
+mod format_1;
 mod salts;
 mod weights;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{FlagConfig, FlagKey, Rollout, SegmentKey, SegmentPolicy, Serve, TargetingPolicy};
+pub use self::format_1::{Lookup, policy, segment};
+use crate::document::{Policy, Rule, Segment};
+use crate::{FlagConfig, FlagKey, SegmentKey};
 
 /// The maximum number of warnings for one object.
 pub const WARNINGS_MAX: usize = 20;
@@ -35,11 +38,11 @@ impl Warning {
 }
 
 /// The other objects of the environment, as they are after the write.
-pub trait Lookup {
-    /// Returns a segment.
-    fn segment(&self, key: &SegmentKey) -> Option<SegmentPolicy>;
+pub trait Documents {
+    /// Returns a segment. Its subject keys may be omitted.
+    fn segment(&self, key: &SegmentKey) -> Option<Segment>;
     /// Returns a flag's definition and policy, if it has a policy here.
-    fn flag(&self, key: &FlagKey) -> Option<(FlagConfig, TargetingPolicy)>;
+    fn flag(&self, key: &FlagKey) -> Option<(FlagConfig, Policy)>;
 }
 
 #[derive(Default)]
@@ -61,7 +64,11 @@ impl Warnings {
 pub fn key(key: &str) -> Vec<Warning> {
     let mut warnings = Warnings::default();
     if key.split('/').any(|part| matches!(part, "." | "..")) {
-        warnings.add("unaddressable-key", "", format_args!("HTTP clients treat {key:?} as a relative path, so the console and OFREP providers may not reach it; choose another key"));
+        let message = format!(
+            "HTTP clients treat {key:?} as a relative path, so the console and OFREP providers \
+             may not reach it; choose another key"
+        );
+        warnings.add("unaddressable-key", "", message);
     }
     warnings.0
 }
@@ -80,11 +87,11 @@ pub fn config(config: &FlagConfig) -> Vec<Warning> {
 }
 
 /// Checks a flag's policy, and its change from `previous`.
-pub fn policy(
+pub fn check_policy(
     config: &FlagConfig,
-    policy: &TargetingPolicy,
-    previous: Option<&TargetingPolicy>,
-    lookup: &dyn Lookup,
+    policy: &Policy,
+    previous: Option<&Policy>,
+    lookup: &dyn Documents,
 ) -> Vec<Warning> {
     let mut warnings = Warnings::default();
     for clash in salts::of_flag(config, policy, lookup) {
@@ -96,13 +103,18 @@ pub fn policy(
     for (n, prerequisite) in policy.prerequisites.iter().enumerate() {
         let key = &prerequisite.flag;
         if lookup.flag(key).is_none_or(|(config, _)| config.archived) {
-            warnings.add("never-matches", format_args!("/prerequisites/{n}/flag"), format_args!("flag {key} is archived or has no policy in this environment, so this prerequisite always fails"));
+            let (code, outcome) = match prerequisite.negate {
+                true => ("always-matches", "holds"),
+                false => ("never-matches", "fails"),
+            };
+            let message = format!(
+                "flag {key} is archived or has no policy in this environment, so this \
+                 prerequisite always {outcome}"
+            );
+            warnings.add(code, format_args!("/prerequisites/{n}/flag"), message);
         }
     }
-    let catch_all = policy
-        .rules
-        .iter()
-        .position(|rule| rule.when.is_empty() && serves_all(&rule.serve));
+    let catch_all = policy.rules.iter().position(Rule::matches_everyone);
     if let Some(n) = catch_all.filter(|n| n + 1 < policy.rules.len()) {
         warnings.add(
             "unreachable-rule",
@@ -113,9 +125,9 @@ pub fn policy(
     for (n, rule) in policy.rules.iter().enumerate() {
         clauses::check(&rule.when, n, &mut warnings);
     }
-    for (rule, rollout) in rollouts(policy) {
+    for (rule, rollout) in policy.rollouts() {
         clauses::check_text(
-            &rollout.bucket_by,
+            rollout.bucketing.attribute(),
             rollout_pointer(rule) + "/bucket_by",
             &mut warnings,
         );
@@ -131,11 +143,11 @@ pub fn policy(
 }
 
 /// Checks a segment. `dependents` are the flags that may use it, directly or not.
-pub fn segment(
+pub fn check_segment(
     key: &SegmentKey,
-    segment: &SegmentPolicy,
+    segment: &Segment,
     dependents: impl Iterator<Item = FlagKey>,
-    lookup: &dyn Lookup,
+    lookup: &dyn Documents,
 ) -> Vec<Warning> {
     let mut warnings = Warnings::default();
     salts::check_segment(key, segment, dependents, lookup, &mut warnings);
@@ -143,7 +155,7 @@ pub fn segment(
         clauses::check(&rule.when, n, &mut warnings);
         if let Some(share) = &rule.rollout {
             clauses::check_text(
-                &share.bucket_by,
+                share.bucketing.attribute(),
                 format_args!("/rules/{n}/rollout/bucket_by"),
                 &mut warnings,
             );
@@ -152,30 +164,6 @@ pub fn segment(
     clauses::check_subjects(&segment.included, "/included", &mut warnings);
     clauses::check_subjects(&segment.excluded, "/excluded", &mut warnings);
     warnings.0
-}
-
-/// Whether no subject falls through to the next rule.
-fn serves_all(serve: &Serve) -> bool {
-    let Serve::Rollout(Rollout {
-        experiment: Some(experiment),
-        ..
-    }) = serve
-    else {
-        return true;
-    };
-    experiment.layer.is_none() && experiment.holdout.is_none()
-}
-
-/// The rollouts of a policy, each with the index of its rule; `None` for the default.
-fn rollouts(policy: &TargetingPolicy) -> impl Iterator<Item = (Option<usize>, &Rollout)> {
-    let rules = policy.rules.iter().enumerate();
-    let serves = rules.map(|(n, rule)| (Some(n), &rule.serve));
-    serves
-        .chain([(None, &policy.default)])
-        .filter_map(|(n, serve)| match serve {
-            Serve::Rollout(rollout) => Some((n, rollout)),
-            Serve::Variant(_) => None,
-        })
 }
 
 fn rollout_pointer(rule: Option<usize>) -> String {

@@ -14,6 +14,7 @@ mod worlds;
 
 mod catalogue;
 mod clauses;
+mod documents;
 mod events;
 mod extended;
 mod fuzz_targets;

@@ -5,8 +5,10 @@ use std::fmt::Display;
 use serde_json::Value;
 
 use super::Warnings;
+use crate::Op;
+use crate::document::Clause;
 use crate::operators::instant::Instant;
-use crate::{Clause, Op, SUBJECT_KEY, TARGETING_KEY};
+use crate::operators::lenient;
 
 /// Checks the clauses of the rule at index `rule`.
 pub(super) fn check(clauses: &[Clause], rule: usize, warnings: &mut Warnings) {
@@ -16,57 +18,96 @@ pub(super) fn check(clauses: &[Clause], rule: usize, warnings: &mut Warnings) {
         };
         let at = format!("/rules/{rule}/when/{n}");
         check_text(attribute, format_args!("{at}/attribute"), warnings);
-        let is_key = [SUBJECT_KEY, TARGETING_KEY].contains(&attribute.as_str());
         for (n, value) in clause.values.iter().enumerate() {
-            check_value(
-                clause.op,
-                is_key,
-                value,
-                format_args!("{at}/values/{n}"),
-                warnings,
-            );
+            let at = format_args!("{at}/values/{n}");
+            match (mistake(clause, value), value) {
+                (Some((code, message)), _) => warnings.add(code, at, message),
+                (None, Value::String(text)) => check_text(text, at, warnings),
+                (None, _) => {}
+            }
         }
-        if let Some(other) = clauses[..n]
-            .iter()
-            .position(|other| excludes(other, clause) || excludes(clause, other))
-        {
-            warnings.add("never-matches", &at, format_args!("no single value of {attribute:?} satisfies both this clause and /rules/{rule}/when/{other}; all clauses of a rule must match, so use one rule for each alternative"));
+        let contradicts = |other| excludes(other, clause) || excludes(clause, other);
+        if let Some(other) = clauses[..n].iter().position(contradicts) {
+            let message = format!(
+                "no single value of {attribute:?} satisfies both this clause and \
+                 /rules/{rule}/when/{other}; all clauses of a rule must match, so use one rule \
+                 for each alternative"
+            );
+            warnings.add("never-matches", &at, message);
         }
     }
 }
 
-fn check_value(op: Op, is_key: bool, value: &Value, at: impl Display, warnings: &mut Warnings) {
-    match (op, value) {
-(Op::Before | Op::After, _) => {
-let Some(millis) = value.as_f64() else { return };
-let unit = match millis.abs() { 1.0..1e8 => "a date or a year", 1e8..1e11 => "seconds", 1e14.. => "microseconds", _ => return, };
-let year = (1970.0 + millis / 31_556_952_000.0).floor();
-warnings.add("time-unit", at, format_args!("{value} looks like {unit} but is read as milliseconds since 1970, in the year {year}; write a timestamp such as \"2030-01-01T00:00:00Z\""));
+/// The code and message of the warning about one value.
+fn mistake(clause: &Clause, value: &Value) -> Option<(&'static str, String)> {
+    let op = clause.op;
+    if op.is_temporal() {
+        let millis = number(value)?;
+        let unit = match millis.abs() {
+            1.0..1e8 => "a date or a year",
+            1e8..1e11 => "seconds",
+            1e14.. => "microseconds",
+            _ => return None,
+        };
+        let year = (1970.0 + millis / 31_556_952_000.0).floor();
+        let message = format!(
+            "{value} looks like {unit} but is read as milliseconds since 1970, in the year \
+             {year}; write a timestamp such as \"2030-01-01T00:00:00Z\""
+        );
+        return Some(("time-unit", message));
+    }
+    if clause.is_on_key() && !clause.lenient && !value.is_string() {
+        let message = format!(
+            "the subject key is a string and never matches {value}; use \"in\" with \
+             \"{value}\", or a separate attribute"
+        );
+        return Some(("type-mismatch", message));
+    }
+    if op.is_numeric() && clause.is_on_version() && number(value)?.fract() != 0.0 {
+        let message = format!(
+            "\"{op}\" compares numbers, so version 2.10 is below 2.9 and 2.9.1 never \
+             matches; use semver_{op}"
+        );
+        return Some(("version-as-number", message));
+    }
+    let text = value.as_str().filter(|_| op.is_textual())?;
+    if text.is_empty() && op != Op::In {
+        let message = "an empty string matches every string; remove it";
+        return Some(("always-matches", message.into()));
+    }
+    let is_wildcard = text.len() > 1 && (text.starts_with('*') || text.ends_with('*'));
+    (is_wildcard && op != Op::Matches).then(|| {
+        let message = format!(
+            "\"{op}\" compares * literally; use starts_with or ends_with without it, or matches"
+        );
+        ("literal-wildcard", message)
+    })
 }
-(_, Value::Number(_) | Value::Bool(_)) if is_key => warnings.add("type-mismatch", at, format_args!("the subject key is a string and never matches {value}; use \"in\" with \"{value}\", or a separate attribute")),
-(Op::Contains | Op::StartsWith | Op::EndsWith | Op::Matches, Value::String(text)) if text.is_empty() => warnings.add("always-matches", at, "an empty string matches every string; remove it"),
-(Op::In | Op::Contains | Op::StartsWith | Op::EndsWith, Value::String(text)) if text.len() > 1 && (text.starts_with('*') || text.ends_with('*')) => warnings.add("literal-wildcard", at, format_args!("\"{op}\" compares * literally; use starts_with or ends_with without it, or matches")),
-(_, Value::String(text)) => check_text(text, at, warnings),
-_ => {}
-}
+
+/// Only a lenient clause can have a number as text; the compiler refuses the others.
+fn number(value: &Value) -> Option<f64> {
+    value.as_f64().or_else(|| lenient::number(value.as_str()?))
 }
 
 /// Whether `lower` and `upper` test one attribute for incompatible types or for an empty range.
 fn excludes(lower: &Clause, upper: &Clause) -> bool {
-    if lower.attribute != upper.attribute || lower.negate || upper.negate {
+    let both_match_missing = lower.if_missing && upper.if_missing;
+    if lower.attribute != upper.attribute || lower.negate || upper.negate || both_match_missing {
         return false;
     }
     let time = |value: &Value| match value {
-        Value::String(text) => Instant::parse(text),
+        Value::String(text) => lenient::time(text),
         value => Instant::from_millis(value.as_f64()?),
     };
+    let is_closed = lower.inclusive && upper.inclusive;
     match (lower.op, &lower.values[..], upper.op, &upper.values[..]) {
+        (Op::After, [from], Op::Before, [to]) if is_closed => time(from) > time(to),
         (Op::After, [from], Op::Before, [to]) => time(from) >= time(to),
-        (Op::Gte, [from], Op::Lte, [to]) => from.as_f64() > to.as_f64(),
-        (Op::Gt | Op::Gte, [from], Op::Lt | Op::Lte, [to]) => from.as_f64() >= to.as_f64(),
+        (Op::Gte, [from], Op::Lte, [to]) => number(from) > number(to),
+        (Op::Gt | Op::Gte, [from], Op::Lt | Op::Lte, [to]) => number(from) >= number(to),
         (_, _, Op::Before | Op::After | Op::Exists, _) => false,
-        (Op::Gt | Op::Gte | Op::Lt | Op::Lte, _, _, values) => !values.iter().any(Value::is_number),
-        _ => false,
+        _ if lower.lenient || upper.lenient => false,
+        (op, _, _, values) => op.is_numeric() && !values.iter().any(Value::is_number),
     }
 }
 
@@ -125,11 +166,8 @@ mod tests {
     use super::*;
 
     fn codes(clauses: &[(&str, Op, Value)]) -> String {
-        let clause = |(attribute, op, value): &(&str, Op, Value)| Clause {
-            attribute: Some((*attribute).to_owned()),
-            op: *op,
-            values: vec![value.clone()],
-            negate: false,
+        let clause = |(attribute, op, value): &(&str, Op, Value)| {
+            Clause::new(Some(attribute), *op, vec![value.clone()])
         };
         let mut warnings = Warnings::default();
         check(

@@ -3,14 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::{Lookup, Warnings, rollout_pointer, rollouts};
-use crate::{
-    Clause, FlagConfig, FlagKey, Op, Rollout, SUBJECT_KEY, SegmentKey, SegmentPolicy, SegmentRule,
-    Serve, StateKey, TARGETING_KEY, TargetingPolicy,
-};
+use super::{Documents, Warnings, rollout_pointer};
+use crate::document::{Bucketing, Clause, Policy, Rollout, Rule, Segment, SegmentRule};
+use crate::{FlagConfig, FlagKey, SUBJECT_KEY, SegmentKey, StateKey, TARGETING_KEY};
 
-/// A salt and the attribute hashed with it.
-type HashInput = (String, String);
+/// A salt, the attribute hashed with it, and the algorithm.
+type HashInput = (String, String, &'static str);
 
 /// Two splits that hash the same input.
 pub(super) struct Clash {
@@ -28,7 +26,7 @@ impl fmt::Display for Clash {
             owner,
             pointer,
             other,
-            input: (salt, by),
+            input: (salt, by, _),
         } = self;
         let fix = owner.to_string().replacen('/', "=", 1);
         write!(
@@ -41,13 +39,13 @@ impl fmt::Display for Clash {
 
 /// The splits that decide who reaches a rule.
 struct Upstream<'a> {
-    lookup: &'a dyn Lookup,
+    lookup: &'a dyn Documents,
     seen: BTreeSet<StateKey>,
     splits: BTreeMap<HashInput, StateKey>,
 }
 
 impl<'a> Upstream<'a> {
-    fn new(lookup: &'a dyn Lookup) -> Self {
+    fn new(lookup: &'a dyn Documents) -> Self {
         Upstream {
             lookup,
             seen: BTreeSet::new(),
@@ -65,13 +63,15 @@ impl<'a> Upstream<'a> {
             if let Some(segment) = key.as_segment().and_then(|key| self.lookup.segment(&key)) {
                 for rule in &segment.rules {
                     inputs.extend(share_input(key.key(), rule));
-                    queue.extend(segments(&rule.when));
+                    queue.extend(states(rule.when.iter().flat_map(Clause::segments)));
                 }
             } else if let Some((config, policy)) =
                 key.as_flag().and_then(|key| self.lookup.flag(&key))
             {
                 inputs.extend(
-                    rollouts(&policy).filter_map(|(_, rollout)| rollout_input(&config, rollout)),
+                    policy
+                        .rollouts()
+                        .filter_map(|(_, rollout)| rollout_input(&config, rollout)),
                 );
                 queue.extend(dependencies(&policy, 0..policy.rules.len()));
             }
@@ -91,13 +91,9 @@ impl<'a> Upstream<'a> {
     }
 }
 
-pub(super) fn of_flag(
-    config: &FlagConfig,
-    policy: &TargetingPolicy,
-    lookup: &dyn Lookup,
-) -> Vec<Clash> {
+pub(super) fn of_flag(config: &FlagConfig, policy: &Policy, lookup: &dyn Documents) -> Vec<Clash> {
     let (mut upstream, mut start) = (Upstream::new(lookup), 0);
-    let clashes = rollouts(policy).filter_map(|(rule, rollout)| {
+    let clashes = policy.rollouts().filter_map(|(rule, rollout)| {
         let input = rollout_input(config, rollout)?;
         // Earlier rules count too: they take their subjects away from this one.
         let end = rule.map_or(policy.rules.len(), |n| n + 1);
@@ -110,9 +106,9 @@ pub(super) fn of_flag(
 
 pub(super) fn check_segment(
     key: &SegmentKey,
-    segment: &SegmentPolicy,
+    segment: &Segment,
     dependents: impl Iterator<Item = FlagKey>,
-    lookup: &dyn Lookup,
+    lookup: &dyn Documents,
     warnings: &mut Warnings,
 ) {
     let mut pointers = BTreeMap::new();
@@ -123,7 +119,7 @@ pub(super) fn check_segment(
         let pointer = format!("/rules/{n}/rollout");
         pointers.insert(input.clone(), pointer.clone());
         let mut upstream = Upstream::new(lookup);
-        upstream.extend(segments(&rule.when).collect());
+        upstream.extend(states(rule.when.iter().flat_map(Clause::segments)).collect());
         if let Some(clash) = upstream.clash(StateKey::segment(key), pointer, input) {
             warnings.add("shared-salt", &clash.pointer, &clash);
         }
@@ -132,8 +128,9 @@ pub(super) fn check_segment(
         return;
     }
     for (config, policy) in dependents.filter_map(|flag| lookup.flag(&flag)) {
-        let mut inputs =
-            rollouts(&policy).filter_map(|(_, rollout)| rollout_input(&config, rollout));
+        let mut inputs = policy
+            .rollouts()
+            .filter_map(|(_, rollout)| rollout_input(&config, rollout));
         if inputs.any(|input| pointers.contains_key(&input)) {
             for clash in of_flag(&config, &policy, lookup) {
                 if let Some(pointer) = pointers.get(&clash.input) {
@@ -145,50 +142,42 @@ pub(super) fn check_segment(
 }
 
 /// The prerequisites of a policy, and the segments that some of its rules name.
-fn dependencies(policy: &TargetingPolicy, rules: std::ops::Range<usize>) -> Vec<StateKey> {
+fn dependencies(policy: &Policy, rules: std::ops::Range<usize>) -> Vec<StateKey> {
     let mut keys: Vec<_> = policy
         .prerequisites
         .iter()
         .map(|one| StateKey::flag(&one.flag))
         .collect();
-    for rule in &policy.rules[rules] {
-        keys.extend(segments(&rule.when));
-        if let Serve::Rollout(rollout) = &rule.serve
-            && let Some(experiment) = &rollout.experiment
-        {
-            keys.extend(experiment.holdout.as_ref().map(StateKey::segment));
-        }
-    }
+    keys.extend(states(policy.rules[rules].iter().flat_map(Rule::segments)));
     keys
 }
 
-fn segments(clauses: &[Clause]) -> impl Iterator<Item = StateKey> {
-    let clauses = clauses.iter().filter(|clause| clause.op == Op::InSegment);
-    clauses
-        .flat_map(|clause| &clause.values)
-        .filter_map(|value| Some(StateKey::segment(&value.as_str()?.parse().ok()?)))
+fn states<'a>(segments: impl Iterator<Item = &'a str>) -> impl Iterator<Item = StateKey> {
+    segments.filter_map(|key| Some(StateKey::segment(&key.parse().ok()?)))
 }
 
 /// `None` when every subject gets the same variant.
 fn rollout_input(config: &FlagConfig, rollout: &Rollout) -> Option<HashInput> {
     let mut served = rollout.weights.iter().filter(|share| share.weight > 0);
     let first = served.next()?;
-    let salt = rollout.salt.as_ref().unwrap_or(&config.salt);
     served
         .any(|share| share.variant != first.variant)
-        .then(|| input(salt, &rollout.bucket_by))
+        .then(|| input(&rollout.bucketing, &config.salt))
 }
 
 /// `None` when the rule takes all subjects or none.
 fn share_input(segment: &str, rule: &SegmentRule) -> Option<HashInput> {
     let share = rule.rollout.as_ref()?;
-    let salt = share.salt.as_deref().unwrap_or(segment);
     (1..share.of)
         .contains(&share.share)
-        .then(|| input(salt, &share.bucket_by))
+        .then(|| input(&share.bucketing, segment))
 }
 
-fn input(salt: &str, by: &str) -> HashInput {
-    let by = if by == TARGETING_KEY { SUBJECT_KEY } else { by };
-    (salt.to_owned(), by.to_owned())
+fn input(bucketing: &Bucketing, default_salt: &str) -> HashInput {
+    let salt = bucketing.salt.as_deref().unwrap_or(default_salt);
+    let by = match bucketing.attribute() {
+        TARGETING_KEY => SUBJECT_KEY,
+        other => other,
+    };
+    (salt.into(), by.into(), bucketing.algorithm.as_str())
 }

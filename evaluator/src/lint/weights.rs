@@ -1,16 +1,12 @@
 //! Finds weight changes that move more subjects than the new percentages require.
 
-use super::{Warnings, rollout_pointer, rollouts};
+use super::{Warnings, rollout_pointer};
+use crate::document::{Policy, Rollout};
 use crate::operators::ranges::{Ranges, gcd, moved, rebalanced};
-use crate::{FlagConfig, Rollout, TargetingPolicy, WEIGHT_SUM_MAX};
+use crate::{FlagConfig, WEIGHT_SUM_MAX};
 
-pub(super) fn check(
-    config: &FlagConfig,
-    before: &TargetingPolicy,
-    after: &TargetingPolicy,
-    warnings: &mut Warnings,
-) {
-    for (rule, new) in rollouts(after) {
+pub(super) fn check(config: &FlagConfig, before: &Policy, after: &Policy, warnings: &mut Warnings) {
+    for (rule, new) in after.rollouts() {
         let is_same_rule = |old: Option<usize>| match old.zip(rule) {
             None => old == rule,
             Some((old, new)) => {
@@ -18,13 +14,12 @@ pub(super) fn check(
                 old.id == new.id && (old.id.is_some() || old.when == new.when)
             }
         };
-        let candidates = rollouts(before).filter(|(old, _)| is_same_rule(*old));
+        let candidates = before.rollouts().filter(|(old, _)| is_same_rule(*old));
         let Some((_, old)) = candidates.min_by_key(|(at, old)| (*old != new, *at != rule)) else {
             continue;
         };
         // A new salt or attribute is a deliberate reshuffle.
-        let [old_salt, new_salt] = [old, new].map(|one| one.salt.as_ref().unwrap_or(&config.salt));
-        if (old_salt, &old.bucket_by) == (new_salt, &new.bucket_by)
+        if old.bucketing.hashes_like(&new.bucketing, &config.salt)
             && let Some(message) = compare(old, new)
         {
             warnings.add(
@@ -38,6 +33,12 @@ pub(super) fn check(
 
 fn compare(old: &Rollout, new: &Rollout) -> Option<String> {
     let (old_total, new_total) = (total(old)?, total(new)?);
+    if old_total != new_total && new.bucketing.has_fixed_total() {
+        return Some(format!(
+            "this algorithm reassigns all subjects when the sum of the weights changes; \
+             keep it at {old_total}"
+        ));
+    }
     let common = old_total / gcd(old_total, new_total) * new_total;
     let (old, new) = (
         scaled(old, common / old_total),

@@ -15,7 +15,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::model::extended::Options;
+use crate::model::document::parse::Format;
+use crate::model::extended::{Extended, Options};
 use crate::model::fault::{self, At, Fault, Faults, Fields};
 use crate::model::ids::{ApplicationKey, EnvironmentKey, FlagKey, KEY_LEN_MAX};
 use crate::model::limits::Limits;
@@ -36,8 +37,6 @@ pub enum ValueType {
 }
 
 impl ValueType {
-    const WORDS: [&'static str; 4] = ["boolean", "string", "number", "object"];
-
     /// Returns the word for it: `boolean`, `string`, `number` or `object`.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -55,16 +54,6 @@ impl ValueType {
             ValueType::String => value.is_string(),
             ValueType::Number => value.is_number(),
             ValueType::Object => value.is_object(),
-        }
-    }
-
-    fn from_word(word: &str) -> Option<ValueType> {
-        match word {
-            "boolean" => Some(ValueType::Boolean),
-            "string" => Some(ValueType::String),
-            "number" => Some(ValueType::Number),
-            "object" => Some(ValueType::Object),
-            _ => None,
         }
     }
 }
@@ -135,60 +124,13 @@ pub struct FlagConfig {
 }
 
 impl FlagConfig {
-    const FIELDS: [&'static str; 10] = [
-        "key",
-        "type",
-        "variants",
-        "off_variant",
-        "description",
-        "tags",
-        "salt",
-        "on_stale",
-        "archived",
-        "track",
-    ];
-
     /// Reads a FlagConfig from JSON. `key` may be left out of the text; when given it must be the
     /// same.
     ///
     /// # Errors
     /// Every fault found, each with its JSON pointer.
     pub fn parse(key: &FlagKey, json: &str) -> Result<FlagConfig, Vec<Fault>> {
-        let value = fault::parse(json)?;
-        let mut faults = Faults::default();
-        let config = Self::read(key, &value, &mut faults);
-        if let Some(config) = &config {
-            config.check(None, &mut faults);
-        }
-        faults.finish(config)
-    }
-
-    pub(super) fn read(key: &FlagKey, value: &Value, faults: &mut Faults) -> Option<FlagConfig> {
-        let fields = Fields::open(value, &At::ROOT, &Self::FIELDS, faults)?;
-        check_same_key(&fields, key.as_str(), faults);
-        let value_type = read_type(&fields, faults);
-        let variants = read_variants(&fields, faults);
-        let off_variant = fields.required_string("off_variant", faults);
-        let description = fields.string("description", faults).unwrap_or_default();
-        let tags = fields.strings("tags", faults);
-        let salt = fields
-            .string("salt", faults)
-            .unwrap_or_else(|| key.as_str().to_owned());
-        let on_stale = read_on_stale(&fields, faults);
-        let archived = fields.boolean_or("archived", false, faults);
-        let track = fields.boolean_or("track", false, faults);
-        Some(FlagConfig {
-            key: key.clone(),
-            value_type: value_type?,
-            variants: variants?,
-            off_variant: off_variant?,
-            description,
-            tags,
-            salt,
-            on_stale,
-            archived,
-            track,
-        })
+        Extended::parse_flag(Format::One, key, json).map(|config| config.base)
     }
 
     /// Checks what can be checked on the FlagConfig alone.
@@ -516,47 +458,5 @@ pub(crate) fn check_same_key(fields: &Fields<'_>, key: &str, faults: &mut Faults
     {
         let message = format!("must match the object's key {key:?}, not {given:?}");
         faults.push(&fields.at.key("key"), message);
-    }
-}
-
-fn read_type(fields: &Fields<'_>, faults: &mut Faults) -> Option<ValueType> {
-    let word = fields.required_string("type", faults)?;
-    let found = ValueType::from_word(&word);
-    if found.is_none() {
-        let offer = fault::offer(&word, &ValueType::WORDS);
-        faults.push(
-            &fields.at.key("type"),
-            format!("unknown type {word:?}; {offer}"),
-        );
-    }
-    found
-}
-
-fn read_variants(fields: &Fields<'_>, faults: &mut Faults) -> Option<BTreeMap<String, Value>> {
-    let value = fields.required("variants", faults)?;
-    let Some(map) = value.as_object() else {
-        let wanted = "an object of variants by name";
-        faults.push(&fields.at.key("variants"), fault::wrong(wanted, value));
-        return None;
-    };
-    Some(
-        map.iter()
-            .map(|(name, value)| (name.clone(), value.clone()))
-            .collect(),
-    )
-}
-
-fn read_on_stale(fields: &Fields<'_>, faults: &mut Faults) -> OnStale {
-    match fields.string("on_stale", faults).as_deref() {
-        None | Some("serve") => OnStale::Serve,
-        Some("default") => OnStale::Default,
-        Some(word) => {
-            let offer = fault::offer(word, &["serve", "default"]);
-            faults.push(
-                &fields.at.key("on_stale"),
-                format!("unknown value {word:?}; {offer}"),
-            );
-            OnStale::Serve
-        }
     }
 }

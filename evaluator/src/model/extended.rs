@@ -1,17 +1,22 @@
 //! The constructs of state format 2.
 //!
-//! Programs construct and match the types of format 1, so those cannot gain fields or variants. Parsing therefore moves
-//! the newer fields into [`Options`], keyed by position, and hands the rest to the format 1 parser.
+//! Programs construct and match the types of format 1, so those cannot gain fields or variants. Lowering a document
+//! therefore moves the newer fields into [`Options`], keyed by position.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::config::{FlagConfig, check_name};
-use super::fault::{self, At, Fault, Faults};
+use super::config::{FlagConfig, ValueType};
+use super::document::parse::Format;
+use super::document::{self, Document, FlagType};
+use super::fault::{self, Fault, Faults};
 use super::ids::FlagKey;
-use super::policy::{Clause, Op, SUBJECT_KEY, SegmentPolicy, Serve, TargetingPolicy};
+use super::policy::{
+    Algorithm, Clause, Op, Prerequisite, Rollout, Rule, SegmentPolicy, SegmentRule, Serve, Share,
+    TargetingPolicy,
+};
 use crate::operators::lenient::{self, LenientVersion};
 use crate::operators::scheme::Scheme;
 
@@ -19,7 +24,6 @@ use crate::operators::scheme::Scheme;
 pub const NOW: &str = "$now";
 /// In place of a rule's position: the policy's default.
 pub(crate) const DEFAULT: u32 = u32::MAX;
-const BUCKET_BY_MAX: usize = 8;
 
 /// A definition, policy or compiled state in the full language.
 ///
@@ -87,17 +91,46 @@ impl Extended<FlagConfig> {
     /// # Errors
     /// Every invalid field.
     pub fn parse(key: &FlagKey, json: &str) -> Result<Self, Vec<Fault>> {
-        let (mut value, mut faults) = (fault::parse(json)?, Faults::default());
+        Self::parse_flag(Format::Two, key, json)
+    }
+
+    pub(super) fn parse_flag(
+        format: Format,
+        key: &FlagKey,
+        json: &str,
+    ) -> Result<Self, Vec<Fault>> {
+        let value = fault::parse(json)?;
+        Faults::collect(|faults| {
+            let config = Self::lower(key, format.flag(Some(key.as_str()), &value, faults)?);
+            let options = (format == Format::Two).then_some(&config.options);
+            config.base.check(options, faults);
+            Some(config)
+        })
+    }
+
+    fn lower(key: &FlagKey, flag: document::Flag) -> Self {
         let options = Options {
-            is_json: value["type"] == "json",
+            is_json: flag.value_type == FlagType::Json,
             ..Options::default()
         };
-        if options.is_json {
-            value["type"] = "object".into();
-        }
-        let base = FlagConfig::read(key, &value, &mut faults)
-            .inspect(|base| base.check(Some(&options), &mut faults));
-        faults.finish(base.map(|base| Self { base, options }))
+        let base = FlagConfig {
+            key: key.clone(),
+            value_type: match flag.value_type {
+                FlagType::Boolean => ValueType::Boolean,
+                FlagType::String => ValueType::String,
+                FlagType::Number => ValueType::Number,
+                FlagType::Object | FlagType::Json => ValueType::Object,
+            },
+            variants: flag.variants.into_iter().collect(),
+            off_variant: flag.off_variant,
+            description: flag.description,
+            tags: flag.tags,
+            salt: flag.salt.unwrap_or_else(|| key.as_str().to_owned()),
+            on_stale: flag.on_stale,
+            archived: flag.archived,
+            track: flag.track,
+        };
+        Self { base, options }
     }
 }
 
@@ -107,20 +140,36 @@ impl Extended<TargetingPolicy> {
     /// # Errors
     /// Every invalid field.
     pub fn parse(json: &str) -> Result<Self, Vec<Fault>> {
-        parse(json, TargetingPolicy::read)
+        document::Policy::parse(json).map(Self::lower)
     }
 
-    /// A policy for [`lint`](crate::lint), without the clauses that it would misjudge.
-    pub fn lintable(mut self) -> TargetingPolicy {
-        let rules = (0..).zip(&mut self.base.rules).map(|(at, rule)| {
-            self.options.mask(at, &mut rule.when);
-            (at, &mut rule.serve)
-        });
-        for (at, serve) in rules.chain([(DEFAULT, &mut self.base.default)]) {
-            if let Serve::Rollout(rollout) = serve {
-                self.options.qualify(at, &mut rollout.salt);
+    pub(super) fn lower(policy: document::Policy) -> Self {
+        let mut options = Options::default();
+        let prerequisites = (0..).zip(policy.prerequisites).map(|(at, one)| {
+            options.negated.extend(one.negate.then_some(at));
+            Prerequisite {
+                flag: one.flag,
+                variants: one.variants,
             }
-        }
+        });
+        let prerequisites = prerequisites.collect();
+        let rules = (0..).zip(policy.rules).map(|(at, rule)| Rule {
+            id: rule.id,
+            when: options.lower_clauses(at, rule.when),
+            serve: options.lower_serve(at, rule.serve),
+        });
+        let base = TargetingPolicy {
+            enabled: policy.enabled,
+            prerequisites,
+            targets: policy.targets,
+            rules: rules.collect(),
+            default: options.lower_serve(DEFAULT, policy.default),
+        };
+        Self { base, options }
+    }
+
+    /// The policy without its options. [`lint::check_policy`](crate::lint::check_policy) also understands those.
+    pub fn lintable(self) -> TargetingPolicy {
         self.base
     }
 
@@ -140,55 +189,27 @@ impl Extended<SegmentPolicy> {
     /// # Errors
     /// Every invalid field.
     pub fn parse(json: &str) -> Result<Self, Vec<Fault>> {
-        parse(json, SegmentPolicy::read)
+        document::Segment::parse(json).map(Self::lower)
     }
 
-    /// A segment for [`lint`](crate::lint), without the clauses that it would misjudge.
-    pub fn lintable(mut self) -> SegmentPolicy {
-        for (at, rule) in (0..).zip(&mut self.base.rules) {
-            self.options.mask(at, &mut rule.when);
-            if let Some(share) = &mut rule.rollout {
-                self.options.qualify(at, &mut share.salt);
-            }
-        }
+    pub(super) fn lower(segment: document::Segment) -> Self {
+        let mut options = Options::default();
+        let rules = (0..).zip(segment.rules).map(|(at, rule)| SegmentRule {
+            when: options.lower_clauses(at, rule.when),
+            rollout: rule.rollout.map(|share| options.lower_share(at, share)),
+        });
+        let base = SegmentPolicy {
+            included: segment.included,
+            excluded: segment.excluded,
+            rules: rules.collect(),
+        };
+        Self { base, options }
+    }
+
+    /// The segment without its options. [`lint::check_segment`](crate::lint::check_segment) also understands those.
+    pub fn lintable(self) -> SegmentPolicy {
         self.base
     }
-}
-
-fn parse<T>(
-    json: &str,
-    read: fn(&Value, &mut Faults) -> Option<T>,
-) -> Result<Extended<T>, Vec<Fault>> {
-    let (mut value, mut reader, root) = (fault::parse(json)?, Reader::default(), At::ROOT);
-    for (n, prerequisite) in items(&mut value, "prerequisites") {
-        if reader.switch(
-            prerequisite,
-            "negate",
-            &root.key("prerequisites").index(n as usize),
-        ) {
-            reader.options.negated.insert(n);
-        }
-    }
-    let rules = root.key("rules");
-    for (n, rule) in items(&mut value, "rules") {
-        let at = rules.index(n as usize);
-        for (m, clause) in items(rule, "when") {
-            reader.clause(clause, (n, m), &at.key("when").index(m as usize));
-        }
-        match rule.get_mut("serve") {
-            Some(serve) => reader.rollout(serve, n, false, &at.key("serve")),
-            None => reader.rollout(rule, n, true, &at),
-        }
-    }
-    if let Some(serve) = value.get_mut("default") {
-        reader.rollout(serve, DEFAULT, false, &root.key("default"));
-    }
-    let Reader {
-        options,
-        mut faults,
-    } = reader;
-    let base = read(&value, &mut faults);
-    faults.finish(base.map(|base| Extended { base, options }))
 }
 
 fn items<'a>(
@@ -204,127 +225,12 @@ fn items<'a>(
     )
 }
 
-fn take(object: &mut Value, name: &str) -> Option<Value> {
-    object
-        .as_object_mut()?
-        .shift_remove(name)
-        .filter(|value| !value.is_null())
-}
-
-#[derive(Default)]
-struct Reader {
-    options: Options,
-    faults: Faults,
-}
-
-impl Reader {
-    fn switch(&mut self, object: &mut Value, name: &str, at: &At<'_>) -> bool {
-        take(object, name).is_some_and(|value| {
-            if !value.is_boolean() {
-                self.faults
-                    .push(&at.key(name), fault::wrong("true or false", &value));
-            }
-            value == true
-        })
-    }
-
-    fn clause(&mut self, clause: &mut Value, place: (u32, u32), at: &At<'_>) {
-        let op = clause["op"]
-            .as_str()
-            .and_then(|word| Op::ALL.into_iter().find(|op| op.as_str() == word))
-            .unwrap_or(Op::In);
-        let compares = !matches!(op, Op::InSegment | Op::Exists);
-        let is_text = matches!(
-            op,
-            Op::In | Op::Contains | Op::StartsWith | Op::EndsWith | Op::Matches
-        );
-        let [ignore_case, lenient, inclusive, if_missing, whole_items] = [
-            ("ignore_case", is_text),
-            ("lenient", compares),
-            ("inclusive", matches!(op, Op::Before | Op::After)),
-            ("if_missing", compares),
-            ("whole_items", op == Op::Contains),
-        ]
-        .map(|(name, applies)| {
-            let is_set = self.switch(clause, name, at);
-            if is_set && !applies {
-                self.faults.push(
-                    &at.key(name),
-                    format!("does not apply to {:?}", op.as_str()),
-                );
-            }
-            is_set
-        });
-        // An empty list is allowed, but a forgotten one is a mistake.
-        if op != Op::Exists && clause["op"] == op.as_str() && clause["values"].is_null() {
-            self.faults.push(
-                &at.key("values"),
-                format!("{:?} needs a list of values", op.as_str()),
-            );
-        }
-        let is_now = compares && clause["attribute"] == NOW;
-        let mut options = ClauseOptions {
-            ignore_case,
-            lenient,
-            inclusive,
-            if_missing,
-            whole_items,
-            is_now,
-            versions: Vec::new(),
-        };
-        if options != ClauseOptions::default() {
-            for (_, value) in items(clause, "values") {
-                options.normalize(op, value);
-            }
-            self.options.clauses.insert(place, options);
-        }
-    }
-
-    fn rollout(&mut self, parent: &mut Value, rule: u32, in_segment: bool, at: &At<'_>) {
-        let Some(rollout) = parent.get_mut("rollout") else {
-            return;
-        };
-        let (at, mut options) = (at.key("rollout"), RolloutOptions::default());
-        let mut text = |name| fault::string(&take(rollout, name)?, &at.key(name), &mut self.faults);
-        let algorithm = text("algorithm");
-        match in_segment {
-            false => options.missing_variant = text("if_missing"),
-            true => options.includes_missing = self.switch(rollout, "if_missing", &at),
-        }
-        if let Some(name) = algorithm {
-            options.scheme = Scheme::named(&name).unwrap_or_else(|| {
-                let known: Vec<_> = Scheme::ALL.iter().map(|one| one.1).collect();
-                self.faults.push(
-                    &at.key("algorithm"),
-                    format!(
-                        "unknown algorithm {name:?}; {}",
-                        fault::offer(&name, &known)
-                    ),
-                );
-                Scheme::default()
-            });
-        }
-        if let Some(names) = rollout["bucket_by"].as_array() {
-            let at = at.key("bucket_by");
-            if !(1..=BUCKET_BY_MAX).contains(&names.len()) {
-                self.faults
-                    .push(&at, format!("must list 1 to {BUCKET_BY_MAX} attributes"));
-            }
-            for (n, name) in names.iter().enumerate().skip(1) {
-                let name = fault::string(name, &at.index(n), &mut self.faults);
-                options.fallbacks.extend(name.inspect(|name| {
-                    check_name(
-                        name,
-                        "the name of an attribute",
-                        &at.index(n),
-                        &mut self.faults,
-                    )
-                }));
-            }
-            rollout["bucket_by"] = names.first().cloned().unwrap_or_default();
-        }
-        if options != RolloutOptions::default() {
-            self.options.rollouts.insert(rule, options);
+impl RolloutOptions {
+    fn of(bucketing: &document::Bucketing) -> Self {
+        Self {
+            scheme: bucketing.algorithm,
+            fallbacks: bucketing.bucket_by.iter().skip(1).cloned().collect(),
+            ..Self::default()
         }
     }
 }
@@ -342,11 +248,10 @@ impl ClauseOptions {
             (Op::Contains | Op::StartsWith | Op::EndsWith, None) => {
                 value.as_number().map(|number| number.to_string().into())
             }
-            (_, Some(text)) if op.as_str().starts_with("semver_") => LenientVersion::parse(text)
-                .map(|_| {
-                    self.versions.push(text.into());
-                    "0".into()
-                }),
+            (_, Some(text)) if op.is_semver() => LenientVersion::parse(text).map(|_| {
+                self.versions.push(text.into());
+                "0".into()
+            }),
             _ => None,
         };
         if let Some(converted) = converted {
@@ -417,34 +322,71 @@ impl Options {
         }
     }
 
-    fn mask(&self, rule: u32, clauses: &mut [Clause]) {
-        let only_now = ClauseOptions {
-            is_now: true,
-            ..ClauseOptions::default()
-        };
-        for (_, clause) in (0..).zip(clauses).filter(|(at, _)| {
-            self.clauses
-                .get(&(rule, *at))
-                .is_some_and(|one| *one != only_now)
-        }) {
-            *clause = Clause {
-                attribute: Some(SUBJECT_KEY.into()),
-                op: Op::Exists,
-                values: Vec::new(),
-                negate: false,
+    fn lower_clauses(&mut self, rule: u32, clauses: Vec<document::Clause>) -> Vec<Clause> {
+        let lower = |(at, mut clause): (u32, document::Clause)| {
+            let mut options = ClauseOptions {
+                ignore_case: clause.ignore_case,
+                lenient: clause.lenient,
+                inclusive: clause.inclusive,
+                if_missing: clause.if_missing,
+                whole_items: clause.whole_items,
+                is_now: clause.is_on_clock(),
+                versions: Vec::new(),
             };
+            if options != ClauseOptions::default() {
+                for value in &mut clause.values {
+                    options.normalize(clause.op, value);
+                }
+                self.clauses.insert((rule, at), options);
+            }
+            Clause {
+                attribute: clause.attribute,
+                op: clause.op,
+                values: clause.values,
+                negate: clause.negate,
+            }
+        };
+        (0..).zip(clauses).map(lower).collect()
+    }
+
+    fn lower_serve(&mut self, rule: u32, serve: document::Serve) -> Serve {
+        let rollout = match serve {
+            document::Serve::Variant(variant) => return Serve::Variant(variant),
+            document::Serve::Rollout(rollout) => *rollout,
+        };
+        let options = RolloutOptions {
+            missing_variant: rollout.if_missing,
+            ..RolloutOptions::of(&rollout.bucketing)
+        };
+        self.keep_rollout(rule, options);
+        Serve::Rollout(Rollout {
+            bucket_by: rollout.bucketing.attribute().into(),
+            algorithm: Algorithm::Murmur3V1,
+            salt: rollout.bucketing.salt,
+            weights: rollout.weights,
+            experiment: rollout.experiment,
+        })
+    }
+
+    fn lower_share(&mut self, rule: u32, share: document::Share) -> Share {
+        let options = RolloutOptions {
+            includes_missing: share.if_missing,
+            ..RolloutOptions::of(&share.bucketing)
+        };
+        self.keep_rollout(rule, options);
+        Share {
+            bucket_by: share.bucketing.attribute().into(),
+            algorithm: Algorithm::Murmur3V1,
+            salt: share.bucketing.salt,
+            share: share.share,
+            of: share.of,
         }
     }
 
-    /// Different algorithms are independent even with one salt.
-    fn qualify(&self, rule: u32, salt: &mut Option<String>) {
-        if let Some((options, salt)) = self
-            .rollouts
-            .get(&rule)
-            .filter(|one| one.scheme != Scheme::Murmur3V1)
-            .zip(salt.as_mut())
-        {
-            *salt += &format!(" ({})", options.scheme.as_str());
+    /// A state without options has format 1, so defaults are not stored.
+    fn keep_rollout(&mut self, rule: u32, options: RolloutOptions) {
+        if options != RolloutOptions::default() {
+            self.rollouts.insert(rule, options);
         }
     }
 }

@@ -102,6 +102,13 @@ pub(crate) struct Faults {
 }
 
 impl Faults {
+    /// Returns what `read` gives, unless it finds a fault.
+    pub(crate) fn collect<T>(read: impl FnOnce(&mut Faults) -> Option<T>) -> Result<T, Vec<Fault>> {
+        let mut faults = Faults::default();
+        let value = read(&mut faults);
+        faults.finish(value)
+    }
+
     pub(crate) fn push(&mut self, at: &At<'_>, message: impl Into<String>) {
         self.push_with(at, || message.into());
     }

@@ -1,6 +1,7 @@
 //! Source configuration as users write it: keys, documents, limits and validation errors.
 
 pub(crate) mod config;
+pub mod document;
 pub(crate) mod extended;
 pub(crate) mod fault;
 pub(crate) mod ids;

@@ -1,9 +1,12 @@
 //! Edits the subject lists of an encoded segment without decoding it.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::encoding::EncodedState;
+use crate::model::document::Segment;
 use crate::model::ids::{StateKind, Version};
 
 /// What to do with subject keys.
@@ -26,6 +29,27 @@ pub struct MemberEdit {
     pub action: MemberAction,
     /// The subject keys.
     pub ids: Vec<String>,
+}
+
+impl Segment {
+    /// Edits its lists of subject keys, keeping their order.
+    pub fn edit_members(&mut self, edit: &MemberEdit) {
+        let lists = [
+            (&mut self.included, MemberAction::Add),
+            (&mut self.excluded, MemberAction::Exclude),
+        ];
+        for (keys, grown_by) in lists {
+            if edit.action == grown_by {
+                let mut seen: HashSet<&String> = keys.iter().collect();
+                let new = edit.ids.iter().filter(|id| seen.insert(id));
+                let new = Vec::from_iter(new.cloned());
+                keys.extend(new);
+            } else {
+                let given: HashSet<&String> = edit.ids.iter().collect();
+                keys.retain(|key| !given.contains(key));
+            }
+        }
+    }
 }
 
 /// The effect of an edit on one list.

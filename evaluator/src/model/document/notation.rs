@@ -1,0 +1,176 @@
+//! Documents to and from JSON, without disturbing how their authors wrote them.
+//!
+//! Approvals, undo and `apply` compare JSON values, so `"negate": false` or `"rules": []` must survive an edit of
+//! another part.
+
+use std::collections::HashMap;
+
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::{Value, json};
+
+use super::parse::{CLAUSE_OPTIONS, Format};
+use super::{Clause, Flag, Policy, Rule, Segment, Serve};
+use crate::model::fault::{self, At, Fault, Faults};
+use crate::model::policy::{Layer, Op};
+use crate::operators::scheme::Scheme;
+
+/// A value that users write as JSON.
+pub trait Document: Serialize + Sized {
+    /// Reads it from a JSON value.
+    ///
+    /// # Errors
+    /// Every invalid field, each with its JSON pointer.
+    fn from_json(value: &Value) -> Result<Self, Vec<Fault>>;
+
+    /// Reads it from JSON text.
+    ///
+    /// # Errors
+    /// As [`Document::from_json`], and invalid JSON.
+    fn parse(json: &str) -> Result<Self, Vec<Fault>> {
+        Self::from_json(&fault::parse(json)?)
+    }
+
+    /// Writes it, omitting the fields that have their defaults.
+    fn to_json(&self) -> Value {
+        json!(self)
+    }
+
+    /// Writes it, keeping the notation of `written` wherever that means the same.
+    fn to_json_like(&self, written: &Value) -> Value {
+        let mut after = self.to_json();
+        let Ok(before) = Self::from_json(written).map(|before| before.to_json()) else {
+            return after;
+        };
+        // A list that lost its last item stays, for programs that read it.
+        for (name, value) in before.as_object().into_iter().flatten() {
+            if value.is_array() && after.get(name).is_none() {
+                after[name] = json!([]);
+            }
+        }
+        overlay(written, &before, after)
+    }
+}
+
+impl Document for Flag {
+    fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
+        Faults::collect(|faults| Format::Two.flag(None, value, faults))
+    }
+}
+
+impl Document for Policy {
+    fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
+        Faults::collect(|faults| Format::Two.policy(value, faults))
+    }
+}
+
+impl Document for Rule {
+    fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
+        Faults::collect(|faults| Format::Two.rule(value, &At::ROOT, faults))
+    }
+}
+
+impl Document for Clause {
+    fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
+        Faults::collect(|faults| Format::Two.clause(value, &At::ROOT, faults))
+    }
+}
+
+impl Document for Serve {
+    fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
+        Faults::collect(|faults| Format::Two.serve(value, &At::ROOT, faults))
+    }
+}
+
+impl Document for Segment {
+    fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
+        Faults::collect(|faults| Format::Two.segment(value, faults))
+    }
+}
+
+/// Whether the policy in this text is enabled, without reading the rest of it.
+pub fn is_enabled(policy: &str) -> Option<bool> {
+    #[derive(Deserialize)]
+    struct Switch {
+        enabled: bool,
+    }
+    Some(serde_json::from_str::<Switch>(policy).ok()?.enabled)
+}
+
+/// The policy in this text, enabled or disabled. Nothing is validated, so that a kill switch cannot fail here.
+pub fn with_enabled(policy: &str, enabled: bool) -> String {
+    let mut fields: serde_json::Map<_, _> = serde_json::from_str(policy).unwrap_or_default();
+    fields.insert("enabled".into(), enabled.into());
+    Value::from(fields).to_string()
+}
+
+/// A quick test of a policy's or segment's text. If it is false, there is no rollout and no prerequisite.
+pub fn may_split_or_depend(json: &str) -> bool {
+    json.contains("\"rollout\"") || json.contains("\"flag\"")
+}
+
+/// A quick test of compact JSON. If it is false, only a rollout or a prerequisite can need state format 2.
+pub fn may_need_format_2(json: &str) -> bool {
+    let others = ["$now", "\"values\":[]", ":null", "\"json\""];
+    CLAUSE_OPTIONS
+        .iter()
+        .chain(&others)
+        .any(|hint| json.contains(hint))
+}
+
+/// Applies the change from `before` to `after` onto `written`, which is another notation of `before`.
+fn overlay(written: &Value, before: &Value, after: Value) -> Value {
+    match (written, before, after) {
+        (_, _, after) if *before == after => written.clone(),
+        (Value::Object(fields), Value::Object(old), Value::Object(new)) => {
+            let mut fields = fields.clone();
+            fields.retain(|name, _| new.contains_key(name) || !old.contains_key(name));
+            for (name, value) in new {
+                if old.get(&name) != Some(&value) {
+                    let value = overlay(&written[&name], &before[&name], value);
+                    fields.insert(name, value);
+                }
+            }
+            fields.into()
+        }
+        (Value::Array(items), Value::Array(old), Value::Array(new)) if items != old => {
+            // An item that only moved keeps its notation. In a list of the same length, so does one that was edited.
+            let notations: HashMap<&Value, &Value> = old.iter().zip(items).collect();
+            let is_same_length = old.len() == new.len() && items.len() == new.len();
+            let item = |(at, item): (usize, Value)| match notations.get(&item) {
+                _ if is_same_length && old[at] == item => items[at].clone(),
+                Some(&kept) => kept.clone(),
+                None if is_same_length => overlay(&items[at], &old[at], item),
+                None => item,
+            };
+            new.into_iter().enumerate().map(item).collect()
+        }
+        (_, _, after) => after,
+    }
+}
+
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+pub(super) fn one_or_many<S: Serializer>(names: &[String], to: S) -> Result<S::Ok, S::Error> {
+    match names {
+        [only] => only.serialize(to),
+        _ => names.serialize(to),
+    }
+}
+
+pub(super) fn algorithm<S: Serializer>(scheme: &Scheme, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(scheme.as_str())
+}
+
+impl Serialize for Op {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(self.as_str())
+    }
+}
+
+impl Serialize for Layer {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        json!({"key": self.key, "range": [self.start, self.end]}).serialize(to)
+    }
+}

@@ -1,0 +1,428 @@
+//! The parser of documents. It reports every error with its JSON pointer, where serde would stop at the first.
+
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use super::{
+    Bucketing, Clause, Flag, FlagType, Policy, Prerequisite, Rollout, Rule, Segment, SegmentRule,
+    Serve, Share,
+};
+use crate::model::config::{OnStale, check_name, check_same_key};
+use crate::model::fault::{self, At, Faults, Fields};
+use crate::model::ids::KeyError;
+use crate::model::policy::{
+    Experiment, LAYER_SLOTS, Layer, Op, SUBJECT_KEY, Target, WEIGHT_SUM_MAX, Weight,
+};
+use crate::operators::scheme::Scheme;
+
+const BUCKET_BY_MAX: usize = 8;
+const FLAG_FIELDS: [&str; 10] = [
+    "key",
+    "type",
+    "variants",
+    "off_variant",
+    "description",
+    "tags",
+    "salt",
+    "on_stale",
+    "archived",
+    "track",
+];
+const CLAUSE_FIELDS: [&str; 9] = [
+    "attribute",
+    "op",
+    "values",
+    "negate",
+    "ignore_case",
+    "lenient",
+    "inclusive",
+    "if_missing",
+    "whole_items",
+];
+pub(super) const CLAUSE_OPTIONS: &[&str] = CLAUSE_FIELDS.split_at(4).1;
+
+/// The state format whose language is accepted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::model) enum Format {
+    /// Exactly what release 0.1.0 accepts.
+    One,
+    Two,
+}
+
+impl Format {
+    /// The items that this format knows. Format 1 knows the first `in_format_1`.
+    fn known<T>(self, all: &[T], in_format_1: usize) -> &[T] {
+        match self {
+            Self::One => &all[..in_format_1],
+            Self::Two => all,
+        }
+    }
+
+    /// With `key`, a key in the document must be the same.
+    pub(in crate::model) fn flag(
+        self,
+        key: Option<&str>,
+        value: &Value,
+        faults: &mut Faults,
+    ) -> Option<Flag> {
+        let fields = Fields::open(value, &At::ROOT, &FLAG_FIELDS, faults)?;
+        if let Some(key) = key {
+            check_same_key(&fields, key, faults);
+        }
+        let value_type = self.flag_type(&fields, faults);
+        let variants = read_variants(&fields, faults);
+        let off_variant = fields.required_string("off_variant", faults);
+        Some(Flag {
+            key: value["key"].as_str().map(Into::into),
+            description: fields.string("description", faults).unwrap_or_default(),
+            tags: fields.strings("tags", faults),
+            salt: fields.string("salt", faults),
+            on_stale: read_on_stale(&fields, faults),
+            archived: fields.boolean_or("archived", false, faults),
+            track: fields.boolean_or("track", false, faults),
+            value_type: value_type?,
+            variants: variants?,
+            off_variant: off_variant?,
+        })
+    }
+
+    fn flag_type(self, fields: &Fields<'_>, faults: &mut Faults) -> Option<FlagType> {
+        let word = fields.required_string("type", faults)?;
+        let known = self.known(&["boolean", "string", "number", "object", "json"], 4);
+        if !known.contains(&word.as_str()) {
+            let message = format!("unknown type {word:?}; {}", fault::offer(&word, known));
+            faults.push(&fields.at.key("type"), message);
+            return None;
+        }
+        FlagType::deserialize(Value::from(word)).ok()
+    }
+
+    pub(in crate::model) fn policy(self, value: &Value, faults: &mut Faults) -> Option<Policy> {
+        let known = ["enabled", "prerequisites", "targets", "rules", "default"];
+        let fields = Fields::open(value, &At::ROOT, &known, faults)?;
+        fields.required("enabled", faults);
+        Some(Policy {
+            enabled: fields.boolean_or("enabled", false, faults),
+            prerequisites: fields.list("prerequisites", faults, |value, at, faults| {
+                self.prerequisite(value, at, faults)
+            }),
+            targets: fields.list("targets", faults, read_target),
+            rules: fields.list("rules", faults, |value, at, faults| {
+                self.rule(value, at, faults)
+            }),
+            default: self.serve(
+                fields.required("default", faults)?,
+                &At::ROOT.key("default"),
+                faults,
+            )?,
+        })
+    }
+
+    pub(in crate::model) fn segment(self, value: &Value, faults: &mut Faults) -> Option<Segment> {
+        let fields = Fields::open(value, &At::ROOT, &["included", "excluded", "rules"], faults)?;
+        Some(Segment {
+            included: fields.strings("included", faults),
+            excluded: fields.strings("excluded", faults),
+            rules: fields.list("rules", faults, |value, at, faults| {
+                self.segment_rule(value, at, faults)
+            }),
+        })
+    }
+
+    fn prerequisite(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Prerequisite> {
+        let known = self.known(&["flag", "variants", "negate"], 2);
+        let fields = Fields::open(value, at, known, faults)?;
+        fields.required("variants", faults);
+        Some(Prerequisite {
+            negate: self == Self::Two && fields.boolean_or("negate", false, faults),
+            variants: fields.strings("variants", faults),
+            flag: read_key(&fields, "flag", faults)?,
+        })
+    }
+
+    pub(super) fn rule(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Rule> {
+        let fields = Fields::open(value, at, &["id", "when", "serve"], faults)?;
+        Some(Rule {
+            id: fields.string("id", faults),
+            when: self.clauses(&fields, faults),
+            serve: self.serve(fields.required("serve", faults)?, &at.key("serve"), faults)?,
+        })
+    }
+
+    fn segment_rule(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<SegmentRule> {
+        let fields = Fields::open(value, at, &["when", "rollout"], faults)?;
+        let when = self.clauses(&fields, faults);
+        let rollout = match fields.optional("rollout") {
+            Some(value) => Some(self.share(value, &at.key("rollout"), faults)?),
+            None => None,
+        };
+        Some(SegmentRule { when, rollout })
+    }
+
+    fn clauses(self, rule: &Fields<'_>, faults: &mut Faults) -> Vec<Clause> {
+        rule.required("when", faults);
+        rule.list("when", faults, |value, at, faults| {
+            self.clause(value, at, faults)
+        })
+    }
+
+    pub(super) fn clause(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Clause> {
+        let fields = Fields::open(value, at, self.known(&CLAUSE_FIELDS, 4), faults)?;
+        let attribute = fields.string("attribute", faults);
+        let negate = fields.boolean_or("negate", false, faults);
+        let values = fields.list("values", faults, |value, at, faults| {
+            let scalar = value.is_string() || value.is_number() || value.is_boolean();
+            if !scalar {
+                faults.push(at, fault::wrong("a string, number or boolean", value));
+            }
+            scalar.then(|| value.clone())
+        });
+        let op = read_op(&fields, faults)?;
+        // An empty list is allowed, but a forgotten one is a mistake.
+        if self == Self::Two && op != Op::Exists && fields.optional("values").is_none() {
+            let message = format!("{:?} needs a list of values", op.as_str());
+            faults.push(&at.key("values"), message);
+        }
+        let mut option = |name, applies: bool| {
+            let is_set = self == Self::Two && fields.boolean_or(name, false, faults);
+            if is_set && !applies {
+                let message = format!("does not apply to {:?}", op.as_str());
+                faults.push(&at.key(name), message);
+            }
+            is_set
+        };
+        Some(Clause {
+            attribute,
+            op,
+            values,
+            negate,
+            ignore_case: option("ignore_case", op.is_textual()),
+            lenient: option("lenient", op.compares()),
+            inclusive: option("inclusive", op.is_temporal()),
+            if_missing: option("if_missing", op.compares()),
+            whole_items: option("whole_items", op == Op::Contains),
+        })
+    }
+
+    pub(super) fn serve(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Serve> {
+        let fields = Fields::open(value, at, &["variant", "rollout"], faults)?;
+        match (fields.optional("variant"), fields.optional("rollout")) {
+            (Some(_), None) => return fields.string("variant", faults).map(Serve::Variant),
+            (None, Some(value)) => {
+                return Some(self.rollout(value, &at.key("rollout"), faults)?.into());
+            }
+            (Some(_), Some(_)) => {
+                faults.push(at, "specify either \"variant\" or \"rollout\", not both")
+            }
+            (None, None) => faults.push(at, "specify either \"variant\" or \"rollout\""),
+        }
+        None
+    }
+
+    fn rollout(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Rollout> {
+        let known = [
+            "bucket_by",
+            "algorithm",
+            "salt",
+            "weights",
+            "experiment",
+            "if_missing",
+        ];
+        let fields = Fields::open(value, at, self.known(&known, 5), faults)?;
+        let experiment = fields.optional("experiment");
+        let experiment =
+            experiment.and_then(|value| read_experiment(value, &at.key("experiment"), faults));
+        fields.required("weights", faults);
+        Some(Rollout {
+            experiment,
+            weights: fields.list("weights", faults, read_weight),
+            bucketing: self.bucketing(&fields, faults),
+            if_missing: fields.string("if_missing", faults),
+        })
+    }
+
+    fn share(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Share> {
+        let known = [
+            "bucket_by",
+            "algorithm",
+            "salt",
+            "share",
+            "of",
+            "if_missing",
+        ];
+        let fields = Fields::open(value, at, self.known(&known, 5), faults)?;
+        let bucketing = self.bucketing(&fields, faults);
+        let share = read_u32(&fields, "share", 0, faults);
+        let of = read_u32(&fields, "of", 1, faults);
+        Some(Share {
+            bucketing,
+            if_missing: fields.boolean_or("if_missing", false, faults),
+            share: share?,
+            of: of?,
+        })
+    }
+
+    fn bucketing(self, fields: &Fields<'_>, faults: &mut Faults) -> Bucketing {
+        let salt = fields.string("salt", faults);
+        let mut bucket_by = match fields.optional("bucket_by") {
+            Some(Value::Array(names)) if self == Self::Two => {
+                read_attributes(names, &fields.at.key("bucket_by"), faults)
+            }
+            _ => Vec::from_iter(fields.string("bucket_by", faults)),
+        };
+        if bucket_by == [SUBJECT_KEY] {
+            bucket_by.clear();
+        }
+        Bucketing {
+            bucket_by,
+            algorithm: self.algorithm(fields, faults).unwrap_or_default(),
+            salt,
+        }
+    }
+
+    fn algorithm(self, fields: &Fields<'_>, faults: &mut Faults) -> Option<Scheme> {
+        let word = fields.string("algorithm", faults)?;
+        let known = Vec::from_iter(self.known(Scheme::ALL, 1).iter().map(|(_, name)| *name));
+        if !known.contains(&word.as_str()) {
+            let offer = match self {
+                Self::One => format!("allowed: {:?}", known[0]),
+                Self::Two => fault::offer(&word, &known),
+            };
+            let message = format!("unknown algorithm {word:?}; {offer}");
+            faults.push(&fields.at.key("algorithm"), message);
+        }
+        Scheme::named(&word)
+    }
+}
+
+/// The compiler checks the first name, for which null means the subject key.
+fn read_attributes(names: &[Value], at: &At<'_>, faults: &mut Faults) -> Vec<String> {
+    if !(1..=BUCKET_BY_MAX).contains(&names.len()) {
+        faults.push(at, format!("must list 1 to {BUCKET_BY_MAX} attributes"));
+    }
+    let read = |(n, name): (usize, &Value)| {
+        if n == 0 && name.is_null() {
+            return Some(SUBJECT_KEY.to_owned());
+        }
+        let name = fault::string(name, &at.index(n), faults)?;
+        if n > 0 {
+            check_name(&name, "the name of an attribute", &at.index(n), faults);
+        }
+        Some(name)
+    };
+    names.iter().enumerate().filter_map(read).collect()
+}
+
+fn read_target(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Target> {
+    let fields = Fields::open(value, at, &["variant", "subjects"], faults)?;
+    fields.required("subjects", faults);
+    let subjects = fields.strings("subjects", faults);
+    let variant = fields.required_string("variant", faults)?;
+    Some(Target { variant, subjects })
+}
+
+fn read_experiment(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Experiment> {
+    let fields = Fields::open(value, at, &["key", "layer", "holdout"], faults)?;
+    let layer = match fields.optional("layer") {
+        Some(value) => Some(read_layer(value, &at.key("layer"), faults)?),
+        None => None,
+    };
+    let holdout = match fields.optional("holdout") {
+        Some(_) => Some(read_key(&fields, "holdout", faults)?),
+        None => None,
+    };
+    Some(Experiment {
+        key: read_key(&fields, "key", faults)?,
+        layer,
+        holdout,
+    })
+}
+
+fn read_layer(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Layer> {
+    let fields = Fields::open(value, at, &["key", "range"], faults)?;
+    let key = read_key(&fields, "key", faults);
+    fields.required("range", faults);
+    let bounds = fields.list("range", faults, |value, at, faults| {
+        fault::integer(value, at, (0, u64::from(LAYER_SLOTS)), faults)
+    });
+    let at = at.key("range");
+    match bounds.as_slice() {
+        [start, end] if start < end => Some(Layer {
+            key: key?,
+            start: u32::try_from(*start).ok()?,
+            end: u32::try_from(*end).ok()?,
+        }),
+        _ => {
+            let message = format!(
+                "must be the first slot and the slot after the last, such as [0, 5000], \
+                 within 0 and {LAYER_SLOTS}"
+            );
+            faults.push(&at, message);
+            None
+        }
+    }
+}
+
+fn read_key<K>(fields: &Fields<'_>, name: &str, faults: &mut Faults) -> Option<K>
+where
+    K: TryFrom<String, Error = KeyError>,
+{
+    let text = fields.required_string(name, faults)?;
+    let key = K::try_from(text);
+    key.map_err(|error| faults.push(&fields.at.key(name), error.to_string()))
+        .ok()
+}
+
+fn read_weight(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Weight> {
+    let fields = Fields::open(value, at, &["variant", "weight"], faults)?;
+    let variant = fields.required_string("variant", faults);
+    let weight = read_u32(&fields, "weight", 0, faults)?;
+    Some(Weight {
+        variant: variant?,
+        weight,
+    })
+}
+
+fn read_u32(fields: &Fields<'_>, name: &str, min: u64, faults: &mut Faults) -> Option<u32> {
+    let value = fields.required(name, faults)?;
+    let range = (min, u64::from(WEIGHT_SUM_MAX));
+    let number = fault::integer(value, &fields.at.key(name), range, faults)?;
+    u32::try_from(number).ok()
+}
+
+fn read_op(fields: &Fields<'_>, faults: &mut Faults) -> Option<Op> {
+    let word = fields.required_string("op", faults)?;
+    let found = Op::named(&word);
+    if found.is_none() {
+        faults.push_with(&fields.at.key("op"), || {
+            let known = Op::ALL.map(Op::as_str);
+            format!("unknown operator {word:?}; {}", fault::offer(&word, &known))
+        });
+    }
+    found
+}
+
+fn read_variants(fields: &Fields<'_>, faults: &mut Faults) -> Option<Map<String, Value>> {
+    let value = fields.required("variants", faults)?;
+    let Some(map) = value.as_object() else {
+        let wanted = "an object of variants by name";
+        faults.push(&fields.at.key("variants"), fault::wrong(wanted, value));
+        return None;
+    };
+    Some(map.clone())
+}
+
+fn read_on_stale(fields: &Fields<'_>, faults: &mut Faults) -> OnStale {
+    match fields.string("on_stale", faults).as_deref() {
+        None | Some("serve") => OnStale::Serve,
+        Some("default") => OnStale::Default,
+        Some(word) => {
+            let offer = fault::offer(word, &["serve", "default"]);
+            faults.push(
+                &fields.at.key("on_stale"),
+                format!("unknown value {word:?}; {offer}"),
+            );
+            OnStale::Serve
+        }
+    }
+}
