@@ -27,12 +27,11 @@ mod webhooks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use pennon_evaluator::document::{self, Document, Flag, Policy};
 use pennon_evaluator::{
     DEPTH_MAX, EnvironmentKey, Extended, Fault, Limits, STATE_LEN_MAX, Setting, StateKey, Version,
     check_graph, compact_json,
 };
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
 
 use crate::machine::{Machine, Object, UNPACKED_LEN_MAX};
 use crate::model::command::{
@@ -499,25 +498,15 @@ impl Draft {
         found: Option<&Arc<Object>>,
         on: bool,
     ) -> Result<Option<Arc<str>>, Refusal> {
-        let mut policy = match found {
-            Some(found) => serde_json::from_str::<Value>(&found.value).unwrap_or_default(),
+        let text = match found {
+            Some(found) if document::is_enabled(&found.value) == Some(on) => return Ok(None),
+            Some(found) => document::with_enabled(&found.value, on),
             None => {
-                let flag = ObjectId::flag(object.key_arc());
-                let Some(config) = self.machine.object(&flag) else {
-                    return Err(Refusal::NotFound { object: flag });
-                };
-                let config: Value = serde_json::from_str(&config.value).unwrap_or_default();
-                json!({ "enabled": !on, "default": { "variant": variant_when_on(&config) } })
+                let flag = flag_of(&self.machine, object)?;
+                Policy::serving(flag.on_variant(), on).to_json().to_string()
             }
         };
-        let now = policy.get("enabled").and_then(Value::as_bool);
-        if found.is_some() && now == Some(on) {
-            return Ok(None);
-        }
-        if let Some(fields) = policy.as_object_mut() {
-            fields.insert("enabled".into(), Value::Bool(on));
-        }
-        Ok(Some(policy.to_string().into()))
+        Ok(Some(text.into()))
     }
 
     /// Compiles every state that the writes can change, against the ground state after them.
@@ -625,14 +614,8 @@ impl Draft {
 
     /// The salt that a flag has had so far. It stays what it was: it decides who gets what. (I7)
     fn salt_of(&self, flag: &ObjectId) -> Option<String> {
-        /// Nothing else of the FlagConfig is read.
-        #[derive(Deserialize)]
-        struct Salted {
-            salt: Option<String>,
-        }
-        let text = &self.machine.object(flag)?.value;
-        let salted: Salted = serde_json::from_str(text).ok()?;
-        Some(salted.salt.unwrap_or_else(|| flag.key().to_owned()))
+        let salt = flag_of(&self.machine, flag).ok()?.salt;
+        Some(salt.unwrap_or_else(|| flag.key().to_owned()))
     }
 
     /// A compile fault belongs to the write that caused it; when that write is the flag's config
@@ -839,16 +822,12 @@ fn written(request: &Request) -> impl Iterator<Item = &ObjectId> {
     request.changes().map(|write| &write.object)
 }
 
-/// What a flag serves that is switched on for the first time and has no rules: of two variants the one that it does not
-/// serve when it is off. Of more nobody knows which, so it is that one all the same.
-fn variant_when_on(config: &Value) -> &str {
-    let off = config["off_variant"].as_str().unwrap_or_default();
-    let variants = config["variants"].as_object().into_iter();
-    let mut others = variants.flat_map(Map::keys).filter(|name| *name != off);
-    match (others.next(), others.next()) {
-        (Some(only), None) => only,
-        _ => off,
-    }
+/// The definition of the flag with this object's key.
+fn flag_of(machine: &Machine, object: &ObjectId) -> Result<Flag, Refusal> {
+    let object = ObjectId::flag(object.key_arc());
+    let found = machine.object(&object);
+    let flag = found.and_then(|found| Flag::parse(&found.value).ok());
+    flag.ok_or(Refusal::NotFound { object })
 }
 
 fn check_shape(request: &Request) -> Result<(), Refusal> {

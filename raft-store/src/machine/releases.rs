@@ -88,7 +88,7 @@ impl Machine {
     }
 
     /// The open pending changes that write an object.
-    pub(crate) fn pending_on<'a>(
+    pub fn pending_on<'a>(
         &'a self,
         object: &'a ObjectId,
     ) -> impl Iterator<Item = (&'a Arc<str>, &'a Arc<PendingChange>)> {

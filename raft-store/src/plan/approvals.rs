@@ -1,5 +1,6 @@
 //! The approval gate. It judges the concrete writes of every change set, so no path goes round it.
 
+use pennon_evaluator::document::{self, Flag};
 use serde_json::Value;
 
 use super::{Decided, Refused, Rejection};
@@ -41,7 +42,7 @@ pub(super) fn check(
         let (object, value) = (&write.object, write.value.as_deref());
         let is_disabled = || {
             decided.switched.contains(object)
-                && parsed(value)["enabled"] == false
+                && value.and_then(document::is_enabled) == Some(false)
                 && is_kill_switch(before, object)
         };
         if let Some(environment) = gated(before, object)
@@ -70,16 +71,8 @@ pub(super) fn gated(machine: &Machine, object: &ObjectId) -> Vec<String> {
 /// Whether disabling this policy only takes something away. A missing one would begin to serve the off variant, which
 /// nobody has approved.
 pub(super) fn is_kill_switch(machine: &Machine, policy: &ObjectId) -> bool {
-    let flag = || {
-        parsed(
-            machine
-                .object(&ObjectId::flag(policy.key_arc()))
-                .map(|found| &*found.value),
-        )
-    };
-    let is_false =
-        |flag: Value| flag["variants"][flag["off_variant"].as_str().unwrap_or_default()] == false;
-    machine.object(policy).is_some() || is_false(flag())
+    let serves_false = |flag: Flag| flag.variants.get(&flag.off_variant) == Some(&false.into());
+    machine.object(policy).is_some() || super::flag_of(machine, policy).is_ok_and(serves_false)
 }
 
 /// Whether a new value at most disables a flag or changes a description.
@@ -91,9 +84,11 @@ pub(super) fn is_harmless(machine: &Machine, object: &ObjectId, value: Option<&s
         return *found.value == *value;
     }
     let mut sides = [parsed(Some(&found.value)), parsed(Some(value))];
-    let is_disabled = sides[1]["enabled"] == false;
+    if object.kind() == ObjectKind::Policy && document::is_enabled(value) == Some(false) {
+        sides[0] = parsed(Some(&document::with_enabled(&found.value, false)));
+    }
     for fields in sides.iter_mut().filter_map(Value::as_object_mut) {
-        fields.retain(|name, _| name != "description" && !(is_disabled && name == "enabled"));
+        fields.shift_remove("description");
     }
     sides[0] == sides[1]
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pennon_evaluator::Fault;
+use pennon_evaluator::document::is_enabled;
 use serde_json::json;
 
-use super::approvals::parsed;
 use super::pending::Transition;
 use super::{Authority, Decided, Draft};
 use crate::model::command::{Expected, ObjectId, ObjectKind, Refusal, Write};
@@ -63,12 +63,16 @@ pub(super) fn update(
             .pending_on(object)
             .filter(|(key, change)| is_exposed(key, change))
             .peekable();
-        let was_enabled =
-            || parsed(machine.object(object).map(|found| &*found.value))["enabled"] == true;
+        let was_enabled = || {
+            machine
+                .object(object)
+                .and_then(|found| is_enabled(&found.value))
+                == Some(true)
+        };
         if waiting.peek().is_some()
             && object.kind() == ObjectKind::Policy
             && was_enabled()
-            && parsed(value.as_deref())["enabled"] == false
+            && value.as_deref().and_then(is_enabled) == Some(false)
         {
             killed.push(object);
         }

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use pennon_evaluator::document::{Document, Segment};
 use pennon_evaluator::{
     Fault, ListEdit, MemberAction, MemberEdit, STATE_LEN_MAX, StateKey, StateKind,
 };
@@ -42,11 +43,13 @@ impl Draft {
             ));
         }
         let Some(found) = self.machine.object(object) else {
-            let mut seen = BTreeSet::new();
-            return match edit.action {
-                MemberAction::Add => Ok(Some(json!({"included": Vec::from_iter(edit.ids.iter().filter(|id| seen.insert(*id)))}).to_string().into())),
-                _ => Err(Refusal::NotFound { object: object.clone() }),
-            };
+            if edit.action != MemberAction::Add {
+                let object = object.clone();
+                return Err(Refusal::NotFound { object });
+            }
+            let mut segment = Segment::default();
+            segment.edit_members(edit);
+            return Ok(Some(segment.to_json().to_string().into()));
         };
         let unreadable = || invalid("", "the stored segment cannot be edited; replace it");
         let old = self

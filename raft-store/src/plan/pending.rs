@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use pennon_evaluator::Fault;
+use pennon_evaluator::document::{Document, Policy};
 use serde_json::{Value, json};
 
 use super::approvals::{self, Approved, parsed};
@@ -202,7 +203,7 @@ impl Transition<'_> {
             }
         }
         if let Some(ramp) = &mut self.change.rollout {
-            let (policy, flag) = (&objects[0], ObjectId::flag(objects[0].key_arc()));
+            let policy = &objects[0];
             if let Some((key, _)) = machine
                 .pending_on(policy)
                 .find(|(_, other)| other.rollout.is_some())
@@ -210,10 +211,8 @@ impl Transition<'_> {
                 let why = format!("the {policy} already has the rollout {key}; abort it first");
                 return Err(Rejection::WrongState(policy.clone(), why).into());
             }
-            let found = machine.object(&flag).ok_or(Refusal::NotFound {
-                object: flag.clone(),
-            })?;
-            ramp.choose_variants(&parsed(Some(&found.value)), &self.change.writes[0].before)
+            let before = Policy::from_json(&self.change.writes[0].before).ok();
+            ramp.choose_variants(&super::flag_of(machine, policy)?, before.as_ref())
                 .map_err(invalid)?;
         }
         let named = |object: &ObjectId| match object.kind() {
@@ -340,10 +339,11 @@ impl Transition<'_> {
                 .filter_map(|write| write.asked())
                 .collect();
         };
-        let mut writes = vec![put(
-            policy.clone(),
-            &ramp.apply(parsed(self.stored(&policy)), &name, change.step),
-        )];
+        let written = parsed(self.stored(&policy));
+        let mut next =
+            Policy::from_json(&written).unwrap_or_else(|_| Policy::serving(&ramp.control, true));
+        ramp.apply(&mut next, &name, change.step);
+        let mut writes = vec![put(policy.clone(), &next.to_json_like(&written))];
         if let (Some(metric), Some(environment), 0) =
             (&ramp.metric, policy.environment(), change.step)
         {
@@ -419,11 +419,13 @@ impl Transition<'_> {
             .started_rollout()
             .and(self.change.objects().next());
         let writes = policy.and_then(|policy| {
-            let now = parsed(Some(self.stored(&policy)?));
-            Some(put(
-                policy,
-                &Ramp::take_back(now, &self.change.rule_name(), &self.change.writes[0].before),
-            ))
+            let written = parsed(self.stored(&policy));
+            let mut next = Policy::from_json(&written).ok()?;
+            Ramp::remove_rule(&mut next, &self.change.rule_name());
+            // A flag that the rollout enabled is disabled again.
+            let before = Policy::from_json(&self.change.writes[0].before);
+            next.enabled &= before.is_ok_and(|before| before.enabled);
+            Some(put(policy, &next.to_json_like(&written)))
         });
         self.decide(Vec::from_iter(writes), Approved::Everywhere, true)
     }

@@ -6,18 +6,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pennon_evaluator::{
-    Clause, Extended, Fault, Rollout, Serve, StateKey, StateKind, TargetingPolicy,
-};
-use serde_json::{Value, json};
+use pennon_evaluator::document::{Clause, Document, Policy, Rollout};
+use pennon_evaluator::{Fault, StateKey, StateKind};
+use serde_json::json;
 
 use super::{Decided, Draft};
 use crate::machine::Machine;
 use crate::model::command::{Expected, ObjectId, ObjectKind, Refusal, Write};
 use crate::model::values::{ExperimentConfig, ExperimentPhase, PHASES_MAX, StoredValue, require};
 
-/// The clauses, options and rollout of an experiment's rule.
-type Assignment = ((Vec<Clause>, Value), Rollout);
+/// The clauses and rollout of an experiment's rule.
+type Assignment = (Vec<Clause>, Rollout);
 
 /// Validates the written experiments, and adds or amends the writes of those whose phases change.
 pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> {
@@ -118,14 +117,9 @@ fn affected(machine: &Machine, decided: &Decided) -> BTreeSet<ObjectId> {
 }
 
 fn rollouts(policy: Option<Arc<str>>) -> impl Iterator<Item = Assignment> {
-    let policy = policy.and_then(|text| Extended::<TargetingPolicy>::parse(&text).ok());
-    policy.into_iter().flat_map(|mut policy| {
-        let rules = std::mem::take(&mut policy.base.rules).into_iter().zip(0..);
-        rules.filter_map(move |(rule, at)| match rule.serve {
-            Serve::Rollout(rollout) => Some(((rule.when, policy.rule_options(at)), rollout)),
-            Serve::Variant(_) => None,
-        })
-    })
+    let policy = policy.and_then(|text| Policy::parse(&text).ok());
+    let rules = policy.into_iter().flat_map(|policy| policy.rules);
+    rules.filter_map(|rule| Some((rule.when, rule.serve.rollout()?.clone())))
 }
 
 fn assignment(policy: Option<Arc<str>>, key: &str) -> Vec<Assignment> {

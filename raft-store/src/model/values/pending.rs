@@ -1,6 +1,7 @@
 //! A pending change: a change set and the conditions for applying it. Approvals, schedules and rollouts are all this.
 
 use pennon_evaluator::Fault;
+use pennon_evaluator::document::{Document, Policy};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -392,7 +393,8 @@ impl PendingChange {
             .and_then(|text| serde_json::from_str(text).ok())
             .unwrap_or_default();
         match self.started_rollout() {
-            Some(ramp) => ramp.is_in(&value, &self.rule_name(), self.step - 1),
+            Some(ramp) => Policy::from_json(&value)
+                .is_ok_and(|policy| ramp.is_in(&policy, &self.rule_name(), self.step - 1)),
             None => write.before == value,
         }
     }

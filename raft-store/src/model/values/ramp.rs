@@ -2,10 +2,10 @@
 //!
 //! A rollout owns the flag's default and one rule after the others. Individual targets and other rules stay editable.
 
-use pennon_evaluator::Fault;
+use pennon_evaluator::document::{Flag, Policy, Rollout, Rule, Serve};
+use pennon_evaluator::{Experiment, Fault, Layer};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::{StoredValue, require};
 
@@ -98,39 +98,32 @@ impl Ramp {
         self.metric.is_some() || self.query.is_some()
     }
 
+    /// Whether a rollout wrote this rule, or the rule that it was copied from.
+    pub fn has_written(rule: &Rule) -> bool {
+        let rollout = rule.serve.rollout();
+        let salt = rollout.and_then(|one| one.bucketing.salt.as_deref());
+        let number = salt.and_then(|salt| salt.strip_prefix("experiment=rollout-"));
+        number.is_some_and(|number| number.parse::<u64>().is_ok())
+    }
+
     /// Sets the control, and the variant if none was given, from the flag and its policy.
-    pub(crate) fn choose_variants(&mut self, flag: &Value, policy: &Value) -> Result<(), Fault> {
-        let is_catch_all = |rule: &Value| {
-            items(&rule["when"]).is_empty()
-                && rule["serve"]["rollout"]["experiment"]["layer"].is_null()
+    pub(crate) fn choose_variants(
+        &mut self,
+        flag: &Flag,
+        policy: Option<&Policy>,
+    ) -> Result<(), Fault> {
+        let rules = policy.iter().flat_map(|policy| &policy.rules);
+        rules.enumerate().try_for_each(check_reachable)?;
+        let served = match policy {
+            Some(policy) if policy.enabled => policy.default.variant(),
+            _ => Some(flag.off_variant.as_str()),
         };
-        require(
-            !items(&policy["rules"]).iter().any(is_catch_all),
-            "",
-            "a rule already matches all subjects; remove it first",
-        )?;
-        let served = if policy["enabled"] == true {
-            &policy["default"]["variant"]
-        } else {
-            &flag["off_variant"]
-        };
-        self.control = served
-            .as_str()
-            .ok_or_else(|| {
-                Fault::new(
-                    "",
-                    "the default already is a percentage rollout; serve one variant first",
-                )
-            })?
-            .into();
-        let variants = flag["variants"].as_object().into_iter().flatten();
-        let others = Vec::from_iter(
-            variants
-                .map(|(name, _)| name.as_str())
-                .filter(|name| *name != self.control),
-        );
+        let is_split = "the default already is a percentage rollout; serve one variant first";
+        self.control = served.ok_or_else(|| Fault::new("", is_split))?.into();
+        let variants = flag.variants.keys().map(String::as_str);
+        let others = Vec::from_iter(variants.filter(|name| *name != self.control));
         if let ("", [only]) = (self.variant.as_str(), &others[..])
-            && flag["off_variant"] != *only
+            && flag.off_variant != *only
         {
             self.variant = (*only).into();
         }
@@ -147,72 +140,80 @@ impl Ramp {
 
     /// With a metric, a control group of the same size runs beside the variant up to 50%. The split then stays the same
     /// while the audience grows, so the test can use the subjects of all steps.
-    fn serve(&self, name: &str, step: usize) -> Value {
+    fn rule(&self, name: &str, step: usize) -> Rule {
         let parts = (self.steps[step] * 100.0).round() as u32;
-        let weight = if self.metric.is_some() {
-            parts.max(PARTS / 2)
-        } else {
-            parts
+        let weight = match self.metric {
+            Some(_) => parts.max(PARTS / 2),
+            None => parts,
         };
-        let mut rollout = json!({
-            "salt": format!("experiment={name}"),
-            "weights": [{"variant": self.variant, "weight": weight}, {"variant": self.control, "weight": PARTS - weight}],
-        });
-        if self.metric.is_some() {
-            rollout["experiment"] =
-                json!({"key": name, "layer": {"key": name, "range": [0, PARTS.min(2 * parts)]}});
+        let mut rollout =
+            Rollout::new([(&*self.variant, weight), (&*self.control, PARTS - weight)]);
+        rollout.bucketing.salt = Some(format!("experiment={name}"));
+        if let (Some(_), Ok(key), Ok(layer)) = (&self.metric, name.parse(), name.parse()) {
+            let layer = Layer {
+                key: layer,
+                start: 0,
+                end: PARTS.min(2 * parts),
+            };
+            rollout.experiment = Some(Experiment {
+                key,
+                layer: Some(layer),
+                holdout: None,
+            });
         }
-        json!({"rollout": rollout})
+        let mut rule = Rule::new(Vec::new(), rollout.into());
+        rule.id = Some(name.into());
+        rule
     }
 
-    /// The policy after a step, counted from 0.
-    pub(crate) fn apply(&self, mut policy: Value, name: &str, step: usize) -> Value {
-        let is_everyone = self.steps[step] >= 100.0;
-        let mut rules = items(&policy["rules"]).to_vec();
-        let at = rules
-            .iter()
-            .position(|rule| rule["id"] == name)
-            .unwrap_or(rules.len());
-        rules.retain(|rule| rule["id"] != name);
-        if !is_everyone {
-            rules.insert(
-                at,
-                json!({"id": name, "when": [], "serve": self.serve(name, step)}),
-            );
+    /// Changes the policy to serve a step, counted from 0.
+    pub(crate) fn apply(&self, policy: &mut Policy, name: &str, step: usize) {
+        let at = Self::remove_rule(policy, name).unwrap_or(policy.rules.len());
+        policy.enabled = true;
+        if self.steps[step] >= 100.0 {
+            policy.default = Serve::Variant(self.variant.clone());
+        } else {
+            policy.rules.insert(at, self.rule(name, step));
+            policy.default = Serve::Variant(self.control.clone());
         }
-        policy["enabled"] = true.into();
-        policy["rules"] = rules.into();
-        policy["default"] =
-            json!({"variant": if is_everyone { &self.variant } else { &self.control }});
-        policy
     }
 
     /// Whether the policy still serves this step.
-    pub(crate) fn is_in(&self, policy: &Value, name: &str, step: usize) -> bool {
-        let is_ours = |rule: &Value| {
-            rule["id"] == name
-                && items(&rule["when"]).is_empty()
-                && rule["serve"] == self.serve(name, step)
-        };
-        policy["enabled"] == true
-            && policy["default"]["variant"] == self.control
-            && items(&policy["rules"]).iter().any(is_ours)
+    pub(crate) fn is_in(&self, policy: &Policy, name: &str, step: usize) -> bool {
+        policy.enabled
+            && policy.default.variant() == Some(&self.control)
+            && policy.rules.contains(&self.rule(name, step))
     }
 
-    /// The policy without the rollout. A flag that it enabled is disabled again.
-    pub(crate) fn take_back(mut policy: Value, name: &str, before: &Value) -> Value {
-        policy["rules"] = items(&policy["rules"])
-            .iter()
-            .filter(|rule| rule["id"] != name)
-            .cloned()
-            .collect();
-        if before["enabled"] != true {
-            policy["enabled"] = false.into();
-        }
-        policy
+    /// Returns where the rule was.
+    pub(crate) fn remove_rule(policy: &mut Policy, name: &str) -> Option<usize> {
+        let is_ours = |rule: &Rule| rule.id.as_deref() == Some(name);
+        let at = policy.rules.iter().position(is_ours)?;
+        policy.rules.remove(at);
+        Some(at)
     }
 }
 
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
+/// Refuses a rule that leaves a rollout no subjects, or only a holdout.
+fn check_reachable((at, rule): (usize, &Rule)) -> Result<(), Fault> {
+    let why = match rule.experiment() {
+        None if rule.matches_everyone() => {
+            format!(
+                "rule {} already matches all subjects; remove it first",
+                at + 1
+            )
+        }
+        Some(Experiment { key, .. }) if rule.matches_everyone() => {
+            format!("experiment {key} already has all subjects; stop it first")
+        }
+        Some(Experiment {
+            key,
+            layer: None,
+            holdout: Some(holdout),
+        }) if rule.when.is_empty() => {
+            format!("experiment {key} has all subjects except its holdout {holdout}; stop it first")
+        }
+        _ => return Ok(()),
+    };
+    Err(Fault::new("", why))
 }
