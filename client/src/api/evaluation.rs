@@ -72,6 +72,21 @@ api_types! {
         evaluation: Evaluation as "schema::EvaluationAnswer",
         /// The steps that led to it.
         trace: Trace,
+        /// The same steps in words.
+        #[serde(default)]
+        lines: Vec<TraceLine>,
+    }
+
+    /// One line of an explanation. The wording may change between releases.
+    struct TraceLine {
+        /// It is a detail of the nearest earlier line of lower depth.
+        depth: usize,
+        /// Whether what it tests holds; null if it tests nothing.
+        holds: Option<bool>,
+        /// Whether it decided the result.
+        decisive: bool,
+        /// The text.
+        text: String,
     }
 
     /// An OFREP evaluation.

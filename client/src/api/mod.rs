@@ -15,6 +15,7 @@ mod macros;
 
 mod cluster;
 mod delivery;
+mod descriptions;
 mod evaluation;
 mod events;
 mod experiments;
@@ -31,6 +32,7 @@ pub mod schema;
 mod usage;
 
 pub use self::{
-    cluster::*, delivery::*, evaluation::*, events::*, experiments::*, exposures::*, history::*,
-    objects::*, preview::*, problems::*, releases::*, requests::*, usage::*,
+    cluster::*, delivery::*, descriptions::*, evaluation::*, events::*, experiments::*,
+    exposures::*, history::*, objects::*, preview::*, problems::*, releases::*, requests::*,
+    usage::*,
 };

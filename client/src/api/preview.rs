@@ -112,6 +112,9 @@ api_types! {
         audiences: Vec<AudienceEffect>,
         /// The test subjects.
         subjects: Vec<SubjectEffect>,
+        /// Who moves, in sentences. All but the first are details of it.
+        #[serde(default)]
+        lines: Vec<String>,
     }
 
     /// The effect on the subjects of one rule while the flag is on.

@@ -1,6 +1,7 @@
 //! Sign-in, pending changes and webhooks.
 
 use pennon_evaluator::Version;
+use pennon_evaluator::lint::Warning;
 use serde_json::Value;
 
 #[cfg(feature = "schema")]
@@ -15,6 +16,9 @@ api_types! {
         pending: String,
         /// Its value, unless this node lags.
         change?: Value,
+        /// Probable mistakes in the writes that have not happened yet.
+        #[serde(default)]
+        warnings: Vec<Warning> as "Vec<schema::Warning>",
     }
 
     /// What a pending change does.
@@ -23,6 +27,9 @@ api_types! {
         summary: String,
         /// One per write.
         diffs: Vec<super::ObjectDiff>,
+        /// Probable mistakes in the writes that have not happened yet.
+        #[serde(default)]
+        warnings: Vec<Warning> as "Vec<schema::Warning>",
     }
 
     /// How far a webhook has come.

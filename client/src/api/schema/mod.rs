@@ -30,6 +30,7 @@ pub fn definitions() -> Map<String, Value> {
         super::events::register,
         super::experiments::register,
         super::preview::register,
+        super::descriptions::register,
         super::usage::register,
         super::exposures::register,
         super::history::register,

@@ -1,0 +1,69 @@
+//! Flags in the words that the CLI and the console show. The wording may change between releases.
+
+api_types! {
+    /// The flags to describe in one environment.
+    #[serde(deny_unknown_fields)]
+    struct DescribeRequest {
+        /// Their keys. Unknown ones are omitted from the response.
+        flags: Vec<String> [length(max = DescribeRequest::FLAGS_MAX)],
+        /// Whether to list their rules.
+        detailed?: bool,
+        /// Another environment to compare with. Needs exactly one flag.
+        compare_with?: String,
+    }
+
+    /// Descriptions, in the order of the request.
+    struct FlagDescriptions {
+        /// One per flag.
+        items: Vec<FlagDescription>,
+    }
+
+    /// What a flag does in one environment.
+    struct FlagDescription {
+        /// The flag.
+        key: String,
+        /// `unconfigured` if it has no policy here.
+        state: String [extend("enum" = ["on", "off", "archived", "unconfigured"])],
+        /// Whether its policy is enabled; null without one.
+        enabled: Option<bool>,
+        /// What it serves while it is on, in a few words.
+        summary: String,
+        /// Its rollouts, experiments, schedules and approval requests.
+        activity: Vec<FlagActivity>,
+        /// Its rules in evaluation order, if `detailed`.
+        rules: Vec<RuleDescription>,
+        /// What its default serves. Without a policy, what enabling the flag would serve.
+        default: String,
+        /// With `compare_with`: the policy, then each segment that differs. `-` marks the other environment.
+        differences: Vec<super::ObjectDiff>,
+    }
+
+    /// Something that is happening to a flag.
+    struct FlagActivity {
+        /// In a few words.
+        text: String,
+        /// The key of the pending change.
+        pending?: String,
+        /// The key of the experiment.
+        experiment?: String,
+    }
+
+    /// One rule.
+    struct RuleDescription {
+        /// Its id, or `rule-1` for the first one without.
+        id: String,
+        /// Its clauses.
+        condition: String,
+        /// What it serves.
+        serves: String,
+        /// The key of the pending change whose rollout manages this rule and the default.
+        rollout?: String,
+        /// The key of the running experiment that manages it.
+        experiment?: String,
+    }
+}
+
+impl DescribeRequest {
+    /// The maximum number of flags in one request.
+    pub const FLAGS_MAX: usize = 1_000;
+}
