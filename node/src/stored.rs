@@ -1,0 +1,60 @@
+//! Reads the objects of a view as JSON or as documents.
+
+use std::collections::BTreeSet;
+
+use pennon_evaluator::document::{Document, Policy, Segment};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::machine::Machine;
+use serde_json::Value;
+
+/// An object's value, or null.
+pub(crate) fn value(view: &Machine, object: &ObjectId) -> Value {
+    view.object(object)
+        .and_then(|found| serde_json::from_str(&found.value).ok())
+        .unwrap_or_default()
+}
+
+/// A flag, policy or segment, if it exists.
+pub(crate) fn document<D: Document>(view: &Machine, object: &ObjectId) -> Option<D> {
+    D::parse(&view.object(object)?.value).ok()
+}
+
+/// A segment without its subject keys. Skipping a million keys is much faster than reading them.
+pub(crate) fn segment_rules(text: &str) -> Option<Segment> {
+    #[derive(serde::Deserialize, serde::Serialize)]
+    struct Rules {
+        rules: Option<Value>,
+    }
+    let rules: Rules = serde_json::from_str(text).ok()?;
+    Segment::from_json(&serde_json::json!(rules)).ok()
+}
+
+/// The segments that a policy or a segment names.
+pub(crate) fn segments_named(kind: ObjectKind, text: &str) -> Vec<String> {
+    let named = match kind {
+        ObjectKind::Segment => {
+            segment_rules(text).map(|one| one.segments().map(Into::into).collect())
+        }
+        _ => Policy::parse(text)
+            .ok()
+            .map(|one| one.segments().map(Into::into).collect()),
+    };
+    named.unwrap_or_default()
+}
+
+/// The segments that a stored policy uses, directly or not.
+pub(crate) fn segments_below(view: &Machine, policy: &ObjectId) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    let mut queue = vec![policy.clone()];
+    while let Some(id) = queue.pop() {
+        let (Some(object), Some(environment)) = (view.object(&id), id.environment()) else {
+            continue;
+        };
+        for key in segments_named(id.kind(), &object.value) {
+            if found.insert(key.clone()) {
+                queue.push(ObjectId::segment(environment.clone(), key));
+            }
+        }
+    }
+    found
+}
