@@ -1,0 +1,352 @@
+//! A dry run of an edit: the leader's planner on a copy of the state. It needs the permissions of the write.
+
+use pennon_client::api;
+use pennon_evaluator::document::{Document, Flag, Policy, Segment};
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{
+    EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
+};
+use pennon_raft_store::command::{
+    Change, CompiledChange, Expected, Item, ObjectId, ObjectKind, Origin, Outcome, Verdict, Write,
+};
+use pennon_raft_store::level::{LARGE_VALUES, RELEASES};
+use pennon_raft_store::machine::{Machine, View};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use serde_json::{Value, json};
+
+use super::merge::merge;
+use super::targeting::{initial_policy, refuse};
+use super::{EditError, Edited, draft, effects, ids, invalid, note, notes, promote};
+use crate::auth::Caller;
+use crate::present::diff::{self, Outline};
+use crate::present::named;
+use crate::stored::{self, document};
+use crate::{lint, managed};
+
+const WARNINGS_MAX: usize = 100;
+
+/// Reviews the edits of one caller at one version.
+pub(crate) struct Editor {
+    pub(crate) view: View,
+    pub(crate) caller: Caller,
+    pub(crate) now_ms: u64,
+    /// Evaluated before and after.
+    pub(crate) subjects: Vec<Subject>,
+    /// The number of generated subjects from which the moved share is estimated.
+    pub(crate) sample_size: u32,
+    /// Whether an environment may have clients of state format 1.
+    pub(crate) has_old_clients: Box<dyn Fn(&EnvironmentKey) -> bool + Send>,
+}
+
+/// The state after a change set, and what the planner made of it.
+struct DryRun {
+    draft: Draft,
+    writes: Vec<Write>,
+    compiled: Vec<CompiledChange>,
+}
+
+impl Editor {
+    /// Names an object, if the caller may write it. Nothing is looked up before that. (I12)
+    fn object(
+        &self,
+        kind: ObjectKind,
+        environment: Option<&str>,
+        key: &str,
+    ) -> Result<ObjectId, EditError> {
+        let environment = environment.map(EnvironmentKey::try_from).transpose();
+        let object = ObjectId::new(kind, environment.map_err(invalid)?, key).map_err(invalid)?;
+        self.check_access(&object)?;
+        if let Some(environment) = object.environment() {
+            self.check_exists(&ObjectId::environment_object(environment.shared()))?;
+        }
+        Ok(object)
+    }
+
+    fn check_access(&self, object: &ObjectId) -> Result<(), EditError> {
+        match self.caller.may_write(object) {
+            true => Ok(()),
+            false => Err(EditError::Forbidden(object.clone())),
+        }
+    }
+
+    fn check_exists(&self, object: &ObjectId) -> Result<(), EditError> {
+        let found = self.view.object(object).map(drop);
+        found.ok_or_else(|| EditError::Missing(object.clone()))
+    }
+
+    /// Writes or deletes one object, keeping concurrent changes to its other parts.
+    pub(crate) fn draft(&self, edit: api::DraftEdit) -> Result<api::Preview, EditError> {
+        let name = edit.object;
+        let kind = name
+            .kind
+            .parse()
+            .map_err(|_| invalid(format!("unknown kind {:?}", name.kind)))?;
+        let object = self.object(kind, name.environment.as_deref(), &name.key)?;
+        let mut base = edit.base.unwrap_or_default();
+        let mut value = edit.value.unwrap_or_default();
+        let mut notes = match kind {
+            ObjectKind::Policy | ObjectKind::Segment => draft::expand_values(&mut value)?,
+            _ => Vec::new(),
+        };
+        let (ObjectKind::Policy, Some(environment)) = (kind, object.environment()) else {
+            let values = vec![(object.clone(), self.merged(&object, &base, &value)?)];
+            return self.review(Edited { values, notes });
+        };
+        let definition = ObjectId::flag(object.key());
+        let flag: Flag = document(&self.view, &definition).ok_or(EditError::Missing(definition))?;
+        let namesake = self
+            .view
+            .object(&ObjectId::segment(environment.clone(), object.key()));
+        draft::expand_percentages(&mut value, object.key(), &flag, namesake.is_some())?;
+        let current: Option<Policy> = document(&self.view, &object);
+        if let (Value::Null, Some(current)) = (&base, &current) {
+            // The author saw no policy. If only the switch has made one since, the draft's default replaces its default.
+            base = match current.is_untargeted(&flag) {
+                true => Policy::serving(flag.on_variant(), false).to_json(),
+                false => initial_policy(&flag).to_json(),
+            };
+        }
+        let value = self.merged(&object, &base, &value)?;
+        if let Ok(after) = Policy::from_json(&value) {
+            notes.extend(notes::of_draft(&flag, current.as_ref(), &after));
+        }
+        let values = vec![(object, value)];
+        self.review(Edited { values, notes })
+    }
+
+    fn merged(&self, object: &ObjectId, base: &Value, value: &Value) -> Result<Value, EditError> {
+        let why = match base {
+            Value::Null => "already exists",
+            _ => "was changed by someone else during this edit",
+        };
+        merge(base, value, &stored::value(&self.view, object))
+            .ok_or_else(|| EditError::Conflict(object.clone(), why))
+    }
+
+    /// Changes the subject keys of a segment.
+    pub(crate) fn members(&self, edit: &api::MembersEdit) -> Result<api::Preview, EditError> {
+        let object = self.object(ObjectKind::Segment, Some(&edit.environment), &edit.segment)?;
+        let mut notes = Vec::new();
+        let edit = ids::read_edit(edit, &mut notes)?;
+        let found = self.view.object(&object).map(|found| &*found.value);
+        let has_rules = |text| stored::segment_rules(text).is_some_and(|one| !one.rules.is_empty());
+        match (edit.action, found) {
+            (MemberAction::Add, None) => notes.push(note(format!("this creates the {object}"))),
+            (_, None) => return Err(EditError::Missing(object)),
+            (MemberAction::Remove, Some(text)) if has_rules(text) => notes.push(note(
+                "the segment's rules can still match these subjects; exclude them to prevent that",
+            )),
+            _ => {}
+        }
+        if found.is_some_and(|text| text.len() >= Patch::VALUE_LEN_MIN)
+            && self.view.level() >= LARGE_VALUES
+        {
+            return self.review_members(object, &edit, notes);
+        }
+        let written = stored::value(&self.view, &object);
+        let mut segment = Segment::from_json(&written).unwrap_or_default();
+        segment.edit_members(&edit);
+        let values = vec![(object, segment.to_json_like(&written))];
+        self.review(Edited { values, notes })
+    }
+
+    /// Reviews the edit of a large segment by the keys that change, without parsing it.
+    fn review_members(
+        &self,
+        object: ObjectId,
+        edit: &MemberEdit,
+        warnings: Vec<Warning>,
+    ) -> Result<api::Preview, EditError> {
+        let mut preview = build!(api::Preview { warnings });
+        let lists = || {
+            let key = StateKey::new(StateKind::Segment, object.key()).ok()?;
+            let state = self.view.compiled(object.environment()?)?.state(&key)?;
+            Some(state.encoded.with_members(edit, Version::ZERO)?.1)
+        };
+        let [included, excluded] = lists().ok_or_else(|| EditError::Missing(object.clone()))?;
+        let mut sides = [Segment::default(), Segment::default()];
+        let owned = |keys: Vec<&str>| keys.into_iter().map(Into::into).collect();
+        sides[usize::from(included.grows)].included = owned(included.keys);
+        sides[usize::from(excluded.grows)].excluded = owned(excluded.keys);
+        let [before, after] = sides.map(Outline::from);
+        let lines = before.diff(&after);
+        if lines.is_empty() {
+            return Ok(preview);
+        }
+        preview.diffs.push(diff::with_lines(&object, lines));
+        let mut change = json!(named(&object));
+        change["op"] = "members".into();
+        change["value"] = json!(edit);
+        preview.changes.push(change);
+        let operation = Operation::Members(edit.clone().into());
+        let planned = self.plan(vec![RequestedWrite::new(object, operation, Expected::Any)])?;
+        Ok(self.with_effects(preview, &planned))
+    }
+
+    /// Copies a policy to another environment.
+    pub(crate) fn promote(&self, edit: &api::PromoteEdit) -> Result<api::Preview, EditError> {
+        let target = self.object(ObjectKind::Policy, Some(&edit.to), &edit.flag)?;
+        let source = self.object(ObjectKind::Policy, Some(&edit.from), &edit.flag)?;
+        self.review(promote::promote(&self.view, &source, &target, edit)?)
+    }
+
+    /// Reverses the changes of one version, each given with what it replaced.
+    pub(crate) fn undo(
+        &self,
+        mut changes: Vec<(Change, api::Replaced)>,
+    ) -> Result<api::Preview, EditError> {
+        // Experiments follow their policy, a revoked token stays revoked, and a step stays taken.
+        let stays = [
+            ObjectKind::Experiment,
+            ObjectKind::Token,
+            ObjectKind::Pending,
+        ];
+        changes.retain(|(change, _)| !stays.contains(&change.object.kind()));
+        let Some((first, _)) = changes.first() else {
+            return Err(invalid("the history has no such change that can be undone"));
+        };
+        if changes
+            .iter()
+            .any(|(change, _)| change.origin != first.origin)
+        {
+            return Err(invalid(
+                "this version holds unrelated changes; select one by its key and environment",
+            ));
+        }
+        let values = changes
+            .iter()
+            .map(|(change, before)| Ok((change.object.clone(), self.undone(change, before)?)));
+        let values = values.collect::<Result<_, EditError>>()?;
+        let notes = Vec::new();
+        self.review(Edited { values, notes })
+    }
+
+    fn undone(&self, change: &Change, before: &api::Replaced) -> Result<Value, EditError> {
+        let object = &change.object;
+        self.check_access(object)?;
+        if *before == api::Replaced::NotRetained {
+            return Err(invalid(format!(
+                "the previous value of {object} is no longer retained"
+            )));
+        }
+        let written = change
+            .value
+            .as_deref()
+            .and_then(|text| serde_json::from_str(text).ok());
+        let before = before.value().unwrap_or(&Value::Null);
+        let current = stored::value(&self.view, object);
+        let why = "has a later change to the same part, which must be undone first";
+        let merged = merge(&written.unwrap_or_default(), before, &current)
+            .ok_or_else(|| EditError::Conflict(object.clone(), why))?;
+        // Undoing a step would end the rollout and leave an earlier step without its guard.
+        let is_altered = |owner: &managed::Owner| match [&current, &merged].map(Policy::from_json) {
+            [Ok(current), Ok(merged)] => managed::altered(owner, &current, &merged).is_some(),
+            _ => true,
+        };
+        let rollout = managed::rollout(&self.view, object).filter(is_altered);
+        refuse("a part that this would undo".into(), rollout.as_ref())?;
+        Ok(merged)
+    }
+
+    fn review(&self, Edited { mut values, notes }: Edited) -> Result<api::Preview, EditError> {
+        let before: &Machine = &self.view;
+        values.retain(|(object, value)| *value != stored::value(before, object));
+        let mut preview = build!(api::Preview { warnings: notes });
+        if values.is_empty() {
+            return Ok(preview);
+        }
+        let writes = values.iter().map(|(object, value)| {
+            let operation = match value {
+                Value::Null => Operation::Delete,
+                value => Operation::Put(value.to_string().into()),
+            };
+            RequestedWrite::new(object.clone(), operation, Expected::Any)
+        });
+        let planned = self.plan(writes.collect())?;
+        for (object, value) in values {
+            let found = before.object(&object);
+            let text = value.to_string();
+            let write = lint::Write::over(before, &object, &text);
+            preview
+                .warnings
+                .extend(write.warnings(planned.draft.machine()));
+            preview
+                .diffs
+                .push(diff::of(&object, &stored::value(before, &object), &value));
+            let mut change = json!(named(&object));
+            change["op"] = if value.is_null() { "delete" } else { "put" }.into();
+            change["value"] = value;
+            change["expected_version"] = found.map_or(0, |found| found.version.get()).into();
+            preview.changes.push(change);
+        }
+        Ok(self.with_effects(preview, &planned))
+    }
+
+    fn plan(&self, writes: Vec<RequestedWrite>) -> Result<DryRun, EditError> {
+        let origin = Origin {
+            actor: "preview".into(),
+            request: None,
+            reason: None,
+        };
+        let mut request = Request::new(writes, origin);
+        // What needs an approval is reviewed first.
+        request.overrides_approval = self.view.level() >= RELEASES;
+        let mut draft = Draft::on(&self.view).at(self.now_ms);
+        match draft.plan_request(&request) {
+            Planned::Batched(
+                Item {
+                    verdict:
+                        Verdict::Commit {
+                            writes, compiled, ..
+                        },
+                    ..
+                },
+                _,
+            ) => Ok(DryRun {
+                draft,
+                writes,
+                compiled,
+            }),
+            Planned::Answered(Outcome::Refused { refusal, .. }) => {
+                Err(EditError::Refused(refusal.into()))
+            }
+            _ => Err(invalid("the dry run had no outcome")),
+        }
+    }
+
+    fn with_effects(&self, mut preview: api::Preview, run: &DryRun) -> api::Preview {
+        let before: &Machine = &self.view;
+        let after = run.draft.machine();
+        let implied = run.writes.iter().skip(preview.changes.len());
+        for Write { object, .. } in implied.filter(|write| self.caller.may_see(&write.object)) {
+            preview.warnings.push(note(match object.kind() {
+                ObjectKind::Pending => {
+                    format!("this suspends or ends the pending change {}", object.key())
+                }
+                _ => format!("this ends {object} or begins a new phase of it"),
+            }));
+        }
+        for environment in before.environments() {
+            let object = ObjectId::environment_object(environment.shared());
+            let is_affected = run
+                .compiled
+                .iter()
+                .any(|one| one.environment == *environment)
+                || run.writes.iter().any(|one| one.object == object);
+            if is_affected && stored::value(before, &object)["protected"] == true {
+                preview.protected.push(environment.to_string());
+            }
+            if is_affected {
+                let withheld = lint::withheld(after, environment, before.next_version());
+                preview
+                    .warnings
+                    .extend(withheld.filter(|_| (self.has_old_clients)(environment)));
+            }
+        }
+        preview.warnings.truncate(WARNINGS_MAX);
+        let flags = effects::affected(after, &run.compiled);
+        preview.effects = effects::effects([before, after], &flags, self);
+        preview.effects_total = flags.len();
+        preview
+    }
+}
