@@ -12,6 +12,8 @@
 //!  editing                        everyday edits as change sets, and their effects
 //!  sinks                          delivery of events to ClickHouse, Kafka and files
 //!  experiments                    their lifecycle, sums and statistics
+//!  lint  present                  the warnings of a write; policies, diffs and explanations in words
+//!  stored  managed                objects as documents; the owners of their rules
 //!  cluster  streams  exposures    membership and failover; client streams; exposure events
 //!  store                          linearizable reads and group-committed writes
 //!  peer                           messages between nodes, their client and their server
@@ -48,16 +50,19 @@ pub mod http;
 mod import;
 mod kinds;
 mod lint;
+mod managed;
 mod metrics;
 pub mod net;
 mod oidc;
 mod outbound;
 pub mod peer;
+mod present;
 mod releases;
 pub mod server;
 pub mod settings;
 mod sinks;
 mod store;
+mod stored;
 mod streams;
 mod version;
 

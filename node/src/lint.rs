@@ -1,14 +1,20 @@
-//! Runs the evaluator's lints on stored objects, for write responses and for the CLI.
+//! The warnings of a write, for every path: write responses, reviews, pending changes and the CLI's plans.
 
 use std::collections::BTreeSet;
 
-use pennon_evaluator::lint::{self, Lookup, Warning};
+use pennon_evaluator::document::{Document, Policy, Segment};
+use pennon_evaluator::lint::{self, Documents, Warning};
 use pennon_evaluator::{
-    EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, SegmentPolicy, StateKey,
-    TargetingPolicy,
+    EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, StateKey, Version,
 };
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
+
+use crate::managed::{self, Owner, Owners};
+use crate::stored;
+
+/// The maximum number of flags that one warning names.
+const NAMED_MAX: usize = 100;
 
 /// The configuration as it is after a write.
 pub(crate) trait Objects {
@@ -18,51 +24,96 @@ pub(crate) trait Objects {
     fn dependents(&self, environment: &EnvironmentKey, segment: &SegmentKey) -> Vec<FlagKey>;
 }
 
-/// The warnings for writing `value` over `previous`. Invalid values have none: they are refused.
-pub(crate) fn warnings(
-    objects: &dyn Objects,
-    object: &ObjectId,
-    value: &str,
-    previous: Option<&str>,
-) -> Vec<Warning> {
-    let key = object.key();
-    let of_value = || match (object.kind(), object.environment()) {
-        (ObjectKind::Flag, _) => Some(lint::config(
-            &Extended::<FlagConfig>::parse(&key.parse().ok()?, value)
-                .ok()?
-                .base,
-        )),
-        (ObjectKind::Policy, Some(environment)) => {
-            let scope = Scope(objects, environment);
-            let config = scope.config(&key.parse().ok()?)?;
-            let previous = previous.and_then(|text| {
-                Extended::<TargetingPolicy>::parse(text)
-                    .ok()
-                    .map(|policy| policy.lintable())
-            });
-            Some(lint::policy(
-                &config,
-                &Extended::<TargetingPolicy>::parse(value).ok()?.lintable(),
-                previous.as_ref(),
-                &scope,
-            ))
+/// A new value of an object.
+pub(crate) struct Write<'a> {
+    pub(crate) object: &'a ObjectId,
+    pub(crate) value: &'a str,
+    pub(crate) previous: Option<&'a str>,
+    /// The rollout that managed the object before the write.
+    pub(crate) rollout: Option<Owner>,
+}
+
+impl<'a> Write<'a> {
+    /// A write over what `before` has.
+    pub(crate) fn over(before: &'a Machine, object: &'a ObjectId, value: &'a str) -> Self {
+        Self {
+            object,
+            value,
+            previous: before.text(object),
+            rollout: managed::rollout(before, object),
         }
-        (ObjectKind::Segment, Some(environment)) => {
-            let (key, segment) = (
-                key.parse().ok()?,
-                Extended::<SegmentPolicy>::parse(value).ok()?.lintable(),
-            );
-            let dependents = std::iter::once_with(|| objects.dependents(environment, &key));
-            Some(lint::segment(
-                &key,
-                &segment,
-                dependents.flatten(),
-                &Scope(objects, environment),
-            ))
+    }
+
+    /// An invalid value has none: it is refused.
+    pub(crate) fn warnings(&self, after: &dyn Objects) -> Vec<Warning> {
+        [
+            lint::key(self.object.key()),
+            self.of_value(after).unwrap_or_default(),
+        ]
+        .concat()
+    }
+
+    fn of_value(&self, after: &dyn Objects) -> Option<Vec<Warning>> {
+        let key = self.object.key();
+        match (self.object.kind(), self.object.environment()) {
+            (ObjectKind::Flag, _) => {
+                let config = Extended::<FlagConfig>::parse(&key.parse().ok()?, self.value).ok()?;
+                Some(lint::config(&config.base))
+            }
+            (ObjectKind::Policy, Some(environment)) => self.of_policy(&Scope(after, environment)),
+            (ObjectKind::Segment, Some(environment)) => {
+                let key = key.parse().ok()?;
+                let segment = Segment::parse(self.value).ok()?;
+                let dependents = std::iter::once_with(|| after.dependents(environment, &key));
+                let scope = Scope(after, environment);
+                Some(lint::check_segment(
+                    &key,
+                    &segment,
+                    dependents.flatten(),
+                    &scope,
+                ))
+            }
+            _ => None,
         }
-        _ => None,
-    };
-    [lint::key(key), of_value().unwrap_or_default()].concat()
+    }
+
+    fn of_policy(&self, scope: &Scope<'_>) -> Option<Vec<Warning>> {
+        let config = scope.config(&self.object.key().parse().ok()?)?;
+        let policy = Policy::parse(self.value).ok()?;
+        let previous = self.previous.and_then(|text| Policy::parse(text).ok());
+        let rules = previous.iter().chain([&policy]).flat_map(|one| &one.rules);
+        let owners = Owners::find(self.rollout.clone(), self.object, rules, |id| {
+            scope.0.text(id)
+        });
+        let mut found = owners.warnings(previous.as_ref(), &policy);
+        found.truncate(lint::WARNINGS_MAX);
+        found.extend(lint::check_policy(
+            &config,
+            &policy,
+            previous.as_ref(),
+            scope,
+        ));
+        Some(found)
+    }
+}
+
+/// Names the flags changed since `version` that clients of state format 1 cannot evaluate.
+pub(crate) fn withheld(
+    view: &Machine,
+    environment: &EnvironmentKey,
+    version: Version,
+) -> Option<Warning> {
+    let flags = view.downgrade(environment)?.withheld(version);
+    let mut names = Vec::from_iter(flags.iter().take(NAMED_MAX).map(|key| key.key().to_owned()));
+    if flags.len() > names.len() {
+        names.push(format!("and {} more", flags.len() - names.len()));
+    }
+    let message = format!(
+        "clients without state format 2 serve the default in their code for these flags in \
+         {environment}: {}",
+        names.join(", ")
+    );
+    (!flags.is_empty()).then(|| Warning::new("needs-newer-client", message))
 }
 
 struct Scope<'a>(&'a dyn Objects, &'a EnvironmentKey);
@@ -75,32 +126,16 @@ impl Scope<'_> {
     }
 }
 
-impl Lookup for Scope<'_> {
-    fn segment(&self, key: &SegmentKey) -> Option<SegmentPolicy> {
-        /// Lints look only at the rules of other segments, and skipping a million keys is much faster than reading them.
-        #[derive(serde::Deserialize, serde::Serialize)]
-        struct Rules {
-            rules: Option<serde_json::Value>,
-        }
-        let rules: Rules = serde_json::from_str(
-            self.0
-                .text(&ObjectId::segment(self.1.clone(), key.shared()))?,
-        )
-        .ok()?;
-        Extended::<SegmentPolicy>::parse(&serde_json::json!(rules).to_string())
-            .ok()
-            .map(|segment| segment.lintable())
+impl Documents for Scope<'_> {
+    fn segment(&self, key: &SegmentKey) -> Option<Segment> {
+        let object = ObjectId::segment(self.1.clone(), key.shared());
+        stored::segment_rules(self.0.text(&object)?)
     }
 
-    fn flag(&self, key: &FlagKey) -> Option<(FlagConfig, TargetingPolicy)> {
-        let policy = self
-            .0
-            .text(&ObjectId::policy(self.1.clone(), key.shared()))?;
-        self.config(key).zip(
-            Extended::<TargetingPolicy>::parse(policy)
-                .ok()
-                .map(|policy| policy.lintable()),
-        )
+    fn flag(&self, key: &FlagKey) -> Option<(FlagConfig, Policy)> {
+        let object = ObjectId::policy(self.1.clone(), key.shared());
+        self.config(key)
+            .zip(Policy::parse(self.0.text(&object)?).ok())
     }
 }
 

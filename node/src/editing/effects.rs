@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api::{AudienceEffect, FlagEffect, SubjectEffect};
+use pennon_evaluator::document::{Flag, Policy};
 use pennon_evaluator::{EnvironmentKey, Snapshot, StateKey, StateKind, Subject};
 use pennon_raft_store::command::{CompiledChange, ObjectId};
 use pennon_raft_store::machine::Machine;
 
-use super::describe::{condition, rounded};
-use super::{list, rollout, stored};
+use super::percentages::moved_percent;
+use super::review::Editor;
+use crate::present::words::{self, condition, rounded};
+use crate::stored::document;
 
-const SAMPLE: u32 = 10_000;
 const FLAGS_MAX: usize = 20;
 
 /// The recompiled flags, followed by those that depend on a change.
@@ -40,8 +42,7 @@ pub(crate) fn affected<'a>(
 pub(crate) fn effects(
     views: [&Machine; 2],
     flags: &[(&EnvironmentKey, &StateKey)],
-    subjects: &[Subject],
-    now_ms: u64,
+    editor: &Editor,
 ) -> Vec<FlagEffect> {
     let mut loaded = BTreeMap::new();
     let effects = flags.iter().take(FLAGS_MAX).map(|&(environment, key)| {
@@ -49,20 +50,20 @@ pub(crate) fn effects(
             views.map(|view| Snapshot::load(&view.config_snapshot(environment)?).ok())
         });
         let results = |subject: Subject| {
-            let subject = subject.at(now_ms);
+            let subject = subject.at(editor.now_ms);
             snapshots.each_ref().map(|snapshot| {
                 let found = snapshot.as_ref()?.evaluate(key.key(), &subject);
                 Some((found.variant?, found.value?.as_json()))
             })
         };
-        let moved = (0..SAMPLE)
+        let moved = (0..editor.sample_size)
             .map(|n| results(Subject::new(format!("sample-{n}"))))
             // The default in the code is unknown; for a boolean flag it is usually false.
             .filter(|results| {
                 results[0] != results[1] && !matches!(results, [None, Some((_, "false"))])
             })
             .count();
-        let subjects = subjects.iter().map(|subject| {
+        let subjects = editor.subjects.iter().map(|subject| {
             let [before, after] =
                 results(subject.clone()).map(|result| result.map(|(variant, _)| variant.into()));
             build!(SubjectEffect {
@@ -71,13 +72,15 @@ pub(crate) fn effects(
                 after
             })
         });
-        build!(FlagEffect {
+        let mut effect = build!(FlagEffect {
             environment: environment.to_string(),
             flag: key.key().into(),
-            moved_percent: moved as f64 * 100.0 / f64::from(SAMPLE),
+            moved_percent: moved as f64 * 100.0 / f64::from(editor.sample_size),
             audiences: audiences(views, environment, key.key()),
             subjects: subjects.collect()
-        })
+        });
+        effect.lines = words::effect(&effect);
+        effect
     });
     effects.collect()
 }
@@ -87,37 +90,29 @@ fn audiences(
     environment: &EnvironmentKey,
     flag: &str,
 ) -> Vec<AudienceEffect> {
-    let [before, after] =
-        views.map(|view| stored(view, &ObjectId::policy(environment.clone(), flag)));
-    let (config, old) = (
-        stored(views[1], &ObjectId::flag(flag)),
-        list(&before["rules"]),
-    );
-    let rules = list(&after["rules"])
+    let object = ObjectId::policy(environment.clone(), flag);
+    let [Some(before), Some(after)] = views.map(|view| document::<Policy>(view, &object)) else {
+        return Vec::new();
+    };
+    let salt = document::<Flag>(views[1], &ObjectId::flag(flag)).and_then(|flag| flag.salt);
+    let new_rules = after
+        .rules
         .iter()
-        .filter(|rule| !old.contains(rule))
-        .filter_map(|rule| {
-            Some((
-                condition(&rule["when"]),
-                &old.iter().find(|old| old["when"] == rule["when"])?["serve"],
-                &rule["serve"],
-            ))
-        });
-    let default = before
-        .get("default")
-        .zip(after.get("default"))
-        .map(|(old, new)| ("the default rule".into(), old, new));
-    let changed = rules.chain(default).filter(|(_, old, new)| old != new);
-    changed
-        .map(|(audience, old, new)| {
-            build!(AudienceEffect {
-                audience,
-                moved_percent: rounded(rollout::moved_percent(
-                    old,
-                    new,
-                    config["salt"].as_str().unwrap_or(flag)
-                ))
-            })
+        .filter(|rule| !before.rules.contains(rule));
+    let rules = new_rules.filter_map(|rule| {
+        let old = before.rules.iter().find(|old| old.when == rule.when)?;
+        // Other subjects take part in another experiment, so the splits alone do not say who moves.
+        (old.experiment() == rule.experiment())
+            .then(|| (condition(&rule.when), &old.serve, &rule.serve))
+    });
+    let default = ("the default rule".into(), &before.default, &after.default);
+    let changed = rules.chain([default]).filter(|(_, old, new)| old != new);
+    let effects = changed.map(|(audience, old, new)| {
+        let moved_percent = rounded(moved_percent(old, new, salt.as_deref().unwrap_or(flag)));
+        build!(AudienceEffect {
+            audience,
+            moved_percent
         })
-        .collect()
+    });
+    effects.collect()
 }

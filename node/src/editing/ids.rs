@@ -1,11 +1,11 @@
 //! Segment members, from pasted lists and from CSV as spreadsheets save it.
 
-use foldhash::HashSet;
 use pennon_client::api::MembersEdit;
-use pennon_evaluator::{MemberAction, MemberEdit};
-use serde_json::{Value, json};
+use pennon_evaluator::MemberEdit;
+use pennon_evaluator::lint::Warning;
+use serde_json::json;
 
-use super::list;
+use super::{EditError, invalid, note};
 
 const TITLE_ROWS_MAX: usize = 10;
 /// Column names, without case or punctuation, that are taken for a header.
@@ -22,47 +22,24 @@ const ID_HEADERS: [&str; 10] = [
     "email",
 ];
 
-pub(crate) fn read_edit(edit: &MembersEdit, notes: &mut Vec<String>) -> Result<MemberEdit, String> {
+pub(crate) fn read_edit(
+    edit: &MembersEdit,
+    notes: &mut Vec<Warning>,
+) -> Result<MemberEdit, EditError> {
     let mut ids = edit.ids.clone().unwrap_or_default();
     if let Some(text) = &edit.text {
-        ids.extend(read(text, edit.column.as_deref(), notes)?);
+        ids.extend(read(text, edit.column.as_deref(), notes).map_err(invalid)?);
     }
     if ids.is_empty() || ids.iter().any(String::is_empty) {
-        return Err("expected at least one id, and no empty one".into());
+        return Err(invalid("expected at least one id, and no empty one"));
     }
     let action = serde_json::from_value(json!(edit.action)).map_err(|_| {
-        format!(
+        invalid(format!(
             "unknown action {:?}; expected add, remove or exclude",
             edit.action
-        )
+        ))
     })?;
     Ok(MemberEdit { action, ids })
-}
-
-pub(crate) fn edit(mut segment: Value, MemberEdit { action, ids }: &MemberEdit) -> Value {
-    let target = match action {
-        MemberAction::Add => "included",
-        MemberAction::Exclude => "excluded",
-        MemberAction::Remove => "",
-    };
-    for name in ["included", "excluded"] {
-        let mut keys: Vec<_> = list(&segment[name])
-            .iter()
-            .filter_map(Value::as_str)
-            .collect();
-        let given = ids.iter().map(String::as_str);
-        if name == target {
-            let mut seen = HashSet::from_iter(keys.clone());
-            keys.extend(given.filter(|id| seen.insert(id)));
-        } else {
-            let given = HashSet::from_iter(given);
-            keys.retain(|key| !given.contains(key));
-        }
-        if keys.len() != list(&segment[name]).len() {
-            segment[name] = json!(keys);
-        }
-    }
-    segment
 }
 
 fn clean(cell: &str) -> &str {
@@ -107,7 +84,7 @@ fn rows(text: &str) -> Vec<Vec<String>> {
     .collect()
 }
 
-fn read(text: &str, column: Option<&str>, notes: &mut Vec<String>) -> Result<Vec<String>, String> {
+fn read(text: &str, column: Option<&str>, notes: &mut Vec<Warning>) -> Result<Vec<String>, String> {
     if text.matches('"').count() % 2 == 1 {
         return Err("a quote is not closed".into());
     }
@@ -147,7 +124,7 @@ fn read(text: &str, column: Option<&str>, notes: &mut Vec<String>) -> Result<Vec
             notes.extend(
                 column
                     .is_none()
-                    .then(|| format!("the ids are from the column {:?}", header[at])),
+                    .then(|| note(format!("the ids are from the column {:?}", header[at]))),
             );
             body.iter().filter_map(|row| row.get(at)).collect()
         }

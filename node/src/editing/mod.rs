@@ -1,82 +1,70 @@
-//! Turns everyday edits into change sets, for the CLI and the console alike. Pure.
+//! Every everyday edit, for the CLI and the console alike. Pure.
+//!
+//! [`targeting`] turns a policy and an edit into a new policy. [`review`] turns new values into a change set, with its
+//! diffs, its warnings and the subjects that it moves.
 
-pub(crate) mod describe;
 pub(crate) mod draft;
-pub(crate) mod effects;
-pub(crate) mod ids;
-pub(crate) mod merge;
-pub(crate) mod promote;
-mod rollout;
+mod effects;
+mod ids;
+mod merge;
+mod notes;
+pub(crate) mod percentages;
+mod promote;
+pub(crate) mod review;
+pub(crate) mod targeting;
+pub(crate) mod values;
 
-use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::machine::Machine;
-use serde_json::{Value, json};
+use pennon_evaluator::Fault;
+use pennon_evaluator::lint::Warning;
+use pennon_raft_store::command::{ObjectId, Refusal};
+use serde_json::Value;
+
+use crate::managed::Owner;
 
 /// The outcome of an edit.
 #[derive(Default)]
 pub(crate) struct Edited {
     /// New values. Null deletes the object.
-    pub(crate) values: Vec<(ObjectId, Value)>,
-    /// What the user should know.
-    pub(crate) notes: Vec<String>,
+    values: Vec<(ObjectId, Value)>,
+    notes: Vec<Warning>,
 }
 
-/// An object's value, or null.
-pub(crate) fn stored(view: &Machine, object: &ObjectId) -> Value {
-    view.object(object)
-        .and_then(|found| serde_json::from_str(&found.value).ok())
-        .unwrap_or_default()
+/// Why an edit is not possible.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EditError {
+    #[error("{0}")]
+    Invalid(String),
+    #[error("there is no rule {0:?}")]
+    UnknownRule(String),
+    #[error("the position must be from 1 to {0}")]
+    Position(usize),
+    #[error("{part} is managed by {owner}; {} it first", if owner.is_rollout() { "abort" } else { "stop" })]
+    Managed { part: String, owner: Owner },
+    #[error("there is no {0}")]
+    Missing(ObjectId),
+    #[error("the {0} may not be written")]
+    Forbidden(ObjectId),
+    #[error("{0} {1}; nothing was changed")]
+    Conflict(ObjectId, &'static str),
+    #[error("the leader would refuse it")]
+    Refused(Box<Refusal>),
+}
+
+fn invalid(why: impl ToString) -> EditError {
+    EditError::Invalid(why.to_string())
+}
+
+impl From<Vec<Fault>> for EditError {
+    fn from(faults: Vec<Fault>) -> Self {
+        invalid(Vec::from_iter(faults.iter().map(ToString::to_string)).join("; "))
+    }
+}
+
+/// Something that the user should know before saving.
+fn note(message: impl Into<String>) -> Warning {
+    Warning::new("note", message.into())
 }
 
 pub(crate) fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// The policy from which editing starts: disabled, so that a flag is targeted before anyone gets it.
-pub(crate) fn initial_policy(flag: &Value) -> Value {
-    json!({"enabled": false, "default": {"variant": flag["off_variant"]}})
-}
-
-/// Whether no subject gets past a rule.
-pub(crate) fn is_catch_all(rule: &Value) -> bool {
-    let experiment = &rule["serve"]["rollout"]["experiment"];
-    list(&rule["when"]).is_empty()
-        && experiment["layer"].is_null()
-        && experiment["holdout"].is_null()
-}
-
-/// The segments that a policy or segment names.
-pub(crate) fn segments_of(policy: &Value) -> impl Iterator<Item = &str> {
-    let named = list(&policy["rules"]).iter().flat_map(|rule| {
-        let clauses = list(&rule["when"])
-            .iter()
-            .filter(|clause| clause["op"] == "in_segment");
-        clauses
-            .flat_map(|clause| list(&clause["values"]))
-            .chain([&rule["serve"]["rollout"]["experiment"]["holdout"]])
-    });
-    named.filter_map(Value::as_str)
-}
-
-/// The variant that a policy serves to everyone, if there is only one.
-pub(crate) fn single_variant<'a>(flag: &'a Value, policy: &'a Value) -> Option<&'a str> {
-    let off = flag["off_variant"].as_str();
-    if policy["enabled"] == false {
-        return off;
-    }
-    let serves = list(&policy["rules"])
-        .iter()
-        .map(|rule| &rule["serve"])
-        .chain(list(&policy["targets"]))
-        .chain([&policy["default"]]);
-    let served = serves.flat_map(|serve| {
-        rollout::ranges(serve)
-            .into_iter()
-            .map(|range| range.0)
-            .chain(serve["rollout"]["if_missing"].as_str())
-    });
-    let mut served = served.chain(off.filter(|_| !list(&policy["prerequisites"]).is_empty()));
-    served
-        .next()
-        .filter(|first| served.all(|other| other == *first))
 }

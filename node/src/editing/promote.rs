@@ -1,81 +1,121 @@
 //! Copies a policy to another environment, with the segments that it needs.
+//!
+//! Rollouts and experiments run in one environment. The source's rules for them are left out, and the target's stay.
 
 use std::collections::BTreeSet;
 
 use pennon_client::api::PromoteEdit;
 use pennon_evaluator::EnvironmentKey;
-use pennon_raft_store::command::ObjectId;
+use pennon_evaluator::document::{Document, Policy};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
 
-use super::{Edited, segments_of, stored};
+use super::targeting::{insertion_point, refuse};
+use super::{EditError, Edited, invalid, note};
 use crate::lint::Objects;
+use crate::managed::Owners;
+use crate::stored::{self, document};
 
-/// The source policy must exist.
-pub(crate) fn promote(
+pub(super) fn promote(
+    view: &Machine,
+    source: &ObjectId,
+    target: &ObjectId,
+    edit: &PromoteEdit,
+) -> Result<Edited, EditError> {
+    let mut policy: Policy =
+        document(view, source).ok_or_else(|| EditError::Missing(source.clone()))?;
+    let (Some(from), Some(to)) = (source.environment(), target.environment()) else {
+        return Err(invalid("a policy needs an environment"));
+    };
+    if from == to {
+        return Err(invalid("the source and target environments are the same"));
+    }
+    let mut edited = Edited::default();
+    let owners = Owners::of(view, source, &policy.rules);
+    policy.rules.retain(|rule| owners.of_rule(rule).is_none());
+    for owner in &owners.0 {
+        let message = format!("the rule of {owner} is not copied; start one in {to} instead");
+        edited.notes.push(note(message));
+    }
+    let needed = policy.segments().map(Into::into).collect();
+
+    let replaced: Option<Policy> = document(view, target);
+    let was_on = replaced.as_ref().is_some_and(|old| old.enabled);
+    let mut kept = replaced.map(|old| old.rules).unwrap_or_default();
+    let owners = Owners::of(view, target, &kept);
+    refuse(format!("the policy in {to}"), owners.rollout())?;
+    kept.retain(|rule| owners.of_rule(rule).is_some());
+    // The source may have an earlier copy of them.
+    policy.rules.retain(|rule| owners.of_rule(rule).is_none());
+    let at = insertion_point(&policy.rules, &owners);
+    policy.rules.splice(at..at, kept);
+    for owner in &owners.0 {
+        edited
+            .notes
+            .push(note(format!("{owner} keeps its rule in {to}")));
+    }
+
+    if edit.keep_state == Some(true) {
+        policy.enabled = was_on;
+    }
+    if policy.enabled != was_on {
+        let state = if was_on { "off" } else { "on" };
+        edited
+            .notes
+            .push(note(format!("this turns the flag {state} in {to}")));
+    }
+    let value = policy.to_json_like(&stored::value(view, source));
+    edited.values.push((target.clone(), value));
+    copy_segments(view, [from, to], needed, edit, &mut edited)?;
+    Ok(edited)
+}
+
+fn copy_segments(
     view: &Machine,
     [from, to]: [&EnvironmentKey; 2],
+    mut needed: Vec<String>,
     edit: &PromoteEdit,
-) -> Result<Edited, String> {
-    if from == to {
-        return Err("the source and target environments are the same".into());
-    }
-    let (target, mut edited) = (
-        ObjectId::policy(to.clone(), edit.flag.as_str()),
-        Edited::default(),
-    );
-    let (mut policy, is_on) = (
-        stored(view, &ObjectId::policy(from.clone(), edit.flag.as_str())),
-        stored(view, &target)["enabled"] == true,
-    );
-    if edit.keep_state == Some(true) {
-        policy["enabled"] = is_on.into();
-    }
-    if policy["enabled"] != is_on {
-        edited.notes.push(format!(
-            "this turns the flag {} in {to}",
-            if is_on { "off" } else { "on" }
-        ));
-    }
-    let (mut needed, mut seen): (Vec<String>, _) = (
-        segments_of(&policy).map(Into::into).collect(),
-        BTreeSet::new(),
-    );
-    edited.values.push((target, policy));
+    edited: &mut Edited,
+) -> Result<(), EditError> {
+    let mut seen = BTreeSet::new();
     while let Some(key) = needed.pop() {
         let Some(parsed) = key.parse().ok().filter(|_| seen.insert(key.clone())) else {
             continue;
         };
+        let source = ObjectId::segment(from.clone(), key.as_str());
         let target = ObjectId::segment(to.clone(), key.as_str());
-        let (new, old) = (
-            stored(view, &ObjectId::segment(from.clone(), key.as_str())),
-            stored(view, &target),
-        );
-        let other = view
-            .dependents(to, &parsed)
-            .into_iter()
-            .find(|flag| flag.as_str() != edit.flag);
-        match (edit.segments.as_deref(), other) {
+        let [new, old] = [&source, &target].map(|id| stored::value(view, id));
+        let mut users = view.dependents(to, &parsed).into_iter();
+        let differs = format!("segment {key} differs in {to}");
+        match (
+            edit.segments.as_deref(),
+            users.find(|flag| flag.as_str() != edit.flag),
+        ) {
             _ if old.is_null() || old == new => {}
             (Some("keep"), _) => {
-                edited
-                    .notes
-                    .push(format!("segment {key} differs in {to} and is kept"));
+                edited.notes.push(note(format!("{differs} and is kept")));
                 continue;
             }
-            (Some("overwrite"), _) | (None, None) => edited
-                .notes
-                .push(format!("segment {key} differs in {to} and is overwritten")),
+            (Some("overwrite"), _) | (None, None) => {
+                edited
+                    .notes
+                    .push(note(format!("{differs} and is overwritten")));
+            }
             (None, Some(other)) => {
-                return Err(format!(
-                    "segment {key} differs in {to}, where flag {other} also uses it; choose whether to keep or overwrite segments"
-                ));
+                return Err(invalid(format!(
+                    "{differs}, where flag {other} also uses it; choose whether to keep or \
+                     overwrite segments"
+                )));
             }
             (Some(word), _) => {
-                return Err(format!("segments must be keep or overwrite, not {word:?}"));
+                return Err(invalid(format!(
+                    "segments must be keep or overwrite, not {word:?}"
+                )));
             }
         }
-        needed.extend(segments_of(&new).map(Into::into));
+        let text = view.text(&source).unwrap_or_default();
+        needed.extend(stored::segments_named(ObjectKind::Segment, text));
         edited.values.push((target, new));
     }
-    Ok(edited)
+    Ok(())
 }

@@ -1,95 +1,113 @@
 //! The policy edits that start, stop and ship an experiment. Pure.
 
+use std::collections::BTreeSet;
+
 use pennon_client::api::ExperimentStart;
+use pennon_evaluator::document::{Document, Flag, Policy, Rollout, Rule, Serve};
+use pennon_evaluator::lint::Warning;
 use pennon_evaluator::state::ExperimentState;
 use pennon_evaluator::{
-    EnvironmentKey, EvaluationState, Fault, FlagConfig, LAYER_SLOTS, SUBJECT_KEY, StateKind,
+    EvaluationState, Experiment, Fault, KeyError, LAYER_SLOTS, Layer, StateKind,
 };
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, RemovedRule, require};
-use serde_json::{Value, json};
+use serde_json::Value;
+
+use crate::managed::{self, Owner};
+use crate::present::words;
+use crate::{lint, stored};
 
 /// A flag's policy, being edited for one experiment.
 pub(crate) struct Edit<'a> {
     view: &'a Machine,
-    environment: &'a EnvironmentKey,
     key: &'a str,
     pub(crate) object: ObjectId,
-    policy: Value,
-    rules: Vec<Value>,
+    written: Value,
+    policy: Policy,
+    notes: Vec<Warning>,
 }
 
 impl<'a> Edit<'a> {
-    /// A missing policy starts as one that serves the control.
+    /// `object` is the flag's policy. A missing one starts as one that serves the control.
     pub(crate) fn new(
         view: &'a Machine,
-        environment: &'a EnvironmentKey,
+        object: ObjectId,
         key: &'a str,
         config: &ExperimentConfig,
     ) -> Self {
-        let object = ObjectId::policy(environment.clone(), config.flag.as_str());
-        let stored = view
-            .object(&object)
-            .and_then(|found| serde_json::from_str(&found.value).ok());
-        let policy = stored
-            .unwrap_or_else(|| json!({"enabled": true, "default": {"variant": config.control}}));
-        let rules = policy["rules"].as_array().cloned().unwrap_or_default();
+        let written = stored::value(view, &object);
+        let policy = Policy::from_json(&written);
         Self {
             view,
-            environment,
             key,
             object,
-            policy,
-            rules,
+            written,
+            policy: policy.unwrap_or_else(|_| Policy::serving(&config.control, true)),
+            notes: Vec::new(),
         }
     }
 
     pub(crate) fn text(&self) -> String {
-        let mut policy = self.policy.clone();
-        policy["rules"] = json!(self.rules);
-        policy.to_string()
+        self.policy.to_json_like(&self.written).to_string()
     }
 
-    pub(crate) fn is_enabled(&self) -> bool {
-        self.policy["enabled"] == true
+    /// What the user should know about the edit.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = Warning> {
+        let message = format!(
+            "flag {} is disabled, so every subject gets its off variant until it is enabled",
+            self.object.key()
+        );
+        let disabled = (!self.policy.enabled).then(|| Warning::new("flag-disabled", message));
+        self.notes.iter().cloned().chain(disabled)
     }
 
     /// The positions of the experiment's rules.
     fn positions(&self) -> Vec<usize> {
-        (0..self.rules.len())
-            .filter(|at| self.rules[*at]["serve"]["rollout"]["experiment"]["key"] == self.key)
+        let rules = &self.policy.rules;
+        (0..rules.len())
+            .filter(|at| rules[*at].has_experiment(self.key))
             .collect()
     }
 
-    /// Adds the experiment's rule after the targeted ones, unless the policy has it. Returns whether it was added.
-    pub(crate) fn start(
-        &mut self,
-        flag: &FlagConfig,
-        request: &ExperimentStart,
-    ) -> Result<bool, Fault> {
-        let (is_new, others) = (self.positions().is_empty(), self.other_experiments());
-        if is_new {
-            let at = self
-                .rules
-                .iter()
-                .position(serves_everyone)
-                .unwrap_or(self.rules.len());
-            let running = self
-                .rules
-                .get(at)
-                .and_then(|rule| rule["serve"]["rollout"]["experiment"]["key"].as_str());
-            require(
-                running.is_none(),
+    /// The position of the first rule that no subject gets past, or else of the default.
+    fn end(&self) -> usize {
+        let rules = &self.policy.rules;
+        rules
+            .iter()
+            .position(Rule::matches_everyone)
+            .unwrap_or(rules.len())
+    }
+
+    /// Refuses to serve variants beside a rollout: its guard would not watch them, and its rollback would leave them.
+    fn check_no_rollout(&self) -> Result<(), Fault> {
+        match managed::rollout(self.view, &self.object) {
+            Some(owner) => Err(Fault::new(
                 "/flag",
-                format!(
-                    "experiment {} already has all subjects of this flag; stop it first",
-                    running.unwrap_or_default()
-                ),
-            )?;
-            let rollout = self.rollout(flag, request, &others)?;
-            self.rules
-                .insert(at, json!({"when": [], "serve": {"rollout": rollout}}));
+                format!("the flag is managed by {owner}; abort it or wait for its end"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds the experiment's rule after the targeted ones, unless the policy has it. Returns whether it was added.
+    pub(crate) fn start(&mut self, flag: &Flag, request: &ExperimentStart) -> Result<bool, Fault> {
+        self.check_no_rollout()?;
+        let is_new = self.positions().is_empty();
+        let others = self.other_experiments();
+        if is_new {
+            self.insert(self.rollout(flag, request, &others)?)?;
+            // This default was stored by disabling the flag, and would serve everyone outside the experiment.
+            if !self.policy.enabled
+                && Policy::from_json(&self.written).is_ok_and(|old| old.is_untargeted(flag))
+            {
+                self.policy.default = Serve::Variant(request.control.clone());
+                let message = format!(
+                    "this is the flag's first targeting, so its default is now {}",
+                    request.control
+                );
+                self.notes.push(Warning::new("note", message));
+            }
         } else {
             let ExperimentStart {
                 weights,
@@ -114,27 +132,48 @@ impl<'a> Edit<'a> {
         Ok(is_new)
     }
 
+    fn insert(&mut self, rollout: Rollout) -> Result<(), Fault> {
+        let at = self.end();
+        let displaced = self.policy.rules.get(at);
+        if let Some(Experiment { key, .. }) = displaced.and_then(Rule::experiment) {
+            let message =
+                format!("experiment {key} already has all subjects of this flag; stop it first");
+            return Err(Fault::new("/flag", message));
+        }
+        let before = displaced.map_or(&self.policy.default, |rule| &rule.serve);
+        let rule = Rule::new(Vec::new(), rollout.into());
+        if before.rollout().is_some() {
+            let message = format!(
+                "the flag served {}; it now serves {} ahead of that",
+                words::serve(before),
+                words::serve(&rule.serve)
+            );
+            self.notes.push(Warning::new("note", message));
+        }
+        self.policy.rules.insert(at, rule);
+        Ok(())
+    }
+
     fn rollout(
         &self,
-        flag: &FlagConfig,
+        flag: &Flag,
         request: &ExperimentStart,
         others: &[ExperimentState],
-    ) -> Result<Value, Fault> {
+    ) -> Result<Rollout, Fault> {
         let weights: Vec<(&str, u32)> = match &request.weights {
             Some(weights) => weights
                 .iter()
                 .map(|one| (one.variant.as_str(), one.weight))
                 .collect(),
-            None => flag
-                .variants
-                .keys()
-                .map(|name| (name.as_str(), 1))
-                .collect(),
+            None => {
+                let names = BTreeSet::from_iter(flag.variants.keys());
+                names.into_iter().map(|name| (name.as_str(), 1)).collect()
+            }
         };
-        check_variant(flag, &request.control, "/control")?;
+        self.check_variant(flag, &request.control, "/control")?;
         weights
             .iter()
-            .try_for_each(|(name, _)| check_variant(flag, name, "/weights"))?;
+            .try_for_each(|(name, _)| self.check_variant(flag, name, "/weights"))?;
         require(
             weights
                 .iter()
@@ -142,7 +181,12 @@ impl<'a> Edit<'a> {
             "/weights",
             "must serve a variant other than the control",
         )?;
-        let mut experiment = json!({"key": self.key});
+        let holdout = request.holdout.as_deref().map(|key| parse(key, "/holdout"));
+        let mut experiment = Experiment {
+            key: parse(self.key, "")?,
+            layer: None,
+            holdout: holdout.transpose()?,
+        };
         let traffic = request.traffic.unwrap_or(100.0);
         require(
             (0.01..=100.0).contains(&traffic),
@@ -151,29 +195,32 @@ impl<'a> Edit<'a> {
         )?;
         if traffic < 100.0 || request.layer.is_some() {
             let layer = request.layer.as_deref().unwrap_or(self.key);
-            experiment["layer"] =
-                json!({"key": layer, "range": free_range(layer, traffic, others)?});
+            let [start, end] = free_range(layer, traffic, others)?;
+            let key = parse(layer, "/layer")?;
+            experiment.layer = Some(Layer { key, start, end });
         }
-        if let Some(holdout) = &request.holdout {
-            experiment["holdout"] = json!(holdout);
-        }
-        let salt = request
-            .salt
-            .clone()
-            .unwrap_or_else(|| format!("experiment={}", self.key));
-        let weights: Value = weights
-            .iter()
-            .map(|(variant, weight)| json!({"variant": variant, "weight": weight}))
-            .collect();
-        Ok(json!({"salt": salt, "weights": weights, "experiment": experiment}))
+        let salt = request.salt.clone();
+        let mut rollout = Rollout::new(weights);
+        rollout.bucketing.salt = salt.or_else(|| Some(format!("experiment={}", self.key)));
+        rollout.experiment = Some(experiment);
+        Ok(rollout)
+    }
+
+    fn check_variant(&self, flag: &Flag, name: &str, pointer: &str) -> Result<(), Fault> {
+        let known = words::names(flag.variants.keys());
+        let message = format!(
+            "flag {} has no variant {name:?}; it has {known}",
+            self.object.key()
+        );
+        require(flag.variants.contains_key(name), pointer, message)
     }
 
     fn other_experiments(&self) -> Vec<ExperimentState> {
-        let states = self
-            .view
-            .compiled(self.environment)
-            .into_iter()
-            .flat_map(|here| here.states());
+        let compiled = self
+            .object
+            .environment()
+            .and_then(|key| self.view.compiled(key));
+        let states = compiled.into_iter().flat_map(|here| here.states());
         let mut found = Vec::new();
         for (_, state) in states.filter(|(_, state)| {
             state
@@ -192,26 +239,26 @@ impl<'a> Edit<'a> {
     }
 
     /// Refuses a salt that also selects the experiment's audience, or assigns its subjects in another experiment.
-    fn check_salt(
-        &self,
-        at: usize,
-        flag: &FlagConfig,
-        others: &[ExperimentState],
-    ) -> Result<(), Fault> {
+    fn check_salt(&self, at: usize, flag: &Flag, others: &[ExperimentState]) -> Result<(), Fault> {
         let collision = |why: String| Err(Fault::new("/salt", format!("salt collision: {why}")));
-        let mut warnings =
-            crate::lint::warnings(self.view, &self.object, &self.text(), None).into_iter();
+        let text = self.text();
+        let write = lint::Write::over(self.view, &self.object, &text);
+        let mut warnings = write.warnings(self.view).into_iter();
         if let Some(found) = warnings.find(|one| {
             one.code == "shared-salt" && one.pointer.starts_with(&format!("/rules/{at}/"))
         }) {
             return collision(found.message);
         }
-        let rollout = &self.rules[at]["serve"]["rollout"];
-        let (salt, by) = (
-            rollout["salt"].as_str().unwrap_or(&flag.salt),
-            rollout["bucket_by"].as_str().unwrap_or(SUBJECT_KEY),
-        );
-        let layer = rollout["experiment"]["layer"]["key"].as_str();
+        let rule = &self.policy.rules[at];
+        let Some(Rollout { bucketing, .. }) = rule.serve.rollout() else {
+            return Ok(());
+        };
+        let salt = bucketing.salt.as_ref().or(flag.salt.as_ref());
+        let salt = salt.map_or(self.object.key(), String::as_str);
+        let by = bucketing.attribute();
+        let layer = rule
+            .experiment()
+            .and_then(|one| Some(one.layer.as_ref()?.key.as_str()));
         if layer.is_some() && salt.strip_prefix("layer=") == layer {
             return collision(format!("the layer also uses {salt:?}; choose another salt"));
         }
@@ -222,9 +269,10 @@ impl<'a> Edit<'a> {
                 .as_ref()
                 .is_some_and(|theirs| Some(theirs.key.as_str()) == layer)
                 || self
+                    .policy
                     .rules
                     .iter()
-                    .any(|rule| rule["serve"]["rollout"]["experiment"]["key"] == other.key.as_str())
+                    .any(|rule| rule.has_experiment(other.key.as_str()))
         };
         match others.iter().find(|other| {
             other.rollout.salt == salt && other.rollout.bucket_by == by && !is_disjoint(other)
@@ -238,55 +286,51 @@ impl<'a> Edit<'a> {
     }
 
     /// Removes the experiment's rules, so that its subjects continue with the next rule.
-    pub(crate) fn stop(&mut self) -> Vec<RemovedRule> {
-        let positions = self.positions().into_iter().enumerate();
-        positions
-            .filter_map(|(removed, index)| {
-                Some(RemovedRule {
-                    index,
-                    rule: self.rules.remove(index - removed).as_object()?.clone(),
-                })
-            })
-            .collect()
+    pub(crate) fn stop(&mut self) -> Result<Vec<RemovedRule>, Fault> {
+        if let Some(Owner::Rollout { key, rule_id }) = managed::rollout(self.view, &self.object)
+            && rule_id == self.key
+        {
+            let message =
+                format!("this experiment is the guard of rollout {key}; abort that instead");
+            return Err(Fault::new("", message));
+        }
+        let removed = self.positions().into_iter().filter_map(|index| {
+            let rule = self.policy.rules[index].to_json().as_object()?.clone();
+            Some(RemovedRule { index, rule })
+        });
+        let removed = removed.collect();
+        self.policy
+            .rules
+            .retain(|rule| !rule.has_experiment(self.key));
+        Ok(removed)
     }
 
     /// Serves a variant to everyone who reaches the removed rules, including the holdout.
-    pub(crate) fn ship(&mut self, removed: &[RemovedRule], variant: &str) {
+    pub(crate) fn ship(
+        &mut self,
+        flag: &Flag,
+        removed: &[RemovedRule],
+        variant: &str,
+    ) -> Result<(), Fault> {
+        self.check_variant(flag, variant, "/variant")?;
+        self.check_no_rollout()?;
         for RemovedRule { index, rule } in removed {
-            let mut rule = json!(rule);
-            rule["serve"] = json!({"variant": variant});
-            let at = self
-                .rules
-                .iter()
-                .position(serves_everyone)
-                .unwrap_or(self.rules.len())
-                .min(*index);
-            match at == self.rules.len() && serves_everyone(&rule) {
-                true => self.policy["default"] = rule["serve"].take(),
-                false => self.rules.insert(at, rule),
+            let mut rule = Rule::from_json(&rule.clone().into())
+                .map_err(|mut faults| faults.swap_remove(0))?;
+            rule.serve = Serve::Variant(variant.into());
+            let at = self.end().min(*index);
+            match at == self.policy.rules.len() && rule.matches_everyone() {
+                true => self.policy.default = rule.serve,
+                false => self.policy.rules.insert(at, rule),
             }
         }
+        Ok(())
     }
 }
 
-pub(crate) fn check_variant(flag: &FlagConfig, name: &str, pointer: &str) -> Result<(), Fault> {
-    let known: Vec<_> = flag.variants.keys().map(String::as_str).collect();
-    require(
-        known.contains(&name),
-        pointer,
-        format!(
-            "flag {} has no variant {name:?}; it has {}",
-            flag.key,
-            known.join(", ")
-        ),
-    )
-}
-
-fn serves_everyone(rule: &Value) -> bool {
-    let experiment = &rule["serve"]["rollout"]["experiment"];
-    rule["when"].as_array().is_none_or(Vec::is_empty)
-        && experiment["layer"].is_null()
-        && experiment["holdout"].is_null()
+fn parse<K: std::str::FromStr<Err = KeyError>>(key: &str, pointer: &str) -> Result<K, Fault> {
+    key.parse()
+        .map_err(|why: KeyError| Fault::new(pointer, why.to_string()))
 }
 
 /// The first unclaimed slots of a layer for a percentage of the subjects.
@@ -303,6 +347,12 @@ fn free_range(layer: &str, traffic: f64, others: &[ExperimentState]) -> Result<[
                 .clone()
                 .all(|one| one.end <= *start || start + len <= one.start)
     };
-    let start = starts.filter(fits).min().ok_or_else(|| Fault::new("/traffic", format!("layer {layer} has no free range of {traffic}%; lower the traffic or stop another experiment")))?;
+    let start = starts.filter(fits).min().ok_or_else(|| {
+        let message = format!(
+            "layer {layer} has no free range of {traffic}%; lower the traffic or stop another \
+             experiment"
+        );
+        Fault::new("/traffic", message)
+    })?;
     Ok([start, start + len])
 }

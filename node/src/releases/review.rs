@@ -1,66 +1,121 @@
-//! What a pending change does, in the lines that an approver reads.
+//! What a pending change does, in the lines and warnings that an approver reads.
 
+use std::collections::BTreeMap;
+
+use pennon_client::api::ObjectDiff;
+use pennon_evaluator::document::{Document, Flag, Policy, Segment};
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{EnvironmentKey, FlagKey, MemberAction, MemberEdit, SegmentKey};
+use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{PendingChange, PendingOp, PendingWrite, Ramp};
-use serde_json::{Value, json};
+use serde::Deserialize;
 
-use crate::editing::{describe, stored};
+use crate::lint::{self, Objects};
+use crate::present::diff::{self, Outline};
+use crate::stored::document;
 
-pub(crate) fn lines(view: &Machine, change: &PendingChange, write: &PendingWrite) -> Vec<String> {
-    let switched = |before: &Value, on: bool| {
-        let mut after = before.clone();
-        after["enabled"] = on.into();
-        describe::diff(before, &after)
-    };
-    match (write.op, &change.rollout) {
-        (_, Some(ramp)) => {
-            let mut lines = if write.before.is_null() {
-                Vec::new()
-            } else {
-                switched(&write.before, true)
-            };
-            lines.extend(ramp_lines(ramp).into_iter().map(|line| format!("+ {line}")));
-            lines
-        }
+const WARNINGS_MAX: usize = 100;
+
+pub(crate) fn diff(
+    view: &Machine,
+    change: &PendingChange,
+    write: &PendingWrite,
+) -> Option<ObjectDiff> {
+    let object = write.object()?;
+    let lines = match (write.op, &change.rollout) {
+        (_, Some(ramp)) => ramp_lines(ramp, Policy::from_json(&write.before).ok()),
         (PendingOp::Enable | PendingOp::Disable, _) => {
-            let (on, policy) = (
-                write.op == PendingOp::Enable,
-                write.object().map(|object| stored(view, &object)),
-            );
-            match policy.filter(Value::is_object) {
-                Some(mut before) => {
-                    before["enabled"] = (!on).into();
-                    switched(&before, on)
-                }
-                None => vec![format!(
-                    "+ {}, with a new policy for all subjects",
-                    if on { "Enabled" } else { "Disabled" }
-                )],
-            }
+            switch_lines(view, &object, write.op == PendingOp::Enable)
         }
-        (PendingOp::Members, _) => match (write.value["action"].as_str(), &write.value["ids"]) {
-            (Some("remove"), ids) => describe::diff(&json!({"included": ids}), &json!({})),
-            (Some("exclude"), ids) => describe::diff(&json!({}), &json!({"excluded": ids})),
-            (_, ids) => describe::diff(&json!({}), &json!({"included": ids})),
-        },
-        _ => describe::diff(&write.before, &write.value),
+        (PendingOp::Members, _) => member_lines(MemberEdit::deserialize(&write.value).ok()?),
+        _ => return Some(diff::of(&object, &write.before, &write.value)),
+    };
+    Some(diff::with_lines(&object, lines))
+}
+
+fn switch_lines(view: &Machine, object: &ObjectId, on: bool) -> Vec<String> {
+    let Some(mut policy) = document::<Policy>(view, object) else {
+        let flag: Option<Flag> = document(view, &ObjectId::flag(object.key()));
+        let created = flag.map(|flag| Policy::serving(flag.on_variant(), on).into());
+        return Outline::default().diff(&created.unwrap_or_default());
+    };
+    policy.enabled = !on;
+    let before = Outline::from(policy.clone());
+    policy.enabled = on;
+    before.diff(&policy.into())
+}
+
+fn member_lines(mut edit: MemberEdit) -> Vec<String> {
+    let removes = edit.action == MemberAction::Remove;
+    if removes {
+        edit.action = MemberAction::Add;
+    }
+    let mut listed = Segment::default();
+    listed.edit_members(&edit);
+    match removes {
+        true => Outline::from(listed).diff(&Outline::default()),
+        false => Outline::default().diff(&listed.into()),
     }
 }
 
-fn ramp_lines(ramp: &Ramp) -> [String; 2] {
+fn ramp_lines(ramp: &Ramp, before: Option<Policy>) -> Vec<String> {
+    let mut lines = before.map_or_else(Vec::new, |before| {
+        let mut after = before.clone();
+        after.enabled = true;
+        after.default = Policy::serving(&ramp.control, true).default;
+        Outline::from(before).diff(&after.into())
+    });
     let steps = Vec::from_iter(ramp.steps.iter().map(|step| format!("{step}%"))).join(", ");
-    let every =
-        humantime::format_duration(std::time::Duration::from_secs(ramp.every_seconds.into()));
-    let guard = match (&ramp.metric, ramp.query.as_ref().zip(ramp.max)) {
-        (Some(metric), _) => format!("Roll back if the metric {metric} gets worse"),
-        (None, Some((query, max))) => format!("Roll back if {query} exceeds {max}"),
-        (None, None) => "No guard".into(),
+    let every = std::time::Duration::from_secs(ramp.every_seconds.into());
+    lines.push(format!(
+        "+ Serve {} instead of {} to {steps}, one step every {}",
+        ramp.variant,
+        ramp.control,
+        humantime::format_duration(every)
+    ));
+    lines.push(match (&ramp.metric, ramp.query.as_ref().zip(ramp.max)) {
+        (Some(metric), _) => format!("+ Roll back if the metric {metric} gets worse"),
+        (None, Some((query, max))) => format!("+ Roll back if {query} exceeds {max}"),
+        (None, None) => "+ No guard".into(),
+    });
+    lines
+}
+
+/// The warnings that its writes would get now. A change that is no longer open has none.
+pub(crate) fn warnings(view: &Machine, change: &PendingChange) -> Vec<Warning> {
+    let puts = change
+        .writes
+        .iter()
+        .filter(|write| write.op == PendingOp::Put && change.state.is_open());
+    let puts = puts.filter_map(|write| Some((write.object()?, write.value.to_string())));
+    let after = Applied {
+        view,
+        puts: puts.collect(),
     };
-    [
-        format!(
-            "Serve {} instead of {} to {steps}, one step every {every}",
-            ramp.variant, ramp.control
-        ),
-        guard,
-    ]
+    let writes = after
+        .puts
+        .iter()
+        .map(|(object, value)| lint::Write::over(view, object, value));
+    writes
+        .flat_map(|write| write.warnings(&after))
+        .take(WARNINGS_MAX)
+        .collect()
+}
+
+/// A view with the values of a pending change.
+struct Applied<'a> {
+    view: &'a Machine,
+    puts: BTreeMap<ObjectId, String>,
+}
+
+impl Objects for Applied<'_> {
+    fn text(&self, object: &ObjectId) -> Option<&str> {
+        let put = self.puts.get(object).map(String::as_str);
+        put.or_else(|| self.view.text(object))
+    }
+
+    fn dependents(&self, environment: &EnvironmentKey, segment: &SegmentKey) -> Vec<FlagKey> {
+        self.view.dependents(environment, segment)
+    }
 }

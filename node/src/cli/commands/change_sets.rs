@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use http::Method;
 use pennon_client::admin::Answer;
 use pennon_client::api::Change;
+use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{DEPTH_MAX, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::plan::WRITES_MAX;
@@ -15,8 +16,9 @@ use serde_json::{Value, json};
 use super::write::{self, ReasonArgs};
 use crate::cli::failure::Failure;
 use crate::cli::remote::connection::Asking;
-use crate::editing::{list, segments_of};
+use crate::editing::list;
 use crate::http::named;
+use crate::stored::segments_named;
 
 /// The most JSON bytes that are sent as the only change set.
 const SINGLE_BYTES_MAX: usize = 15 << 20;
@@ -223,21 +225,22 @@ fn depths<'a>(writes: &[Write<'a>], deleted: bool) -> BTreeMap<Node<'a>, u8> {
         let (user, Some(value)) = (node(write.object), write.after.or(write.before)) else {
             continue;
         };
-        let used: Vec<&str> = match user.0 {
-            SEGMENTS => segments_of(value).collect(),
-            _ => list(&value["prerequisites"])
-                .iter()
-                .filter_map(|one| one["flag"].as_str())
-                .collect(),
+        let used = match write.object.kind() {
+            ObjectKind::Segment => segments_named(ObjectKind::Segment, &value.to_string()),
+            _ => {
+                let needed = Policy::from_json(value).map(|policy| policy.prerequisites);
+                let needed = needed.into_iter().flatten();
+                needed.map(|one| one.flag.to_string()).collect()
+            }
         };
-        edges.extend(used.into_iter().map(|key| (user, (user.0, user.1, key))));
+        edges.extend(used.into_iter().map(|key| (user, key)));
     }
     let mut depths = BTreeMap::new();
     for _ in 0..DEPTH_MAX {
         let before = std::mem::take(&mut depths);
         for (user, used) in &edges {
             let depth = depths.entry(*user).or_insert(0);
-            *depth = (*depth).max(before.get(used).unwrap_or(&0) + 1);
+            *depth = (*depth).max(before.get(&(user.0, user.1, used.as_str())).unwrap_or(&0) + 1);
         }
         if depths == before {
             break;

@@ -6,20 +6,25 @@ pub(crate) mod segment;
 
 use clap::Args;
 use pennon_client::api::{ChangesWritten, EvaluationRequest, Object, Preview};
+use pennon_evaluator::document::{Document, Flag};
+use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
 use super::delivery;
 use super::write::{self, ReasonArgs};
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::input::values::AttributeArgs;
+use crate::cli::input::values::{AttributeArgs, EnvArgs};
 use crate::cli::output::terminal::{
     Paint, Terminal, agree, ask_reason, is_interactive, object_name, shown,
 };
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::describe;
 use crate::cli::remote::place::Place;
-use crate::editing::initial_policy;
+use crate::editing::EditError;
+use crate::editing::targeting::{Edit, Targeting, initial_policy};
+use crate::managed::Owner;
 
 /// How often an edit is previewed again after losing a race.
 const RETRIES_MAX: usize = 20;
@@ -44,11 +49,17 @@ pub(crate) struct ReviewArgs {
 
 impl ReviewArgs {
     /// `summary` is the default reason.
-    async fn save(
+    async fn save(&self, asking: &Asking, request: Value, summary: &str) -> Result<(), Failure> {
+        self.save_noting(asking, request, summary, &[]).await
+    }
+
+    /// `notes` join the warnings of the review.
+    async fn save_noting(
         &self,
         asking: &Asking,
         mut request: Value,
         summary: &str,
+        notes: &[Warning],
     ) -> Result<(), Failure> {
         let (terminal, attributes, mut retries) =
             (&asking.terminal, self.attributes.read()?, 0..RETRIES_MAX);
@@ -62,7 +73,9 @@ impl ReviewArgs {
                 .question("/v1/changes:preview", &request)
                 .await?
                 .into_body();
-            let preview: Preview = decode(&body)?;
+            let mut preview: Preview = decode(&body)?;
+            preview.warnings.extend_from_slice(notes);
+            body["warnings"] = json!(preview.warnings);
             if terminal.is_table() {
                 print_review(terminal, &preview)?;
             }
@@ -114,58 +127,115 @@ impl ReviewArgs {
         Ok(self.why.clone())
     }
 
-    async fn save_draft(
+    /// Applies an edit to a flag's policy, and saves the result as a draft.
+    async fn edit(
         &self,
         asking: &Asking,
-        draft: Draft,
+        policy: &PolicyArgs,
+        edit: Edit,
         summary: &str,
     ) -> Result<(), Failure> {
-        let Draft { place, base, value } = draft;
-        let object = json!({"kind": place.kind.as_str(), "environment": place.environment, "key": place.key});
-        self.save(
-            asking,
-            json!({"draft": {"object": object, "base": base, "value": value}}),
-            summary,
-        )
-        .await
-    }
-}
-
-/// An object as it was read, and as it is being edited.
-struct Draft {
-    place: Place,
-    base: Value,
-    value: Value,
-}
-
-impl Draft {
-    async fn of(asking: &Asking, place: Place) -> Result<Self, Failure> {
-        let value = asking.get::<Object>(&place.path).await?.value;
-        Ok(Self {
-            place,
-            base: value.clone(),
-            value,
-        })
+        self.edit_noting(asking, policy, edit, summary, Vec::new())
+            .await
     }
 
-    async fn policy(asking: &Asking, environment: &str, flag: &str) -> Result<Self, Failure> {
-        let place = Place::policy(environment, flag);
-        match Self::of(asking, place.clone()).await {
-            Err(failure) if failure.exit() == Exit::NotFound => {
-                Self::of(
-                    asking,
-                    Place::new(ObjectKind::Environment, None, environment),
-                )
-                .await?;
-                let flag = Self::of(asking, Place::new(ObjectKind::Flag, None, flag)).await?;
-                Ok(Self {
-                    place,
-                    base: Value::Null,
-                    value: initial_policy(&flag.value),
-                })
-            }
-            found => found,
+    async fn edit_noting(
+        &self,
+        asking: &Asking,
+        policy: &PolicyArgs,
+        edit: Edit,
+        summary: &str,
+        mut notes: Vec<Warning>,
+    ) -> Result<(), Failure> {
+        let (base, mut targeting) = policy.read(asking).await?;
+        if let Edit::Rollout { rule: None, .. } = edit {
+            let namesake = Place::new(ObjectKind::Segment, Some(&policy.scope.env), &policy.flag);
+            targeting.shares_salt = !read_or_null(asking, &namesake).await?.is_null();
         }
+        notes.extend(targeting.apply(edit).map_err(|why| policy.failure(why))?);
+        let value = targeting.policy.to_json_like(&base);
+        let request = draft(&policy.place(), base, value);
+        self.save_noting(asking, request, summary, &notes).await
+    }
+}
+
+/// The request to preview an object that was read as `base` and edited to `value`.
+fn draft(place: &Place, base: Value, value: Value) -> Value {
+    let kind = place.kind.as_str();
+    let object = json!({"kind": kind, "environment": place.environment, "key": place.key});
+    json!({"draft": {"object": object, "base": base, "value": value}})
+}
+
+async fn read(asking: &Asking, place: &Place) -> Result<Value, Failure> {
+    Ok(asking.get::<Object>(&place.path).await?.value)
+}
+
+async fn read_or_null(asking: &Asking, place: &Place) -> Result<Value, Failure> {
+    match read(asking, place).await {
+        Err(failure) if failure.exit() == Exit::NotFound => Ok(Value::Null),
+        other => other,
+    }
+}
+
+/// Reads a value from the node as a document.
+fn document<D: Document>(value: &Value) -> Result<D, Failure> {
+    D::from_json(value).map_err(|faults| {
+        let message = format!("cannot read the stored value: {}", EditError::from(faults));
+        Failure::new(Exit::Failure, message).hint("Use a CLI of the nodes' release.")
+    })
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct PolicyArgs {
+    /// Key of the flag
+    flag: String,
+    #[command(flatten)]
+    scope: EnvArgs,
+}
+
+impl PolicyArgs {
+    fn place(&self) -> Place {
+        Place::policy(&self.scope.env, &self.flag)
+    }
+
+    /// The stored value, or null, and the policy to edit.
+    async fn read(&self, asking: &Asking) -> Result<(Value, Targeting), Failure> {
+        let base = read_or_null(asking, &self.place()).await?;
+        let described = describe::rules(asking, &self.scope.env, &self.flag).await?;
+        let flag = read(asking, &Place::new(ObjectKind::Flag, None, &self.flag)).await?;
+        let flag: Flag = document(&flag)?;
+        let targeting = Targeting {
+            key: self.flag.clone(),
+            policy: match &base {
+                Value::Null => initial_policy(&flag),
+                stored => document(stored)?,
+            },
+            flag,
+            owners: describe::owners(&described),
+            shares_salt: false,
+        };
+        Ok((base, targeting))
+    }
+
+    fn failure(&self, error: EditError) -> Failure {
+        let message = error.to_string();
+        let (flag, env) = (&self.flag, &self.scope.env);
+        let hint = match error {
+            EditError::Position(_) => return Failure::usage(message),
+            EditError::UnknownRule(_) => {
+                return Failure::new(Exit::NotFound, format!("{message}; see pennon rule list"));
+            }
+            EditError::Managed {
+                owner: Owner::Rollout { .. },
+                ..
+            } => format!("pennon rollout abort {flag} --env {env}"),
+            EditError::Managed {
+                owner: Owner::Experiment { key },
+                ..
+            } => format!("pennon experiment stop {key} --env {env}"),
+            _ => return Failure::new(Exit::Failure, message),
+        };
+        Failure::new(Exit::Failure, message).hint(format!("Run: {hint}"))
     }
 }
 
@@ -190,16 +260,7 @@ fn print_review(terminal: &Terminal, preview: &Preview) -> Result<(), Failure> {
         print_diff(terminal, &object_name(&diff.object), &diff.lines)?;
     }
     for effect in &preview.effects {
-        terminal.line(shown(&format!(
-            "{} in {}: about {:.0}% of subjects without attributes get another result",
-            effect.flag, effect.environment, effect.moved_percent
-        )))?;
-        for one in &effect.audiences {
-            terminal.line(shown(&format!(
-                "  {}% move within {}",
-                one.moved_percent, one.audience
-            )))?;
-        }
+        terminal.line(shown(&effect.lines.join("\n  ")))?;
         for one in &effect.subjects {
             let [before, after] = [&one.before, &one.after]
                 .map(|variant| variant.as_deref().unwrap_or("default in code"));

@@ -24,8 +24,8 @@ use crate::cli::input::values::InputArgs;
 use crate::cli::output::terminal::{Paint, object_name, shown};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
-use crate::cli::remote::hints;
 use crate::cli::remote::place::{Place, encoded};
+use crate::cli::remote::{describe, hints};
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PutCommand {
@@ -277,29 +277,30 @@ pub(crate) async fn switch(
         (Some(previous), new) => format!("{state} in {place}, version {previous} -> {new}"),
         (None, new) => format!("{state} in {place}, policy created at version {new}"),
     })?;
-    if on
-        && asking.terminal.is_table()
-        && decode::<Written>(answer.body())?.previous_version.is_none()
-    {
+    if on && asking.terminal.is_table() {
         serves(asking, environment, flag).await;
     }
     Ok(())
 }
 
-/// Says what a flag serves that has just got its first policy, and how to serve something else.
+/// Says what a flag serves that was just enabled without targeting, or in vain.
 async fn serves(asking: &Asking, environment: &str, flag: &str) {
-    let path = Place::policy(environment, flag).path;
-    // It is done whether or not somebody can say more of it.
-    let Ok(policy) = asking.get::<Object>(&path).await else {
-        return;
-    };
-    let variant = policy.value["default"]["variant"].as_str();
-    let (flag, place) = (shown(flag), shown(environment));
-    asking.terminal.note(format!(
-        "every subject gets {}. To change the variant or add targeting rules:\n  \
-         pennon policy put {flag} --env {place} --value '{{\"enabled\": true, \"default\": {{\"variant\": \"…\"}}}}'",
-        shown(variant.unwrap_or("?"))
-    ));
+    // The write is done whether or not this read succeeds.
+    let described = describe::flags(asking, environment, &[flag.into()]).await;
+    for one in described.into_iter().flatten() {
+        let note = match one.state.as_str() {
+            "archived" => format!(
+                "the flag is archived, so callers still get the default in their code. To \
+                 restore it: pennon flag archive {flag} --restore"
+            ),
+            _ if one.summary == one.default => format!(
+                "the flag has no rules or targets, and serves {} to all subjects",
+                one.default
+            ),
+            _ => continue,
+        };
+        asking.terminal.note(shown(&note));
+    }
 }
 
 /// `pennon change`.

@@ -14,6 +14,7 @@ use pennon_client::api::ObjectName;
 use serde_json::Value;
 
 use crate::cli::failure::{Exit, Failure};
+pub(crate) use crate::present::words::cut;
 
 /// Between two columns of a table.
 const GAP: u16 = 2;
@@ -389,15 +390,6 @@ pub(crate) fn brief(value: &Value) -> String {
         Value::String(text) => text.clone(),
         other => other.to_string(),
     }
-}
-
-/// Cuts a text to a number of characters.
-pub(crate) fn cut(text: &str, chars_max: usize) -> String {
-    if text.chars().count() <= chars_max {
-        return text.to_owned();
-    }
-    let kept: String = text.chars().take(chars_max.saturating_sub(1)).collect();
-    format!("{}…", kept.trim_end())
 }
 
 /// JSON, indented.

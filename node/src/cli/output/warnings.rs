@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, FlagKey, SegmentKey};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
-use serde_json::Value;
 
 use crate::cli::output::terminal::{Terminal, shown};
 use crate::lint::{self, Objects};
+use crate::managed::Owner;
 
 /// Prints the warnings of a write response to stderr.
 pub(crate) fn report(terminal: &Terminal, warnings: &[Warning]) {
@@ -33,11 +33,20 @@ pub(crate) fn describe(warning: &Warning) -> String {
 pub(crate) struct Configuration(pub(crate) BTreeMap<ObjectId, String>);
 
 impl Configuration {
-    pub(crate) fn warnings(&self, object: &ObjectId, previous: Option<&Value>) -> Vec<Warning> {
-        let previous = previous.map(Value::to_string);
-        self.text(object).map_or_else(Vec::new, |value| {
-            lint::warnings(self, object, value, previous.as_deref())
-        })
+    /// The warnings for writing an object's value over `previous`, which `rollout` manages.
+    pub(crate) fn warnings(
+        &self,
+        object: &ObjectId,
+        previous: Option<&str>,
+        rollout: Option<Owner>,
+    ) -> Vec<Warning> {
+        let write = self.text(object).map(|value| lint::Write {
+            object,
+            value,
+            previous,
+            rollout,
+        });
+        write.map_or_else(Vec::new, |write| write.warnings(self))
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod connection;
 pub(crate) mod credentials;
+pub(crate) mod describe;
 pub(crate) mod hints;
 pub(crate) mod pages;
 pub(crate) mod place;

@@ -24,6 +24,7 @@ use serde_json::{Map, Value, json};
 
 use super::answer::{Answer, Decided};
 use crate::core::ReadError;
+pub(crate) use crate::present::named;
 use crate::store::writer::WriteError;
 
 /// Seconds after which something that was refused for the moment is worth another try.
@@ -778,15 +779,6 @@ impl Problem {
             .with(build!(api::FeatureNotEnabledProblem {needs_level: *needs, feature_level: *level})),
         }
     }
-}
-
-/// An object's name as JSON: `{kind, environment?, key}`.
-pub(crate) fn named(object: &ObjectId) -> api::ObjectName {
-    build!(api::ObjectName {
-        kind: object.kind().as_str().into(),
-        environment: object.environment().map(ToString::to_string),
-        key: object.key().into()
-    })
 }
 
 #[cfg(test)]

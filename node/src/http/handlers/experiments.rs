@@ -3,8 +3,8 @@
 //! Each action is one change set, conditional on the versions of the experiment and the policy that it read.
 
 use pennon_client::api;
-use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Extended, Fault, FlagConfig};
+use pennon_evaluator::document::{Document, Flag};
+use pennon_evaluator::{Fault, FlagKey};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use super::ingest;
 use super::write::{self, Submitted};
-use crate::experiments::lifecycle::{Edit, check_variant};
+use crate::experiments::lifecycle::Edit;
 use crate::experiments::report;
 use crate::experiments::sums::Query;
 use crate::http::framework::answer::Answer;
@@ -67,15 +67,15 @@ impl Request {
         T::parse(&self.find(object)?.value).map_err(|faults| Problem::faults(&faults))
     }
 
-    fn flag(&self, key: &str) -> Result<FlagConfig, Problem> {
-        let parsed = key.parse().map_err(|why| invalid(format!("flag: {why}")))?;
-        Extended::<FlagConfig>::parse(&parsed, &self.find(&ObjectId::flag(key))?.value)
-            .map(|config| config.base)
+    fn flag(&self, key: &str) -> Result<Flag, Problem> {
+        FlagKey::try_from(key).map_err(|why| invalid(format!("flag: {why}")))?;
+        Flag::parse(&self.find(&ObjectId::flag(key))?.value)
             .map_err(|faults| Problem::faults(&faults))
     }
 
     fn edit(&self, config: &ExperimentConfig) -> Edit<'_> {
-        Edit::new(&self.read.view, &self.read.key, self.object.key(), config)
+        let policy = ObjectId::policy(self.read.key.clone(), config.flag.as_str());
+        Edit::new(&self.read.view, policy, self.object.key(), config)
     }
 
     /// Whether the leader remembers the Idempotency-Key, and so repeats its first response.
@@ -118,13 +118,7 @@ impl Request {
             Submitted::Done(done) => *done,
             Submitted::Deferred(answer) => return Ok(answer),
         };
-        if !edit.is_enabled() {
-            let message = format!(
-                "flag {} is disabled, so every subject gets its off variant until it is enabled",
-                config.flag
-            );
-            done.warnings.push(Warning::new("flag-disabled", message));
-        }
+        done.warnings.extend(edit.warnings());
         let version = done.decided.version;
         let body = build!(api::Written {
             key: self.object.key().into(),
@@ -202,12 +196,10 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
         return request.commit(&config, &edit, true).await;
     }
     if config.is_running() {
-        config.removed_rules = edit.stop();
+        config.removed_rules = edit.stop().map_err(|fault| Problem::faults(&[fault]))?;
     }
     if ship {
         let api::ExperimentShip { variant, .. } = request.body()?;
-        check_variant(&request.flag(&config.flag)?, &variant, "/variant")
-            .map_err(|fault| Problem::faults(&[fault]))?;
         if config.shipped.is_some() || config.removed_rules.is_empty() {
             return Err(invalid(format!(
                 "{} has {} and its rule is gone; edit the policy of {} instead",
@@ -216,7 +208,12 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
                 config.flag
             )));
         }
-        edit.ship(&config.removed_rules, &variant);
+        edit.ship(
+            &request.flag(&config.flag)?,
+            &config.removed_rules,
+            &variant,
+        )
+        .map_err(|fault| Problem::faults(&[fault]))?;
         config.shipped = Some(variant);
     }
     if !config.is_final() && !request.catch_up().await? {

@@ -15,13 +15,13 @@ use pennon_raft_store::values::{
 use serde_json::Value;
 
 use super::{objects, write};
-use crate::editing::stored;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
-use crate::http::framework::problem::{Problem, named};
+use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
 use crate::releases::{review, webhooks};
+use crate::stored;
 
 /// How far in the past a scheduled time may be, for clocks that differ.
 const SKEW_MAX_MS: u64 = 60_000;
@@ -132,11 +132,17 @@ async fn commit(call: &Call, writes: Vec<RequestedWrite>) -> Result<Answer, Prob
     )
     .await;
     let view = core.view();
-    let change = Some(stored(&view, &object))
+    let change = Some(stored::value(&view, &object))
         .filter(|value| view.version() >= decided.version && !value.is_null());
+    let open = view.pending(object.key()).filter(|one| one.state.is_open());
+    let warnings = match open.cloned() {
+        Some(open) => core.compute(move || review::warnings(&view, &open)).await,
+        None => Ok(Vec::new()),
+    };
     Ok(Answer::json(
         decided,
         json::text(&build!(api::PendingWritten {
+            warnings: warnings.unwrap_or_default(),
             version: decided.version,
             pending: object.key().into(),
             change
@@ -222,15 +228,14 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
 pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
     let (Read { view, decided }, _, _, change) = find::<PendingChange>(&call).await?;
     let text = call.core()?.compute(move || {
-        let diffs = change.writes.iter().filter_map(|write| {
-            Some(build!(api::ObjectDiff {
-                object: named(&write.object()?),
-                lines: review::lines(&view, &change, write)
-            }))
-        });
+        let diffs = change
+            .writes
+            .iter()
+            .filter_map(|write| review::diff(&view, &change, write));
         json::text(&build!(api::PendingReview {
             summary: change.summary(),
-            diffs: diffs.collect()
+            diffs: diffs.collect(),
+            warnings: review::warnings(&view, &change)
         }))
     });
     Ok(Answer::json(

@@ -14,13 +14,13 @@ use serde_json::json;
 use super::preview::invalid;
 use super::{objects, write};
 use crate::auth::Caller;
-use crate::editing::stored;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, WAIT_DEFAULT};
 use crate::oidc::{Person, Provider, SignInError};
+use crate::stored;
 
 fn answer(body: &impl Serialize) -> Answer {
     Answer::text(http::StatusCode::OK, "application/json", json::text(body))
@@ -156,7 +156,7 @@ pub(crate) async fn sign_out(call: Call) -> Result<Answer, Problem> {
         .filter(|token| token.is_sign_in())
         .ok_or_else(|| invalid("this token is no sign-in; an admin can revoke it"))?;
     let object = ObjectId::token(token.id.shared());
-    let mut value = stored(&call.core()?.view(), &object);
+    let mut value = stored::value(&call.core()?.view(), &object);
     value["expires_at"] = objects::time(0).into();
     write::one(
         &call,

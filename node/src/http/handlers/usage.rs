@@ -5,17 +5,18 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_evaluator::document::{Flag, Policy};
 use pennon_evaluator::{EnvironmentKey, StateKey, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
 
 use super::{objects::time, preview::invalid, receipts::LOOK_TIME};
-use crate::editing::{single_variant, stored};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::{Call, LIMIT_MAX};
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
+use crate::stored::document;
 
 const PERIOD_DEFAULT: Duration = Duration::from_hours(30 * 24);
 pub(crate) const PERIOD_MAX: Duration = Duration::from_hours(3_650 * 24);
@@ -103,7 +104,7 @@ fn items(
     let items = view
         .objects(ObjectKind::Flag, None, None)
         .filter_map(|(id, object)| {
-            let flag = Some(stored(view, id)).filter(|flag| flag["archived"] != true)?;
+            let flag = document::<Flag>(view, id).filter(|flag| !flag.archived)?;
             let (policy, last) = (
                 ObjectId::policy(environment.clone(), id.key()),
                 used.get(id.key()).copied(),
@@ -120,8 +121,13 @@ fn items(
             let settled = view
                 .object(&policy)
                 .filter(|found| found.updated_ms.max(object.updated_ms) <= from);
-            let single_variant =
-                settled.and_then(|_| single_variant(&flag, &stored(view, &policy)).map(Into::into));
+            let single_variant = settled.and_then(|_| {
+                Some(
+                    document::<Policy>(view, &policy)?
+                        .single_variant(&flag)?
+                        .into(),
+                )
+            });
             Some(build!(api::FlagUsage {
                 key: id.key().into(),
                 status: status.into(),

@@ -7,29 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_evaluator::Version;
 use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Version, document};
 use pennon_raft_store::command::{ObjectId, ObjectKind, WriteResult};
 use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 
 use crate::core::Core;
 use crate::lint;
+use crate::managed::{self, Owner};
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
 const WARNINGS_MAX: usize = 100;
-/// Outside rollouts and prerequisites, compact JSON needs state format 2 only if it contains one of these.
-const FORMAT_2_HINTS: [&str; 9] = [
-    "ignore_case",
-    "lenient",
-    "inclusive",
-    "if_missing",
-    "whole_items",
-    "$now",
-    "\"values\":[]",
-    ":null",
-    "\"json\"",
-];
 /// Larger writes are checked on a blocking thread.
 const INLINE_BYTES_MAX: usize = 4096;
 
@@ -41,15 +30,17 @@ struct Put {
     object: ObjectId,
     value: Arc<str>,
     replaced: Option<Arc<Object>>,
+    rollout: Option<Owner>,
 }
 
 impl Put {
     /// Whether its warnings can depend on other objects or on the previous value.
     fn needs_context(&self) -> bool {
         self.object.kind().is_scoped()
-            && (self.replaced.is_none()
-                || self.value.contains("\"rollout\"")
-                || self.value.contains("\"flag\""))
+            && self.replaced.as_ref().is_none_or(|old| {
+                document::may_split_or_depend(&old.value)
+                    || document::may_split_or_depend(&self.value)
+            })
     }
 
     async fn previous(&self, core: &Core, version: Option<Version>) -> Option<Arc<str>> {
@@ -81,6 +72,7 @@ impl Review {
                     object: write.object.clone(),
                     value: value.clone(),
                     replaced: view.object(&write.object).cloned(),
+                    rollout: managed::rollout(&view, &write.object),
                 }),
                 _ => None,
             });
@@ -99,7 +91,7 @@ impl Review {
         let may_withhold = core.view().has_extended_states()
             || puts
                 .iter()
-                .any(|put| FORMAT_2_HINTS.iter().any(|hint| put.value.contains(hint)));
+                .any(|put| document::may_need_format_2(&put.value));
         let needs_context = may_withhold || puts.iter().any(Put::needs_context);
         let scopes: BTreeSet<_> = results
             .iter()
@@ -121,8 +113,17 @@ impl Review {
         let node = core.clone();
         let check = move || {
             let all = puts.iter().zip(previous).flat_map(|(put, previous)| {
-                let mut found =
-                    lint::warnings(&*view, &put.object, &put.value, previous.as_deref());
+                let write = lint::Write {
+                    object: &put.object,
+                    value: &put.value,
+                    previous: previous.as_deref(),
+                    // If this node lagged, it has only now learned of the rollout.
+                    rollout: put
+                        .rollout
+                        .clone()
+                        .or_else(|| managed::rollout(&view, &put.object)),
+                };
+                let mut found = write.warnings(&*view);
                 for warning in found.iter_mut().filter(|_| in_list) {
                     warning.pointer = format!("/{}/value{}", put.index, warning.pointer);
                 }
@@ -134,7 +135,10 @@ impl Review {
                     .any(|scope| scope.as_ref().is_none_or(|scope| scope == *key))
             });
             environments
-                .filter_map(|key| withheld(&node, &view, key, version))
+                .filter_map(|key| {
+                    lint::withheld(&view, key, version)
+                        .filter(|_| node.may_have_format_1_clients(key))
+                })
                 .chain(all)
                 .take(WARNINGS_MAX)
                 .collect()
@@ -144,33 +148,4 @@ impl Review {
             false => check(),
         }
     }
-}
-
-/// Names the changed flags that clients of state format 1 cannot evaluate, if there may be such clients.
-pub(super) fn withheld(
-    core: &Core,
-    view: &pennon_raft_store::machine::Machine,
-    environment: &pennon_evaluator::EnvironmentKey,
-    version: Version,
-) -> Option<Warning> {
-    let flags =
-        Some(view.downgrade(environment)?.withheld(version)).filter(|flags| !flags.is_empty())?;
-    if !core.may_have_format_1_clients(environment) {
-        return None;
-    }
-    let mut names: Vec<String> = flags
-        .iter()
-        .take(WARNINGS_MAX)
-        .map(|key| key.key().into())
-        .collect();
-    if flags.len() > names.len() {
-        names.push(format!("and {} more", flags.len() - names.len()));
-    }
-    Some(Warning::new(
-        "needs-newer-client",
-        format!(
-            "clients without state format 2 serve the default in their code for these flags in {environment}: {}",
-            names.join(", ")
-        ),
-    ))
 }

@@ -36,6 +36,21 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         method: Verb::Post,
+        body: Some(Body {
+            schema: "DescribeRequest",
+            max: MIB,
+        }),
+        conditions: Conditions::Nothing,
+        gives: json("FlagDescriptions"),
+        ..derived(
+            "/v1/environments/{environment}/describe",
+            "describeFlags",
+            "Describe flags in words, with their rollouts, experiments and pending changes.",
+            |call| Box::pin(preview::describe(call)),
+        )
+    },
+    Route {
+        method: Verb::Post,
         permission: Permission::Stream,
         body: Some(Body {
             schema: "UsageReport",

@@ -63,8 +63,7 @@ fn applied(set: &[&Line]) -> Event {
         };
         let mut shown = json!({"kind": object.kind().as_str(), "environment": object.environment().map(|key| key.as_str()), "key": object.key(), "op": op});
         if let (ObjectKind::Policy, Some(value)) = (object.kind(), value) {
-            shown["enabled"] =
-                serde_json::from_str::<Value>(value).unwrap_or_default()["enabled"].take();
+            shown["enabled"] = pennon_evaluator::document::is_enabled(value).into();
         }
         shown
     };

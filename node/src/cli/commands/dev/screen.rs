@@ -3,20 +3,16 @@
 //! What must hold: it fits into 80 columns, and every command on it works as it is printed, pasted
 //! into another terminal.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 
 use pennon_client::api::{List, Object};
-use pennon_raft_store::command::ObjectKind;
-use serde_json::Value;
 
-use crate::cli::commands::objects::lists::{state, summary};
+use crate::cli::commands::objects::lists::{describe, state, summary};
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, counted, cut, shown};
 use crate::cli::remote::connection::{Asking, URL_DEFAULT};
 use crate::cli::remote::pages::read_list;
-use crate::cli::remote::place::collection;
 
 /// Flags in the table at most; `pennon flag list` shows them all.
 const FLAGS_MAX: usize = 20;
@@ -122,9 +118,8 @@ async fn table(
     };
     let mut policies = Vec::new();
     for environment in &shown_environments {
-        let list = read_list(asking, &collection(ObjectKind::Policy, Some(environment))).await?;
-        let of_flag = list.items.into_iter().map(|item| (item.key, item.value));
-        policies.push(of_flag.collect::<BTreeMap<String, Value>>());
+        let shown = &flags[..flags.len().min(FLAGS_MAX)];
+        policies.push(describe(asking, environment, shown).await?);
     }
     let keys: Vec<&str> = flags
         .iter()
@@ -149,12 +144,17 @@ async fn table(
         .collect();
     let rows = keys.iter().map(|key| {
         let mut row: Vec<Cell> = vec![cut(key, KEY_CHARS_MAX).into()];
-        row.extend(policies.iter().map(|policies| state(policies.get(*key))));
         row.extend(
             policies
-                .first()
-                .map(|first| Cell::from(cut(&summary(first.get(*key)), serves_width))),
+                .iter()
+                .map(|policies| policies.get(*key).map_or("-".into(), state)),
         );
+        row.extend(policies.first().map(|first| {
+            Cell::from(cut(
+                &first.get(*key).map(summary).unwrap_or_default(),
+                serves_width,
+            ))
+        }));
         row
     });
     let mut table = indented(&asking.terminal.narrower(GAP).table(&header, rows));

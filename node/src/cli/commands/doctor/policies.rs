@@ -14,13 +14,13 @@ pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Fin
         return vec![Finding::new(State::Unknown, CHECK, text)];
     };
     let mut found = Vec::new();
-    for object in stored.0.keys() {
+    for (object, value) in &stored.0 {
         if object
             .environment()
             .zip(environment)
             .is_none_or(|(of, wanted)| of.as_str() == wanted)
         {
-            let warnings = stored.warnings(object, None).into_iter();
+            let warnings = stored.warnings(object, Some(value), None).into_iter();
             found.extend(warnings.map(|warning| {
                 Finding::new(
                     State::Warning,

@@ -1,15 +1,18 @@
 //! The `pennon flag` commands that edit targeting.
 
 use clap::{Args, Subcommand};
+use pennon_client::api::DescribeRequest;
+use pennon_evaluator::document::{Document, Flag, Prerequisite};
 use pennon_raft_store::command::ObjectKind;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::rule::{PolicyArgs, find, set_percentages};
-use super::{Draft, ReviewArgs, print_diff};
-use crate::cli::failure::Failure;
+use super::rule::read_split;
+use super::{PolicyArgs, ReviewArgs, document, draft, print_diff, read, read_or_null};
+use crate::cli::failure::{Exit, Failure};
 use crate::cli::remote::connection::Asking;
+use crate::cli::remote::describe;
 use crate::cli::remote::place::Place;
-use crate::editing::{describe, list};
+use crate::editing::targeting::Edit;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EditVerb {
@@ -68,7 +71,7 @@ The off variant takes up the difference to 100%. A disabled flag stays disabled.
         #[command(flatten)]
         review: ReviewArgs,
     },
-    /// Compare a flag's policies in two environments
+    /// Compare a flag's policies, and the segments that they use, in two environments
     Compare(Between),
     /// Copy a flag's policy and the segments that it needs to another environment
     Promote {
@@ -117,16 +120,9 @@ impl EditVerb {
                 bucket_by,
                 review,
             } => {
-                let mut draft = policy.draft(asking).await?;
-                let serve = match rule
-                    .map(|rule| find(list(&draft.value["rules"]), &rule))
-                    .transpose()?
-                {
-                    Some(at) => &mut draft.value["rules"][at]["serve"],
-                    None => &mut draft.value["default"],
-                };
-                set_percentages(serve, &shares, bucket_by)?;
-                review.save_draft(asking, draft, "rollout").await
+                let split = read_split(&shares, bucket_by)?;
+                let edit = Edit::Rollout { rule, split };
+                review.edit(asking, &policy, edit, "rollout").await
             }
             Self::Target {
                 policy,
@@ -135,14 +131,12 @@ impl EditVerb {
                 review,
                 ..
             } => {
-                let mut draft = policy.draft(asking).await?;
-                draft.value["targets"] = retarget(
-                    list(&draft.value["targets"]).to_vec(),
-                    &ids,
-                    serve.as_deref(),
-                );
+                let edit = Edit::Target {
+                    subjects: ids,
+                    variant: serve,
+                };
                 review
-                    .save_draft(asking, draft, "change individual targets")
+                    .edit(asking, &policy, edit, "change individual targets")
                     .await
             }
             Self::Require {
@@ -153,39 +147,21 @@ impl EditVerb {
                 remove,
                 review,
             } => {
-                let (mut draft, mut new) = (
-                    policy.draft(asking).await?,
-                    json!({"flag": prerequisite, "variants": variant}),
-                );
-                if negate {
-                    new["negate"] = true.into();
-                }
-                let others = list(&draft.value["prerequisites"])
-                    .iter()
-                    .filter(|one| one["flag"] != prerequisite);
-                draft.value["prerequisites"] =
-                    others.cloned().chain((!remove).then_some(new)).collect();
+                let edit = match prerequisite.parse() {
+                    _ if remove => Edit::RemovePrerequisite(prerequisite),
+                    Ok(flag) => Edit::Require(Prerequisite::new(flag, variant, negate)),
+                    Err(why) => {
+                        return Err(Failure::new(
+                            Exit::Failure,
+                            format!("invalid prerequisite: {why}"),
+                        ));
+                    }
+                };
                 review
-                    .save_draft(asking, draft, "change prerequisites")
+                    .edit(asking, &policy, edit, "change prerequisites")
                     .await
             }
-            Self::Compare(Between { flag, from, to }) => {
-                let (source, target) = (
-                    Draft::policy(asking, &from, &flag).await?.base,
-                    Draft::policy(asking, &to, &flag).await?.base,
-                );
-                let lines = describe::diff(&target, &source);
-                match asking.terminal.is_table() {
-                    true => print_diff(
-                        &asking.terminal,
-                        &format!("{flag}: - only in {to}, + only in {from}"),
-                        &lines,
-                    ),
-                    false => asking
-                        .terminal
-                        .value(&json!({"from": source, "to": target, "lines": lines})),
-                }
-            }
+            Self::Compare(between) => between.compare(asking).await,
             Self::Promote {
                 between: Between { flag, from, to },
                 keep_state,
@@ -213,42 +189,46 @@ impl EditVerb {
                 restore,
                 review,
             } => {
-                let mut draft =
-                    Draft::of(asking, Place::new(ObjectKind::Flag, None, &flag)).await?;
-                draft.value["archived"] = (!restore).into();
+                let place = Place::new(ObjectKind::Flag, None, &flag);
+                let base = read(asking, &place).await?;
+                let mut flag: Flag = document(&base)?;
+                flag.archived = !restore;
+                let value = flag.to_json_like(&base);
+                let summary = if restore {
+                    "restore from archive"
+                } else {
+                    "archive"
+                };
                 review
-                    .save_draft(
-                        asking,
-                        draft,
-                        if restore {
-                            "restore from archive"
-                        } else {
-                            "archive"
-                        },
-                    )
+                    .save(asking, draft(&place, base, value), summary)
                     .await
             }
         }
     }
 }
 
-fn retarget(mut targets: Vec<Value>, ids: &[String], variant: Option<&str>) -> Value {
-    let given: std::collections::BTreeSet<_> = ids.iter().map(String::as_str).collect();
-    let mut unplaced = given.clone();
-    targets.push(json!({"variant": variant}));
-    for target in &mut targets {
-        let mut keys: Vec<_> = list(&target["subjects"])
-            .iter()
-            .filter_map(Value::as_str)
-            .filter(|key| !given.contains(key))
-            .collect();
-        if variant.is_some_and(|variant| target["variant"] == variant) {
-            keys.extend(std::mem::take(&mut unplaced));
+impl Between {
+    async fn compare(self, asking: &Asking) -> Result<(), Failure> {
+        let Self { flag, from, to } = self;
+        read(asking, &Place::new(ObjectKind::Flag, None, &flag)).await?;
+        let request = build!(DescribeRequest {
+            flags: vec![flag.clone()],
+            compare_with: Some(to.clone())
+        });
+        let described = describe::request(asking, &from, &request).await?.pop();
+        let diffs = described.unwrap_or_default().differences;
+        if asking.terminal.is_table() {
+            return diffs.iter().try_for_each(|diff| {
+                let name = format!("{} {}", diff.object.kind, diff.object.key);
+                let title = format!("{name}: - only in {to}, + only in {from}");
+                print_diff(&asking.terminal, &title, &diff.lines)
+            });
         }
-        target["subjects"] = json!(keys);
+        asking.terminal.value(&json!({
+            "from": read_or_null(asking, &Place::policy(&from, &flag)).await?,
+            "to": read_or_null(asking, &Place::policy(&to, &flag)).await?,
+            "lines": diffs.first().map(|policy| &policy.lines),
+            "segments": diffs.get(1..),
+        }))
     }
-    targets
-        .into_iter()
-        .filter(|target| !list(&target["subjects"]).is_empty())
-        .collect()
 }

@@ -2,28 +2,19 @@
 
 use clap::{Args, Subcommand};
 use pennon_evaluator::Op;
-use serde_json::{Value, json};
+use pennon_evaluator::document::{Clause, Policy};
+use pennon_evaluator::lint::Warning;
+use serde_json::json;
 
-use super::{Draft, ReviewArgs};
-use crate::cli::failure::Exit;
+use super::{PolicyArgs, ReviewArgs};
 use crate::cli::failure::Failure;
-use crate::cli::input::values::{EnvArgs, split};
+use crate::cli::input::values::split;
+use crate::cli::output::terminal::shown;
 use crate::cli::remote::connection::Asking;
-use crate::editing::{describe, is_catch_all, list};
-
-#[derive(Args, Debug)]
-pub(crate) struct PolicyArgs {
-    /// Key of the flag
-    flag: String,
-    #[command(flatten)]
-    scope: EnvArgs,
-}
-
-impl PolicyArgs {
-    pub(super) async fn draft(&self, asking: &Asking) -> Result<Draft, Failure> {
-        Draft::policy(asking, &self.scope.env, &self.flag).await
-    }
-}
+use crate::cli::remote::describe;
+use crate::editing::percentages::Split;
+use crate::editing::targeting::{Choice, Edit};
+use crate::editing::values;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RuleCommand {
@@ -78,7 +69,7 @@ pub(crate) struct NewRule {
     /// Name of the rule
     #[arg(long)]
     id: Option<String>,
-    /// Position, from 1 [default: last, but before a rule for all subjects]
+    /// Position, from 1 [default: last, but before any rollout, experiment or rule for all subjects]
     #[arg(long)]
     position: Option<usize>,
     /// Attribute to hash for percentages, instead of the subject key
@@ -94,100 +85,88 @@ pub(crate) struct NewRule {
 
 impl RuleCommand {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        let (Self::Add { policy, .. }
-        | Self::List(policy)
-        | Self::Move { policy, .. }
-        | Self::Remove { policy, .. }) = &self;
-        let mut draft = policy.draft(asking).await?;
-        let mut rules = list(&draft.value["rules"]).to_vec();
-        let (review, summary, inserted) = match &self {
-            Self::List(_) => return print(asking, &draft.value),
-            Self::Add { rule, review, .. } => (
+        match self {
+            Self::List(policy) => list(asking, &policy).await,
+            Self::Add {
+                policy,
+                rule,
                 review,
-                "add a rule",
-                Some((
-                    rule.value()?,
-                    rule.position
-                        .unwrap_or(1 + rules.iter().position(is_catch_all).unwrap_or(rules.len())),
-                )),
-            ),
+            } => {
+                let mut notes = Vec::new();
+                let edit = rule.edit(&policy, &mut notes)?;
+                review
+                    .edit_noting(asking, &policy, edit, "add a rule", notes)
+                    .await
+            }
             Self::Move {
-                rule, to, review, ..
-            } => (
+                policy,
+                rule,
+                to,
                 review,
-                "move a rule",
-                Some((rules.remove(find(&rules, rule)?), *to)),
-            ),
-            Self::Remove { rule, review, .. } => {
-                rules.remove(find(&rules, rule)?);
-                (review, "remove a rule", None)
+            } => {
+                let edit = Edit::MoveRule { rule, position: to };
+                review.edit(asking, &policy, edit, "move a rule").await
             }
-        };
-        if let Some((rule, position)) = inserted {
-            if !(1..=rules.len() + 1).contains(&position) {
-                return Err(Failure::usage(format!(
-                    "the position must be from 1 to {}",
-                    rules.len() + 1
-                )));
+            Self::Remove {
+                policy,
+                rule,
+                review,
+            } => {
+                review
+                    .edit(asking, &policy, Edit::RemoveRule(rule), "remove a rule")
+                    .await
             }
-            rules.insert(position - 1, rule);
         }
-        draft.value["rules"] = rules.into();
-        review.save_draft(asking, draft, summary).await
     }
 }
 
-fn id(rule: &Value, position: usize) -> String {
-    rule["id"]
-        .as_str()
-        .map_or_else(|| format!("rule-{position}"), Into::into)
-}
-
-/// The index of the rule with an id, or else at a position.
-pub(super) fn find(rules: &[Value], wanted: &str) -> Result<usize, Failure> {
-    let by_id = (0..rules.len()).find(|at| id(&rules[*at], at + 1) == wanted);
-    by_id
-        .or((0..rules.len()).find(|at| wanted.parse() == Ok(at + 1)))
-        .ok_or_else(|| {
-            Failure::new(
-                Exit::NotFound,
-                format!("there is no rule {wanted:?}; see pennon rule list"),
-            )
-        })
-}
-
-fn print(asking: &Asking, policy: &Value) -> Result<(), Failure> {
-    let rules = list(&policy["rules"]);
-    if !asking.terminal.is_table() {
-        return asking
-            .terminal
-            .value(&json!({"items": rules, "default": policy["default"]}));
+async fn list(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure> {
+    let terminal = &asking.terminal;
+    let (stored, mut targeting) = args.read(asking).await?;
+    let flag = describe::rules(asking, &args.scope.env, &args.flag).await?;
+    if !terminal.is_table() {
+        if stored.is_null() {
+            targeting.policy = Policy::serving(targeting.flag.on_variant(), false);
+        }
+        let Policy { rules, default, .. } = targeting.policy;
+        return terminal.value(&json!({"items": rules, "default": default, "description": flag}));
     }
-    let rows = rules.iter().zip(1..).map(|(rule, n)| {
+    let rows = flag.rules.iter().zip(1..).map(|(rule, n)| {
+        let rollout = rule.rollout.as_ref().map(|key| format!(" (rollout {key})"));
+        let serves = rule.serves.clone() + &rollout.unwrap_or_default();
         [
             format!("{n}"),
-            id(rule, n),
-            describe::condition(&rule["when"]),
-            describe::serve(&rule["serve"]),
+            rule.id.clone(),
+            rule.condition.clone(),
+            serves,
         ]
     });
-    let rows = rows.chain([[
-        "-".into(),
-        "default".into(),
-        "all others".into(),
-        describe::serve(&policy["default"]),
-    ]]);
-    asking.terminal.line(asking.terminal.table(
-        &["#", "RULE", "WHEN", "SERVES"],
-        rows.map(|row| row.map(Into::into).into()),
-    ))
+    let default = ["-", "default", "all others", &flag.default].map(String::from);
+    let rows = rows.chain([default]).map(|row| row.map(Into::into).into());
+    terminal.line(terminal.table(&["#", "RULE", "WHEN", "SERVES"], rows))?;
+    match flag.state.as_str() {
+        "on" => {}
+        "unconfigured" => terminal.note(format!(
+            "The flag has no targeting here. Enabling it now serves the default above; \
+             adding a rule first makes {} the default.",
+            shown(&targeting.flag.off_variant)
+        )),
+        state => terminal.note(format!(
+            "The flag is {state}, so these rules do not apply now."
+        )),
+    }
+    for activity in &flag.activity {
+        terminal.note(shown(&activity.text));
+    }
+    Ok(())
 }
 
-pub(super) fn set_percentages(
-    serve: &mut Value,
-    shares: &[String],
-    bucket_by: Option<String>,
-) -> Result<(), Failure> {
+/// Reads `VARIANT=PERCENT` pairs.
+pub(super) fn read_split(shares: &[String], bucket_by: Option<String>) -> Result<Split, Failure> {
+    let mut read = Split {
+        bucket_by,
+        ..Split::default()
+    };
     for share in shares {
         let (variant, text) = split("the share", share)?;
         let percent: f64 = text.trim().trim_end_matches('%').parse().map_err(|_| {
@@ -195,43 +174,45 @@ pub(super) fn set_percentages(
                 "{share:?}: expected a percentage such as 10 or 0.5"
             ))
         })?;
-        if serve["percentages"].get(variant).is_some() {
+        if read.percentages.insert(variant.into(), percent).is_some() {
             return Err(Failure::usage(format!(
                 "the variant {variant:?} is given twice"
             )));
         }
-        serve["percentages"][variant] = percent.into();
     }
-    if let Some(attribute) = bucket_by {
-        serve["rollout"]["bucket_by"] = attribute.into();
-    }
-    Ok(())
+    Ok(read)
 }
 
 impl NewRule {
-    fn value(&self) -> Result<Value, Failure> {
-        let when: Result<Value, _> = self.when.iter().map(|text| self.clause(text)).collect();
-        let mut rule = json!({"when": when?});
-        match &self.serve[..] {
-            [variant] if !variant.contains('=') => rule["serve"] = json!({"variant": variant}),
-            shares => set_percentages(&mut rule["serve"], shares, self.bucket_by.clone())?,
+    fn edit(&self, policy: &PolicyArgs, notes: &mut Vec<Warning>) -> Result<Edit, Failure> {
+        let mut when = Vec::new();
+        for text in &self.when {
+            let (mut clause, values) = self.clause(text)?;
+            notes.extend(values::fill(&mut clause, values).map_err(|why| policy.failure(why))?);
+            when.push(clause);
         }
-        if let Some(id) = &self.id {
-            rule["id"] = json!(id);
-        }
-        Ok(rule)
+        Ok(Edit::AddRule {
+            id: self.id.clone(),
+            when,
+            serve: match &self.serve[..] {
+                [variant] if !variant.contains('=') => Choice::Variant(variant.clone()),
+                shares => Choice::Split(read_split(shares, self.bucket_by.clone())?),
+            },
+            position: self.position,
+        })
     }
 
-    /// Reads `[not] [ATTRIBUTE] [not] OPERATOR VALUES`. The node reads the values.
-    fn clause(&self, text: &str) -> Result<Value, Failure> {
-        let known = Op::ALL.map(Op::as_str);
+    /// Reads `[not] [ATTRIBUTE] [not] OPERATOR VALUES`, and returns the values as text.
+    fn clause<'a>(&self, text: &'a str) -> Result<(Clause, &'a str), Failure> {
         let invalid = || {
             Failure::usage(format!(
                 "--when {text:?}: expected ATTRIBUTE [not] OPERATOR VALUES"
             ))
-            .hint(format!("Operators: {}", known.join(", ")))
+            .hint(format!("Operators: {}", Op::ALL.map(Op::as_str).join(", ")))
         };
-        let (mut rest, mut clause, mut negate) = (text, json!({}), false);
+        let mut rest = text;
+        let mut attribute = None;
+        let mut negate = false;
         let op = loop {
             let word;
             (word, rest) = rest
@@ -241,20 +222,15 @@ impl NewRule {
             negate ^= matches!(word, "not" | "!=" | "not_in");
             match word {
                 "not" => {}
-                "in_segment" => break word,
+                "in_segment" => break Op::InSegment,
                 "" => return Err(invalid()),
-                _ if clause.get("attribute").is_none() => clause["attribute"] = word.into(),
-                "=" | "==" | "!=" | "not_in" => break "in",
-                "<" => break "lt",
-                "<=" => break "lte",
-                ">" => break "gt",
-                ">=" => break "gte",
-                _ => {
-                    break known
-                        .into_iter()
-                        .find(|op| *op == word)
-                        .ok_or_else(invalid)?;
-                }
+                _ if attribute.is_none() => attribute = Some(word),
+                "=" | "==" | "!=" | "not_in" => break Op::In,
+                "<" => break Op::Lt,
+                "<=" => break Op::Lte,
+                ">" => break Op::Gt,
+                ">=" => break Op::Gte,
+                _ => break Op::named(word).ok_or_else(invalid)?,
             }
         };
         let unquoted: Vec<_> = rest
@@ -262,29 +238,23 @@ impl NewRule {
             .step_by(2)
             .flat_map(str::split_whitespace)
             .collect();
-        if op != "matches"
+        if op != Op::Matches
             && unquoted.iter().any(|word| {
                 ["and", "or", "&&", "||"].contains(&word.to_lowercase().as_str())
                     || word.starts_with('[')
             })
         {
-            return Err(Failure::usage(format!("--when {text:?}: separate values with commas, and repeat --when for several conditions")).hint("To match such text literally, put it in double quotes."));
+            let message = format!(
+                "--when {text:?}: separate values with commas, and repeat --when for several \
+                 conditions"
+            );
+            let hint = "To match such text literally, put it in double quotes.";
+            return Err(Failure::usage(message).hint(hint));
         }
-        (clause["op"], clause["values"]) = (op.into(), rest.into());
-        let is_text = matches!(
-            op,
-            "in" | "contains" | "starts_with" | "ends_with" | "matches"
-        );
-        let is_parsed = matches!(op, "before" | "after") || op.starts_with("semver_");
-        for (option, is_set) in [
-            ("negate", negate),
-            ("ignore_case", self.ignore_case && is_text),
-            ("lenient", !self.strict && is_parsed),
-        ] {
-            if is_set {
-                clause[option] = true.into();
-            }
-        }
-        Ok(clause)
+        let mut clause = Clause::new(attribute, op, Vec::new());
+        clause.negate = negate;
+        clause.ignore_case = self.ignore_case && op.is_textual();
+        clause.lenient = !self.strict && (op.is_temporal() || op.is_semver());
+        Ok((clause, rest))
     }
 }

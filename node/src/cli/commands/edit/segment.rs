@@ -13,7 +13,7 @@ use crate::cli::input::{document::read_text, values::EnvArgs};
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::pages::read_list;
 use crate::cli::remote::place::{Place, collection};
-use crate::editing::segments_of;
+use crate::stored::segments_named;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SegmentVerb {
@@ -109,8 +109,12 @@ async fn usage(asking: &Asking, environment: &str, segment: &str) -> Result<(), 
             .items
             .into_iter();
         users.extend(
-            all.filter(|one| segments_of(&one.value).any(|key| key == segment))
-                .map(|one| (name, one.key)),
+            all.filter(|one| {
+                segments_named(kind, &one.value.to_string())
+                    .iter()
+                    .any(|key| key == segment)
+            })
+            .map(|one| (name, one.key)),
         );
     }
     if asking.terminal.is_table() {

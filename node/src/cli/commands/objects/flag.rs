@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 
+use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Map, Value, json};
 
@@ -10,7 +11,7 @@ use crate::cli::commands::write::{self, ReasonArgs};
 use crate::cli::failure::Failure;
 use crate::cli::input::document;
 use crate::cli::input::values::{EnvArgs, split};
-use crate::cli::remote::connection::Asking;
+use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::place::Place;
 
 #[derive(Debug, Subcommand)]
@@ -121,15 +122,15 @@ impl CreateCommand {
             )));
         };
         let off = self.off_variant.as_deref().unwrap_or(first).to_owned();
-        let mut value = json!({"key": self.key, "type": self.value_type.as_str(), "variants": variants,
-            "off_variant": off});
-        if let Some(description) = &self.description {
-            value["description"] = json!(description);
-        }
-        if !self.tags.is_empty() {
-            value["tags"] = json!(self.tags);
-        }
-        Ok(value)
+        let flag = build!(Flag {
+            key: Some(self.key.clone()),
+            value_type: decode(&json!(self.value_type))?,
+            variants,
+            off_variant: off,
+            description: self.description.clone().unwrap_or_default(),
+            tags: self.tags.clone()
+        });
+        Ok(flag.to_json())
     }
 }
 

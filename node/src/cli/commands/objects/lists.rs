@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::api::{HistoryPage, List, Object};
+use pennon_client::api::{FlagDescription, HistoryPage, List, Object};
 use pennon_evaluator::Setting;
+use pennon_evaluator::document::{Document, Segment};
 use pennon_raft_store::command::ObjectKind;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, cut, or_dash};
 use crate::cli::remote::connection::{Asking, decode};
-use crate::cli::remote::pages::{read_list, read_pages};
+use crate::cli::remote::describe;
+use crate::cli::remote::pages::read_pages;
 use crate::cli::remote::place::{Place, collection};
 
 /// The longest description or value shown in a table, in characters.
@@ -25,7 +27,7 @@ pub(crate) async fn run(
     let path = &collection(kind, env);
     match kind {
         ObjectKind::Flag => list_flags(asking, path, env).await,
-        ObjectKind::Policy => list_policies(asking, path).await,
+        ObjectKind::Policy => list_policies(asking, path, env.unwrap_or_default()).await,
         ObjectKind::Segment => list_segments(asking, path).await,
         ObjectKind::Environment => list_environments(asking, path).await,
         ObjectKind::Application => list_applications(asking, path).await,
@@ -111,30 +113,27 @@ async fn list_flags(asking: &Asking, path: &str, env: Option<&str>) -> Result<()
         .await;
     };
     let mut body = read_pages(asking, path, "after").await?;
-    let policies = read_list(asking, &collection(ObjectKind::Policy, Some(env))).await?;
-    let policies = policies
-        .items
-        .iter()
-        .map(|policy| (policy.key.as_str(), &policy.value));
-    let policies: BTreeMap<&str, &Value> = policies.collect();
+    let List { items, .. } = decode(&body)?;
+    let described = describe(asking, env, &items).await?;
     if !asking.terminal.is_table() {
-        for flag in body["items"].as_array_mut().into_iter().flatten() {
-            let policy = flag["key"].as_str().and_then(|key| policies.get(key));
-            flag["enabled"] = policy.map_or(Value::Null, |policy| policy["enabled"].clone());
+        let shown = body["items"].as_array_mut().into_iter().flatten();
+        for (flag, item) in shown.zip(&items) {
+            let one = described.get(&item.key);
+            flag["enabled"] = json!(one.and_then(|one| one.enabled));
+            flag["state"] = json!(one.map(|one| &one.state));
+            flag["activity"] = json!(one.map(|one| &one.activity));
         }
         return asking.terminal.value(&body);
     }
-    let flags: List = decode(&body)?;
-    let rows = flags.items.iter().map(|item| {
-        let key = item.key.as_str();
-        let policy = policies.get(key).copied();
-        vec![
-            key.into(),
-            state(policy),
+    let rows = items.iter().filter_map(|item| {
+        let one = described.get(&item.key)?;
+        Some(vec![
+            item.key.as_str().into(),
+            state(one),
             kind(item),
             number(item),
-            summary(policy).into(),
-        ]
+            summary(one).into(),
+        ])
     });
     print_rows(
         asking,
@@ -144,48 +143,61 @@ async fn list_flags(asking: &Asking, path: &str, env: Option<&str>) -> Result<()
 }
 
 /// Lists what the flags do in an environment.
-async fn list_policies(asking: &Asking, path: &str) -> Result<(), Failure> {
-    list(
+async fn list_policies(asking: &Asking, path: &str, env: &str) -> Result<(), Failure> {
+    let body = read_pages(asking, path, "after").await?;
+    if !asking.terminal.is_table() {
+        return asking.terminal.value(&body);
+    }
+    let List { items, .. } = decode(&body)?;
+    let described = describe(asking, env, &items).await?;
+    let rows = items.iter().filter_map(|item| {
+        let one = described.get(&item.key)?;
+        Some(vec![
+            item.key.as_str().into(),
+            state(one),
+            number(item),
+            updated(item),
+            summary(one).into(),
+        ])
+    });
+    print_rows(
         asking,
-        path,
         &["FLAG", "STATE", "VERSION", "UPDATED", "SERVES"],
-        |item, key| {
-            let policy = Some(&item.value);
-            vec![
-                key.into(),
-                state(policy),
-                number(item),
-                updated(item),
-                summary(policy).into(),
-            ]
-        },
+        rows,
     )
-    .await
+}
+
+/// The flags with the keys of these objects, in words.
+pub(crate) async fn describe(
+    asking: &Asking,
+    env: &str,
+    objects: &[Object],
+) -> Result<BTreeMap<String, FlagDescription>, Failure> {
+    let keys = Vec::from_iter(objects.iter().map(|item| item.key.clone()));
+    let described = describe::flags(asking, env, &keys).await?.into_iter();
+    Ok(described.map(|one| (one.key.clone(), one)).collect())
 }
 
 /// Lists the segments of an environment.
 async fn list_segments(asking: &Asking, path: &str) -> Result<(), Failure> {
-    let count =
-        |item: &Object, name: &str| item.value[name].as_array().map_or(0, Vec::len).to_string();
-    list(
-        asking,
-        path,
-        &[
-            "SEGMENT", "INCLUDED", "EXCLUDED", "RULES", "VERSION", "UPDATED",
-        ],
-        |item, key| {
-            let counts = ["included", "excluded", "rules"].map(|name| count(item, name).into());
-            let [included, excluded, rules] = counts;
-            vec![
-                key.into(),
-                included,
-                excluded,
-                rules,
-                number(item),
-                updated(item),
-            ]
-        },
-    )
+    let header = [
+        "SEGMENT", "INCLUDED", "EXCLUDED", "RULES", "VERSION", "UPDATED",
+    ];
+    list(asking, path, &header, |item, key| {
+        let counts = Segment::from_json(&item.value).map(|one| {
+            [one.included.len(), one.excluded.len(), one.rules.len()].map(|n| n.to_string())
+        });
+        let [included, excluded, rules] =
+            counts.unwrap_or(["?"; 3].map(String::from)).map(Cell::from);
+        vec![
+            key.into(),
+            included,
+            excluded,
+            rules,
+            number(item),
+            updated(item),
+        ]
+    })
     .await
 }
 
@@ -372,56 +384,18 @@ pub(crate) fn moment(text: &str) -> String {
     }
 }
 
-/// Whether a flag is on where this is its policy.
-pub(crate) fn state(policy: Option<&Value>) -> Cell {
-    match policy.map(|policy| policy["enabled"].as_bool()) {
-        Some(Some(true)) => Cell::painted("on", Paint::Good),
-        Some(_) => Cell::painted("off", Paint::Warn),
-        None => Cell::painted("-", Paint::Dim),
+/// Whether a flag is on.
+pub(crate) fn state(flag: &FlagDescription) -> Cell {
+    match flag.state.as_str() {
+        "on" => Cell::painted("on", Paint::Good),
+        "off" => Cell::painted("off", Paint::Warn),
+        "unconfigured" => Cell::painted("-", Paint::Dim),
+        other => Cell::painted(other, Paint::Dim),
     }
 }
 
-/// What a policy serves, in a few words.
-pub(crate) fn summary(policy: Option<&Value>) -> String {
-    let Some(policy) = policy else {
-        return String::new();
-    };
-    let mut parts = Vec::new();
-    for (name, one, many) in [
-        ("prerequisites", "prerequisite", "prerequisites"),
-        ("targets", "target", "targets"),
-        ("rules", "rule", "rules"),
-    ] {
-        match policy[name].as_array().map_or(0, Vec::len) {
-            0 => {}
-            1 => parts.push(format!("1 {one}")),
-            n => parts.push(format!("{n} {many}")),
-        }
-    }
-    parts.push(crate::editing::describe::serve_rounded(
-        &policy["default"],
-        |percent| (percent * 10.0).round() / 10.0,
-    ));
-    parts.join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn a_policy_is_summed_up_in_a_few_words() {
-        let policy = json!({"rules": [{}, {}], "targets": [{}], "default": {"rollout": {"weights": [
-            {"variant": "on", "weight": 1}, {"variant": "off", "weight": 7}, {"variant": "x", "weight": 0}]}}});
-        assert_eq!(
-            summary(Some(&policy)),
-            "1 target, 2 rules, 12.5% on / 87.5% off"
-        );
-        assert_eq!(
-            summary(Some(&json!({"default": {"variant": "off"}}))),
-            "off"
-        );
-        assert_eq!(summary(None), "");
-    }
+/// What a flag serves, and what is happening to it.
+pub(crate) fn summary(flag: &FlagDescription) -> String {
+    let activity = flag.activity.iter().map(|one| format!(" [{}]", one.text));
+    flag.summary.clone() + &activity.collect::<String>()
 }

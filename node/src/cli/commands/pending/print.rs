@@ -9,6 +9,7 @@ use crate::cli::commands::edit::print_diff;
 use crate::cli::commands::objects::lists::print_rows;
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, object_name, shown};
+use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
 
 fn time(ms: u64) -> String {
@@ -88,6 +89,7 @@ pub(super) async fn show(asking: &Asking, path: &str) -> Result<Version, Failure
         .diffs
         .iter()
         .try_for_each(|diff| print_diff(terminal, &object_name(&diff.object), &diff.lines))?;
+    warnings::report(terminal, &review.warnings);
     terminal.line("")?;
     let rows = change.timeline.iter().map(|event| {
         Vec::from(
@@ -120,6 +122,7 @@ pub(crate) fn report(
         change.summary(),
         status(&change)
     )))?;
+    warnings::report(terminal, &written.warnings);
     match (change.state, change.timeline.last()) {
         (PendingState::AwaitingApproval, _) => terminal.note(format!(
             "Nothing is applied until another person runs: pennon approval approve {id}"

@@ -7,12 +7,15 @@
 //! What must hold: a field whose last change since the export did not come from files is never overwritten unless that is
 //! asked for; where the history cannot say so any more it counts as changed by hand.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::values::Ramp;
 use serde_json::{Map, Value, json};
 
 use super::cluster::{Cluster, Held, Past, who};
@@ -24,7 +27,9 @@ use crate::cli::output::differ::{self, print_lines};
 use crate::cli::output::terminal::{Paint, shown};
 use crate::cli::output::warnings::{Configuration, describe};
 use crate::cli::remote::connection::Asking;
+use crate::cli::remote::describe;
 use crate::http::named;
+use crate::managed::Owner;
 
 /// Everything that differs.
 pub(super) struct Plan {
@@ -37,6 +42,8 @@ pub(super) struct Plan {
     kept: Vec<String>,
     /// The cluster once the plan is applied.
     after: Configuration,
+    /// The rollouts that manage changed policies.
+    rollouts: BTreeMap<ObjectId, Owner>,
 }
 
 struct Difference {
@@ -89,6 +96,7 @@ impl Plan {
             only_there: if prune { 0 } else { missed.len() },
             kept: Vec::new(),
             after: cluster.configuration(),
+            rollouts: BTreeMap::new(),
         };
         for (object, file) in files.objects {
             match cluster.objects.remove(&object) {
@@ -122,6 +130,11 @@ impl Plan {
         }
         plan.differences.sort_by_key(|one| one.by_hand.is_empty());
         plan.project();
+        for one in &plan.differences {
+            let rollout = one.rollout(asking).await?;
+            plan.rollouts
+                .extend(rollout.map(|owner| (one.object.clone(), owner)));
+        }
         Ok(plan)
     }
 
@@ -135,8 +148,10 @@ impl Plan {
     }
 
     fn warnings(&self, one: &Difference) -> Vec<Warning> {
+        let previous = one.now.as_ref().map(|held| held.value.to_string());
+        let rollout = self.rollouts.get(&one.object).cloned();
         self.after
-            .warnings(&one.object, one.now.as_ref().map(|held| &held.value))
+            .warnings(&one.object, previous.as_deref(), rollout)
     }
 
     /// Whether there is nothing to apply.
@@ -293,6 +308,20 @@ impl Plan {
 }
 
 impl Difference {
+    /// The rollout that manages it. The node is asked only about a policy with a rule that a rollout wrote.
+    async fn rollout(&self, asking: &Asking) -> Result<Option<Owner>, Failure> {
+        let policy = self
+            .now
+            .as_ref()
+            .and_then(|held| Policy::from_json(&held.value).ok());
+        let has_rule = policy.is_some_and(|policy| policy.rules.iter().any(Ramp::has_written));
+        let Some(environment) = self.object.environment().filter(|_| has_rule) else {
+            return Ok(None);
+        };
+        let flag = describe::rules(asking, environment.as_str(), self.object.key()).await?;
+        Ok(describe::owners(&flag).rollout().cloned())
+    }
+
     fn op(&self) -> &'static str {
         match (&self.now, &self.then) {
             (None, _) => "create",
