@@ -1,6 +1,7 @@
 //! Policies, diffs and explanations in words. The CLI, the console and approval reviews only draw the lines. Pure.
 
 pub(crate) mod diff;
+pub(crate) mod explanation;
 pub(crate) mod flag;
 pub(crate) mod words;
 

@@ -1,7 +1,7 @@
 //! `pennon explain`: what one subject gets and why, for people who have to know at once.
 //!
 //! The answer comes first, on two lines, then everything that was looked at on the way to it
-//! (`trace.rs`). With `-o json` or `-o yaml` it is the answer of the node.
+//! (`present`). With `-o json` or `-o yaml` it is the answer of the node.
 //!
 //! What must hold: the answer is that of `pennon eval`, and so are its refusals: an unknown flag is
 //! exit code 3.
@@ -14,10 +14,10 @@ use crate::cli::commands::evaluate::{detail, experiment, not_found, reason, serv
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::{AttributeArgs, EnvArgs};
 use crate::cli::output::terminal::{Paint, brief, cut, or_dash, shown};
-use crate::cli::output::trace::tree;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
 use crate::cli::remote::place::encoded;
+use crate::present::explanation::tree;
 
 /// The longest value shown, in characters; `-o json` shows all of it.
 const VALUE_CHARS_MAX: usize = 200;
@@ -100,19 +100,28 @@ fn show(
         shown(evaluation.freshness.as_deref().unwrap_or("?"))
     ))?;
     terminal.line("")?;
-    let tree = tree(terminal, body);
-    for line in tree.lines() {
-        terminal.line(format!("  {line}"))?;
+    let tree = tree(&decode(&body["trace"])?, evaluation.variant.as_deref());
+    for line in &tree.lines {
+        let mark = match line.holds {
+            Some(true) => terminal.paint("✓", Paint::Good),
+            Some(false) => terminal.paint("✗", Paint::Warn),
+            None => terminal.paint("·", Paint::Dim),
+        };
+        let text = match line.decisive {
+            true => terminal.paint(shown(&line.text), Paint::Bold),
+            false => shown(&line.text),
+        };
+        terminal.line(format!("{}{mark} {text}", "  ".repeat(line.depth + 1)))?;
     }
-    if tree.lines().is_empty() {
+    if tree.lines.is_empty() {
         terminal.line(format!("  {}", without_steps(flag, env, evaluation)))?;
     }
-    for (attribute, value) in tree.not_text() {
+    for (attribute, value) in &tree.not_text {
         terminal.note(format!(
             "note: {} is not a string but was compared with one; use --attr-str {}={}",
             shown(attribute),
             shown(attribute),
-            value
+            shown(value)
         ));
     }
     Ok(())

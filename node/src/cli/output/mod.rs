@@ -3,5 +3,4 @@
 pub(crate) mod differ;
 pub(crate) mod results;
 pub(crate) mod terminal;
-pub(crate) mod trace;
 pub(crate) mod warnings;

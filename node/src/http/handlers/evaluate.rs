@@ -28,6 +28,7 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 use crate::http::framework::route::Permission;
+use crate::present::explanation;
 
 /// Set to `false`, it suppresses the exposure of an evaluation.
 pub(crate) const RECORD: &str = "Pennon-Record";
@@ -48,12 +49,16 @@ pub(crate) async fn explain(call: Call) -> Result<Answer, Problem> {
     let (flag, caller) = (call.flag()?, call.caller.clone());
     answer(call, move |asked| {
         let found = asked.snapshot.explain(flag.as_str(), asked.subject); // I7: the same functions decide
+        let evaluation = single(&caller, &asked, &flag, &found.evaluation);
+        let trace = build!(api::Trace {
+            steps: found.steps.iter().map(|step| json!(step)).collect(),
+            truncated: found.truncated
+        });
+        let lines = explanation::tree(&trace, evaluation.variant.as_deref()).lines;
         build!(api::Explanation {
-            evaluation: single(&caller, &asked, &flag, &found.evaluation),
-            trace: api::Trace {
-                steps: found.steps.iter().map(|step| json!(step)).collect(),
-                truncated: found.truncated
-            }
+            evaluation,
+            trace,
+            lines
         })
     })
     .await

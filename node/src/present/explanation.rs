@@ -1,19 +1,19 @@
 //! The way to an evaluation as an indented tree, a line for everything that was looked at.
 //!
-//! `✓` holds, `✗` does not, `·` is neither: readable without colour and without looking at the
-//! indent. A line says first what was asked, then in parentheses what the subject has or is.
+//! A line says first what was asked, then in parentheses what the subject has or is.
 //! Lines are never broken, so that they can be searched and pasted; long lists and values are cut.
 //!
 //! What must hold: nothing that the node did not say, except what follows from it (which share a
 //! bucket is in). What it says in words that are not known here is shown as it is.
-//!
-//! Left out: the answer itself and asking for it (`explain.rs`).
 
 use std::collections::BTreeMap;
 
+use pennon_client::api::{Trace, TraceLine};
+use pennon_evaluator::Op;
+use pennon_evaluator::document::{Clause, Document};
 use serde_json::Value;
 
-use crate::cli::output::terminal::{Paint, Terminal, cut, shown};
+use super::words::cut;
 
 /// So many values of a clause are shown.
 const VALUES_MAX: usize = 8;
@@ -27,68 +27,35 @@ const FOUND_CHARS_MAX: usize = 120;
 /// So many shares are shown; of more only the one that is served.
 const SHARES_MAX: usize = 8;
 
-/// What a line says of its question.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mark {
-    Yes,
-    No,
-    Neither,
-}
-
-impl Mark {
-    fn of(holds: &Value) -> Mark {
-        match holds.as_bool() {
-            Some(true) => Mark::Yes,
-            Some(false) => Mark::No,
-            None => Mark::Neither,
-        }
-    }
-}
-
-/// The lines so far.
-pub(crate) struct Tree<'a> {
-    terminal: &'a Terminal,
-    lines: Vec<String>,
+/// The lines of an explanation.
+#[derive(Default)]
+pub(crate) struct Tree {
+    pub(crate) lines: Vec<TraceLine>,
     /// Attributes that were no text where text is compared, and what was found there.
-    not_text: BTreeMap<String, String>,
+    pub(crate) not_text: BTreeMap<String, String>,
 }
 
-/// Lays out the steps of an explanation.
-pub(crate) fn tree<'a>(terminal: &'a Terminal, explanation: &Value) -> Tree<'a> {
-    let mut tree = Tree {
-        terminal,
-        lines: Vec::new(),
-        not_text: BTreeMap::new(),
-    };
-    let trace = &explanation["trace"];
-    tree.steps(0, list(&trace["steps"]), &explanation["variant"]);
-    if trace["truncated"] == true {
-        let text = "… further steps were evaluated but are not shown";
-        tree.line(0, Mark::Neither, text);
+/// Lays out the steps that led to `variant`.
+pub(crate) fn tree(trace: &Trace, variant: Option<&str>) -> Tree {
+    let mut tree = Tree::default();
+    tree.steps(0, &trace.steps, &variant.into());
+    if trace.truncated {
+        tree.line(0, None, "… further steps were evaluated but are not shown");
     }
     tree
 }
 
-impl Tree<'_> {
-    /// Returns the lines.
-    pub(crate) fn lines(&self) -> &[String] {
-        &self.lines
+impl Tree {
+    fn line(&mut self, depth: usize, holds: Option<bool>, text: impl Into<String>) {
+        let text = text.into();
+        self.lines.push(build!(TraceLine { depth, holds, text }));
     }
 
-    /// Returns the attributes that were no text where text is compared, and what was there.
-    pub(crate) fn not_text(&self) -> &BTreeMap<String, String> {
-        &self.not_text
-    }
-
-    fn line(&mut self, depth: usize, mark: Mark, text: impl AsRef<str>) {
-        let (mark, paint) = match mark {
-            Mark::Yes => ("✓", Paint::Good),
-            Mark::No => ("✗", Paint::Warn),
-            Mark::Neither => ("·", Paint::Dim),
-        };
-        let mark = self.terminal.paint(mark, paint);
-        let indent = "  ".repeat(depth);
-        self.lines.push(format!("{indent}{mark} {}", text.as_ref()));
+    /// The last line says what a flag serves. It stands out for the flag that was asked for.
+    fn decided(&mut self, is_so: bool) {
+        if let Some(last) = self.lines.last_mut() {
+            last.decisive = is_so && last.depth == 0;
+        }
     }
 
     /// The steps of one flag. `serves` is the variant that they end at.
@@ -99,26 +66,20 @@ impl Tree<'_> {
                 Some("target") => match step["variant"].as_str() {
                     Some(variant) => {
                         let text = format!("target: serves {} to this subject", word(variant));
-                        self.line(depth, Mark::Yes, self.bold_at(depth, &text));
+                        self.line(depth, Some(true), text);
+                        self.decided(true);
                     }
-                    None => self.line(depth, Mark::Neither, "target: none for this subject"),
+                    None => self.line(depth, None, "target: none for this subject"),
                 },
                 Some("rule") => self.rule(depth, step, serves),
                 Some("default") => {
                     let text = format!("default serves {}", name(serves));
-                    self.line(depth, Mark::Yes, self.bold_at(depth, &text));
+                    self.line(depth, Some(true), text);
+                    self.decided(true);
                     self.split(depth + 1, &step["rollout"]);
                 }
-                _ => self.line(depth, Mark::Neither, json(step, FOUND_CHARS_MAX)),
+                _ => self.line(depth, None, json(step, FOUND_CHARS_MAX)),
             }
-        }
-    }
-
-    /// What decided the flag that was asked for stands out.
-    fn bold_at(&self, depth: usize, text: &str) -> String {
-        match depth {
-            0 => self.terminal.paint(text, Paint::Bold),
-            _ => text.to_owned(),
         }
     }
 
@@ -142,9 +103,10 @@ impl Tree<'_> {
         };
         let mut text = format!("prerequisite {flag} {not}at {accepts}  ({is}{above})");
         if step["holds"] == false {
-            text = self.bold_at(depth, &format!("{text}: serves the off variant"));
+            text += ": serves the off variant";
         }
-        self.line(depth, Mark::of(&step["holds"]), text);
+        self.line(depth, step["holds"].as_bool(), text);
+        self.decided(step["holds"] == false);
         self.steps(depth + 1, steps, found);
     }
 
@@ -156,9 +118,10 @@ impl Tree<'_> {
             text.push_str(", without clauses");
         }
         if rule["holds"] == true {
-            text = self.bold_at(depth, &format!("{text}: serves {}", name(serves)));
+            text += &format!(": serves {}", name(serves));
         }
-        self.line(depth, Mark::of(&rule["holds"]), text);
+        self.line(depth, rule["holds"].as_bool(), text);
+        self.decided(rule["holds"] == true);
         self.clauses(depth + 1, clauses);
         if rule["experiment"].is_object() {
             self.experiment(depth + 1, &rule["experiment"]);
@@ -168,22 +131,29 @@ impl Tree<'_> {
 
     fn clauses(&mut self, depth: usize, clauses: &[Value]) {
         for step in clauses {
-            match step["clause"]["op"].as_str() {
-                Some("in_segment") => self.segments_clause(depth, step),
-                _ => {
-                    let text = format!("{}  ({})", question(step), self.found(step));
-                    self.line(depth, Mark::of(&step["holds"]), text);
+            match Clause::from_json(&step["clause"]) {
+                Ok(clause) if clause.op == Op::InSegment => {
+                    self.segments_clause(depth, &clause, step)
                 }
+                Ok(clause) => {
+                    let text = format!(
+                        "{}  ({})",
+                        question(&clause, step),
+                        self.found(&clause, step)
+                    );
+                    self.line(depth, step["holds"].as_bool(), text);
+                }
+                Err(_) => self.line(depth, step["holds"].as_bool(), json(step, FOUND_CHARS_MAX)),
             }
         }
     }
 
     /// What the subject has where a clause looks.
-    fn found(&mut self, step: &Value) -> String {
-        let (clause, found) = (&step["clause"], &step["found"]);
+    fn found(&mut self, clause: &Clause, step: &Value) -> String {
+        let found = &step["found"];
         if found.is_null() {
-            let either = match clause["negate"] == true && step["outcome"] == "missing" {
-                _ if clause["if_missing"] == true => ", which matches by if_missing",
+            let either = match clause.negate && step["outcome"] == "missing" {
+                _ if clause.if_missing => ", which matches by if_missing",
                 true => ", so the clause fails even when negated",
                 false => "",
             };
@@ -193,12 +163,11 @@ impl Tree<'_> {
         if step["outcome"] != "wrong_type" {
             return format!("it is {shown}");
         }
-        let (op, values) = (&clause["op"], list(&clause["values"]));
-        let wanted = wanted(op.as_str().unwrap_or_default());
-        let wants_text = wanted.is_text || op == "in" && values.iter().any(Value::is_string);
+        let wanted = wanted(clause.op);
+        let wants_text =
+            wanted.is_text || clause.op == Op::In && clause.values.iter().any(Value::is_string);
         let is_scalar = found.is_number() || found.is_boolean();
-        if let (true, true, Some(attribute)) = (is_scalar, wants_text, clause["attribute"].as_str())
-        {
+        if let (true, true, Some(attribute)) = (is_scalar, wants_text, &clause.attribute) {
             self.not_text.insert(attribute.to_owned(), shown.clone());
         }
         let kind = match found {
@@ -209,12 +178,12 @@ impl Tree<'_> {
         format!("it is {kind}{shown}, wrong type: {}", wanted.not)
     }
 
-    fn segments_clause(&mut self, depth: usize, step: &Value) {
-        let mark = Mark::of(&step["holds"]);
+    fn segments_clause(&mut self, depth: usize, clause: &Clause, step: &Value) {
+        let mark = step["holds"].as_bool();
         let segments = list(&step["segments"]);
-        match (segments, list(&step["clause"]["values"])) {
+        match (segments, &clause.values[..]) {
             ([segment], [_]) => {
-                let text = format!("{}  ({})", question(step), membership(segment));
+                let text = format!("{}  ({})", question(clause, step), membership(segment));
                 self.line(depth, mark, text);
                 self.segment_rules(depth + 1, segment);
             }
@@ -223,7 +192,11 @@ impl Tree<'_> {
                     true => "  (one segment cannot be evaluated, and no other matches)",
                     false => "",
                 };
-                self.line(depth, mark, format!("{}{undecided}", question(step)));
+                self.line(
+                    depth,
+                    mark,
+                    format!("{}{undecided}", question(clause, step)),
+                );
                 for segment in segments {
                     self.segment(depth + 1, segment);
                 }
@@ -237,7 +210,7 @@ impl Tree<'_> {
             name(&segment["segment"]),
             membership(segment)
         );
-        self.line(depth, Mark::of(&segment["within"]), text);
+        self.line(depth, segment["within"].as_bool(), text);
         self.segment_rules(depth + 1, segment);
     }
 
@@ -249,22 +222,21 @@ impl Tree<'_> {
                 false => "",
             };
             let text = format!("{}{everybody}", rule_name(rule));
-            self.line(depth, Mark::of(&rule["holds"]), text);
+            self.line(depth, rule["holds"].as_bool(), text);
             self.clauses(depth + 1, clauses);
             if share.is_object() {
                 let range = &share["shares"][0];
                 let bucket = self.bucket("bucket", share);
                 let text = format!("share {}: {bucket}", half_open(range));
-                let within = Value::Bool(is_within(range, &share["bucket"]));
-                self.line(depth + 1, Mark::of(&within), text);
+                self.line(depth + 1, Some(is_within(range, &share["bucket"])), text);
             }
         }
     }
 
     fn experiment(&mut self, depth: usize, experiment: &Value) {
-        let mark = Mark::of(&experiment["takes_part"]);
+        let mark = experiment["takes_part"].as_bool();
         let part = match mark {
-            Mark::No => "not enrolled, so the rule is skipped",
+            Some(false) => "not enrolled, so the rule is skipped",
             _ => "enrolled",
         };
         self.line(
@@ -276,8 +248,8 @@ impl Tree<'_> {
         if holdout.is_object() {
             let segment = &holdout["segment"];
             let (mark, kept) = match holdout["held_out"] == true {
-                true => (Mark::No, "in"),
-                false => (Mark::Yes, "not in"),
+                true => (Some(false), "in"),
+                false => (Some(true), "not in"),
             };
             let text = format!(
                 "{kept} the holdout {}  ({})",
@@ -296,7 +268,7 @@ impl Tree<'_> {
                 name(&layer["layer"]),
                 range.join(", ")
             );
-            self.line(depth + 1, Mark::of(&layer["within"]), text);
+            self.line(depth + 1, layer["within"].as_bool(), text);
         }
     }
 
@@ -310,7 +282,7 @@ impl Tree<'_> {
         if bucket.is_null() {
             text.push_str("; so the fallback variant is served");
         }
-        self.line(depth, Mark::Neither, text);
+        self.line(depth, None, text);
         let shares = list(&rollout["shares"]);
         let hit = match bucket.is_null() {
             true => None,
@@ -325,8 +297,8 @@ impl Tree<'_> {
                 continue;
             }
             let mark = match Some(n) == hit {
-                true => Mark::Yes,
-                false => Mark::Neither,
+                true => Some(true),
+                false => None,
             };
             let percent = percent(share, &rollout["total"]);
             let text = format!("{name:<width$} {percent:>6}  {}", half_open(share));
@@ -334,7 +306,7 @@ impl Tree<'_> {
         }
         if !all {
             let others = shares.len() - usize::from(hit.is_some());
-            self.line(depth + 1, Mark::Neither, format!("… and {others} more"));
+            self.line(depth + 1, None, format!("… and {others} more"));
         }
     }
 
@@ -350,42 +322,27 @@ impl Tree<'_> {
         };
         let input = json(&step["input"], FOUND_CHARS_MAX);
         let hashed = format!("= {}({input}){by}", name(&step["algorithm"]));
-        let hashed = self.terminal.paint(hashed, Paint::Dim);
         format!("{what} {number} of {} {hashed}", step["total"])
     }
 }
 
 /// What a clause asks, without what the subject has.
-fn question(step: &Value) -> String {
-    let clause = &step["clause"];
-    let attribute = name(&clause["attribute"]);
-    let negate = clause["negate"] == true;
-    let op = clause["op"].as_str().unwrap_or("?");
-    let not = if negate { "not " } else { "" };
-    if op == "exists" {
-        return match negate {
-            true => format!("{attribute} does not exist"),
-            false => format!("{attribute} exists"),
-        };
-    }
+fn question(clause: &Clause, step: &Value) -> String {
+    let attribute = word(clause.attribute.as_deref().unwrap_or_default());
+    let not = if clause.negate { "not " } else { "" };
     let more = step["values_more"].as_u64().unwrap_or(0);
-    let values = list(&clause["values"]).iter();
-    match op {
-        "in_segment" => {
-            let values: Vec<String> = values.map(name).collect();
-            format!("{not}in segment {}", any_of(&values, more))
-        }
+    let values = clause.values.iter();
+    match clause.op {
+        Op::Exists if clause.negate => format!("{attribute} does not exist"),
+        Op::Exists => format!("{attribute} exists"),
+        Op::InSegment => format!(
+            "{not}in segment {}",
+            any_of(&Vec::from_iter(values.map(name)), more)
+        ),
         op => {
-            let values: Vec<String> = values.map(|value| json(value, VALUE_CHARS_MAX)).collect();
-            let options = ["ignore_case", "lenient", "inclusive", "whole_items"]
-                .into_iter()
-                .filter(|name| clause[name] == true);
-            let options: String = options.map(|name| format!(" [{name}]")).collect();
-            format!(
-                "{not}{attribute} {} {}{options}",
-                word(op),
-                any_of(&values, more)
-            )
+            let values = Vec::from_iter(values.map(|value| json(value, VALUE_CHARS_MAX)));
+            let options: String = clause.options().map(|name| format!(" [{name}]")).collect();
+            format!("{not}{attribute} {op} {}{options}", any_of(&values, more))
         }
     }
 }
@@ -411,13 +368,13 @@ struct Wanted {
     is_text: bool,
 }
 
-fn wanted(op: &str) -> Wanted {
+fn wanted(op: Op) -> Wanted {
     let (not, is_text) = match op {
-        "in" => ("no value is of that type", false),
-        "lt" | "lte" | "gt" | "gte" => ("not a number", false),
-        "before" | "after" => ("not a timestamp", false),
-        "in_cidr" => ("not an IP address string", true),
-        op if op.starts_with("semver_") => ("not a version string", true),
+        Op::In => ("no value is of that type", false),
+        op if op.is_numeric() => ("not a number", false),
+        op if op.is_temporal() => ("not a timestamp", false),
+        Op::InCidr => ("not an IP address string", true),
+        op if op.is_semver() => ("not a version string", true),
         _ => ("not a string", true),
     };
     Wanted { not, is_text }
@@ -484,7 +441,7 @@ fn name(value: &Value) -> String {
 
 /// Text from the cluster on one line.
 fn word(text: &str) -> String {
-    shown(&text.replace('\n', "\\n"))
+    text.replace('\n', "\\n")
 }
 
 /// A value as JSON, cut. Numbers are read as f64, so a whole one shows without `.0`.
@@ -500,7 +457,7 @@ fn json(value: &Value, chars_max: usize) -> String {
         }
         other => other.to_string(),
     };
-    cut(&shown(&text), chars_max)
+    cut(&text, chars_max)
 }
 
 #[cfg(test)]
@@ -508,8 +465,23 @@ mod tests {
     use super::*;
     use serde_json::json;
 
+    fn tree_of(answer: &Value) -> Tree {
+        let mut trace = answer["trace"].clone();
+        trace["truncated"] = (trace["truncated"] == true).into();
+        tree(
+            &serde_json::from_value(trace).unwrap(),
+            answer["variant"].as_str(),
+        )
+    }
+
     fn lines(answer: &Value) -> Vec<String> {
-        tree(&Terminal::PLAIN, answer).lines().to_vec()
+        let drawn = tree_of(answer).lines.into_iter().map(|line| {
+            let mark = line
+                .holds
+                .map_or("·", |holds| if holds { "✓" } else { "✗" });
+            format!("{}{mark} {}", "  ".repeat(line.depth), line.text)
+        });
+        drawn.collect()
     }
 
     fn of_steps(steps: Value) -> Vec<String> {
@@ -659,7 +631,7 @@ mod tests {
                 json!({"clause": clause, "found": found, "outcome": "wrong_type", "holds": false});
             let rule = json!({"step": "rule", "place": 0, "clauses": [clause], "holds": false});
             let answer = json!({"trace": {"steps": [rule]}});
-            !tree(&Terminal::PLAIN, &answer).not_text().is_empty()
+            !tree_of(&answer).not_text.is_empty()
         };
         for op in ["semver_gte", "in_cidr", "matches", "contains", "in"] {
             assert!(not_text(op, json!("1"), json!(1.0)), "{op}");
