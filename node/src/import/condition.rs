@@ -1,16 +1,26 @@
 //! Boolean combinations of clauses, kept as alternatives so that each becomes one rule.
 
-use pennon_evaluator::{ConfigSnapshot, Reason, SUBJECT_KEY, Snapshot, Subject, Version};
-use serde_json::{Value, json};
+use pennon_evaluator::document::{Clause, Rule};
+use pennon_evaluator::{ConfigSnapshot, Op, Reason, SUBJECT_KEY, Snapshot, Subject, Version};
+use serde_json::{Map, Value, json};
 
-use super::{Translation, variant, with_policy};
+use super::{Translated, Translation, variant};
 
 /// More rules than this from one condition would be unreadable.
 const ALTERNATIVES_MAX: usize = 256;
 
 /// Holds if all clauses of any alternative do.
 #[derive(Clone, Debug)]
-pub(super) struct Condition(pub(super) Vec<Vec<Value>>);
+pub(super) struct Condition(pub(super) Vec<Vec<Clause>>);
+
+/// An option of a clause.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Matching {
+    IgnoreCase,
+    Inclusive,
+    Lenient,
+    WholeItems,
+}
 
 impl From<bool> for Condition {
     fn from(holds: bool) -> Self {
@@ -19,10 +29,14 @@ impl From<bool> for Condition {
 }
 
 impl Condition {
-    /// One clause with the named options. An empty subject key counts as missing.
-    pub(super) fn test(attribute: &str, op: &str, values: Value, options: &[&str]) -> Self {
-        let mut clause = json!({"attribute": attribute, "op": op, "values": values});
-        options.iter().for_each(|name| clause[name] = true.into());
+    /// One clause, with a list of values. An empty subject key counts as missing.
+    pub(super) fn test(attribute: &str, op: Op, values: Value, options: &[Matching]) -> Self {
+        let values = serde_json::from_value(values).unwrap_or_default();
+        let mut clause = Clause::new(Some(attribute), op, values);
+        clause.ignore_case = options.contains(&Matching::IgnoreCase);
+        clause.inclusive = options.contains(&Matching::Inclusive);
+        clause.lenient = options.contains(&Matching::Lenient);
+        clause.whole_items = options.contains(&Matching::WholeItems);
         let mut test = Self(vec![vec![clause]]);
         if attribute == SUBJECT_KEY && test.holds(&Subject::new("")) == Some(true) {
             test.0[0].extend(Self::exists(attribute).0.concat());
@@ -31,16 +45,18 @@ impl Condition {
     }
 
     pub(super) fn exists(attribute: &str) -> Self {
-        Self(vec![vec![match attribute {
-            SUBJECT_KEY => {
-                json!({"attribute": attribute, "op": "in", "values": [""], "negate": true})
-            }
-            _ => json!({"attribute": attribute, "op": "exists"}),
-        }]])
+        let mut clause = Clause::new(Some(attribute), Op::Exists, Vec::new());
+        if attribute == SUBJECT_KEY {
+            clause.op = Op::In;
+            clause.values.push("".into());
+            clause.negate = true;
+        }
+        Self(vec![vec![clause]])
     }
 
     pub(super) fn in_segment(keys: &[&str]) -> Self {
-        Self(vec![vec![json!({"op": "in_segment", "values": keys})]])
+        let keys = keys.iter().map(|key| Value::from(*key)).collect();
+        Self(vec![vec![Clause::new(None, Op::InSegment, keys)]])
     }
 
     pub(super) fn or(mut self, other: Self) -> Self {
@@ -54,7 +70,7 @@ impl Condition {
                 "a condition would need more than {ALTERNATIVES_MAX} rules"
             ));
         }
-        let both = |a: &Vec<Value>, b: &Vec<Value>| {
+        let both = |a: &Vec<Clause>, b: &Vec<Clause>| {
             a.iter()
                 .chain(b.iter().filter(|clause| !a.contains(clause)))
                 .cloned()
@@ -70,31 +86,20 @@ impl Condition {
 
     /// The opposite, also for missing attributes.
     pub(super) fn not(self) -> Result<Self, String> {
-        self.toggle(&["negate", "if_missing"])
+        self.toggle(true)
     }
 
     /// The opposite, where the attributes are present. A missing one still fails.
     pub(super) fn negate(self) -> Result<Self, String> {
-        self.toggle(&["negate"])
+        self.toggle(false)
     }
 
-    fn toggle(self, options: &[&str]) -> Result<Self, String> {
-        let opposite = |mut clause: Value| {
-            let is_total = clause["op"] == "exists"
-                || clause["op"] == "in_segment"
-                || clause["attribute"] == SUBJECT_KEY;
-            for name in options
-                .iter()
-                .filter(|name| **name == "negate" || !is_total)
-            {
-                if clause
-                    .as_object_mut()
-                    .and_then(|fields| fields.shift_remove(*name))
-                    .is_none()
-                {
-                    clause[name] = true.into();
-                }
-            }
+    fn toggle(self, also_if_missing: bool) -> Result<Self, String> {
+        let opposite = |mut clause: Clause| {
+            let can_be_missing =
+                clause.op.compares() && clause.attribute.as_deref() != Some(SUBJECT_KEY);
+            clause.negate = !clause.negate;
+            clause.if_missing ^= also_if_missing && can_be_missing;
             vec![clause]
         };
         self.0
@@ -106,14 +111,14 @@ impl Condition {
 
     /// Evaluates the condition; `None` if it does not compile.
     pub(super) fn holds(&self, subject: &Subject) -> Option<bool> {
-        let rules: Value = self
+        let mut flag = Translated::new(true);
+        let rules = self
             .0
             .iter()
-            .map(|when| json!({"when": when, "serve": variant("v")}))
-            .collect();
-        let mut flag =
-            with_policy(json!({"enabled": true, "rules": rules, "default": variant("v")}));
-        flag.config = json!({"type": "boolean", "variants": {"v": true}, "off_variant": "v"});
+            .map(|when| Rule::new(when.clone(), variant("v")));
+        flag.policy.rules = rules.collect();
+        flag.rule(true.into(), &variant("v"));
+        flag.define(Map::from_iter([("v".into(), true.into())]), "v", None);
         let environment = "e".parse().ok()?;
         let state = Translation::default()
             .compile("f", &flag)
@@ -127,7 +132,7 @@ impl Condition {
 }
 
 /// Whether an operator can compare with a value.
-pub(super) fn accepts(op: &str, value: &Value) -> bool {
+pub(super) fn accepts(op: Op, value: &Value) -> bool {
     Condition::test("a", op, json!([value]), &[])
         .holds(&Subject::default())
         .is_some()

@@ -1,11 +1,11 @@
 //! flagd's flag definitions. A targeting expression becomes an ordered list of rules.
 
-use pennon_evaluator::{SUBJECT_KEY, Scheme};
+use pennon_evaluator::{Op, SUBJECT_KEY, Scheme};
 use serde_json::{Map, Value, json};
 
-use super::condition::Condition;
+use super::condition::{Condition, Matching};
 use super::json_logic::{self, Logic, operation};
-use super::{CALLER_DEFAULT, Sdk, Translated, Translation, variant, weights, with_policy};
+use super::{CALLER_DEFAULT, Sdk, Translated, Translation, bucketing, rollout, variant};
 
 pub(super) fn translate(document: &Value, sdks: &[Sdk]) -> Result<Translation, String> {
     let flags = document["flags"].as_object().into_iter().flatten();
@@ -38,7 +38,7 @@ fn flag(key: &str, flag: &Value, evaluators: &Value, sdks: &[Sdk]) -> Result<Tra
         default: &flag["defaultVariant"],
         sdks,
         logic,
-        out: with_policy(json!({"enabled": enabled})),
+        out: Translated::new(enabled),
     };
     translator.serve(
         true.into(),
@@ -120,9 +120,9 @@ impl Translator<'_> {
                     self.out.rule(
                         when.clone().and(Condition::test(
                             &attribute,
-                            "in",
+                            Op::In,
                             json!([name]),
-                            &["lenient"],
+                            &[Matching::Lenient],
                         ))?,
                         &variant(name),
                     );
@@ -216,13 +216,12 @@ impl Translator<'_> {
         if scheme == Scheme::Murmur3V1 && by != SUBJECT_KEY && if_empty != if_missing {
             self.out.rule(
                 when.clone()
-                    .and(Condition::test(&by, "in", json!([""]), &[]))?,
+                    .and(Condition::test(&by, Op::In, json!([""]), &[]))?,
                 &variant(&if_empty),
             );
         }
-        let weights = weights(shares.iter().map(|(name, weight)| (name.as_str(), *weight)));
-        let rollout = json!({"algorithm": scheme.as_str(), "salt": salt, "bucket_by": by, "if_missing": if_missing, "weights": weights});
-        self.out.rule(when, &json!({"rollout": rollout}));
+        let serve = rollout(bucketing(scheme, salt, vec![by]), &shares, Some(if_missing));
+        self.out.rule(when, &serve);
         Ok(())
     }
 

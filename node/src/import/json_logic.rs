@@ -1,9 +1,9 @@
 //! JsonLogic conditions, with flagd's operators, that compare attributes with constants.
 
-use pennon_evaluator::{NOW, SUBJECT_KEY, Subject};
+use pennon_evaluator::{NOW, Op, SUBJECT_KEY, Subject};
 use serde_json::{Map, Value, json};
 
-use super::condition::{Condition, accepts};
+use super::condition::{Condition, Matching, accepts};
 
 /// Bounds the expansion of `$ref`, which can be cyclic or exponential.
 const NODES_MAX: usize = 1_000_000;
@@ -111,25 +111,42 @@ impl Logic {
             .into());
         };
         match (op, args) {
-("and", [_, ..]) => args.iter().try_fold(Condition::from(true), |all, one| all.and(self.condition(one)?)),
-("or", [_, ..]) => args.iter().try_fold(Condition::from(false), |any, one| Ok(any.or(self.condition(one)?))),
-("!", [one]) => self.condition(one)?.not(),
-("!!", [one]) => self.condition(one),
-("if" | "?:", _) => {
-let (branches, otherwise) = args.as_chunks();
-branches.iter().try_rfold(self.condition(otherwise.first().unwrap_or(&Value::Null))?, |otherwise, [test, then]| {
-let test = self.condition(test)?;
-Ok(test.clone().and(self.condition(then)?)?.or(test.not()?.and(otherwise)?))
-})
-}
-("var", _) => self.comparison("!!", expression, &Value::Null),
-("missing", [_, ..]) => self.condition(&json!({"or": args.iter().map(|name| json!({"in": [{"var": name}, [null, ""]]})).collect::<Value>()})),
-("!=" | "!==", [a, b]) => self.comparison(&op.replace('!', "="), a, b)?.not(),
-("<" | "<=", [low, middle, high]) => self.comparison(op, low, middle)?.and(self.comparison(op, middle, high)?),
-("sem_ver", [a, Value::String(op), b]) => self.comparison(&format!("sem_ver {op}"), a, b),
-(_, [a, b]) => self.comparison(op, a, b),
-_ => Err(unsupported(expression)),
-}
+            ("and", [_, ..]) => args.iter().try_fold(Condition::from(true), |all, one| {
+                all.and(self.condition(one)?)
+            }),
+            ("or", [_, ..]) => args.iter().try_fold(Condition::from(false), |any, one| {
+                Ok(any.or(self.condition(one)?))
+            }),
+            ("!", [one]) => self.condition(one)?.not(),
+            ("!!", [one]) => self.condition(one),
+            ("if" | "?:", _) => {
+                let (branches, otherwise) = args.as_chunks();
+                branches.iter().try_rfold(
+                    self.condition(otherwise.first().unwrap_or(&Value::Null))?,
+                    |otherwise, [test, then]| {
+                        let test = self.condition(test)?;
+                        Ok(test
+                            .clone()
+                            .and(self.condition(then)?)?
+                            .or(test.not()?.and(otherwise)?))
+                    },
+                )
+            }
+            ("var", _) => self.comparison("!!", expression, &Value::Null),
+            ("missing", [_, ..]) => {
+                let is_missing = |name| json!({"in": [{"var": name}, [null, ""]]});
+                self.condition(&json!({"or": Value::from_iter(args.iter().map(is_missing))}))
+            }
+            ("!=" | "!==", [a, b]) => self.comparison(&op.replace('!', "="), a, b)?.not(),
+            ("<" | "<=", [low, middle, high]) => self
+                .comparison(op, low, middle)?
+                .and(self.comparison(op, middle, high)?),
+            ("sem_ver", [a, Value::String(op), b]) => {
+                self.comparison(&format!("sem_ver {op}"), a, b)
+            }
+            (_, [a, b]) => self.comparison(op, a, b),
+            _ => Err(unsupported(expression)),
+        }
     }
 
     fn comparison(self, op: &str, a: &Value, b: &Value) -> Result<Condition, String> {
@@ -152,23 +169,23 @@ _ => Err(unsupported(expression)),
         if name == NOW {
             return timestamp(&op, constant).ok_or_else(refusal);
         }
-        let test = |op: &str, values, options: &[&str]| Condition::test(&name, op, values, options);
+        let test = |op, values, options: &[Matching]| Condition::test(&name, op, values, options);
         let present = match (op.as_str(), constant) {
-            ("!!", _) => test("in", json!([false, 0, ""]), &[])
+            ("!!", _) => test(Op::In, json!([false, 0, ""]), &[])
                 .negate()?
                 .and(Condition::exists(&name))?,
             ("==" | "===", Value::Null) => false.into(),
-            ("==", Value::Bool(value)) => test("in", json!([value, u8::from(*value)]), &[]),
+            ("==", Value::Bool(value)) => test(Op::In, json!([value, u8::from(*value)]), &[]),
             ("==", _)
                 if constant
                     .as_str()
                     .is_none_or(|text| text.parse::<f64>().is_ok()) =>
             {
-                test("in", json!([constant]), &["lenient"])
+                test(Op::In, json!([constant]), &[Matching::Lenient])
             }
-            ("==" | "===", _) => test("in", json!([constant]), &[]),
+            ("==" | "===", _) => test(Op::In, json!([constant]), &[]),
             ("in", Value::Array(items)) => test(
-                "in",
+                Op::In,
                 items
                     .iter()
                     .filter(|item| !item.is_null())
@@ -176,11 +193,16 @@ _ => Err(unsupported(expression)),
                     .collect(),
                 &[],
             ),
-            ("contains", Value::String(_)) => test("contains", json!([constant]), &["whole_items"]),
-            ("starts_with" | "ends_with", Value::String(_)) => test(&op, json!([constant]), &[]),
-            ("<" | "<=" | ">" | ">=", Value::Number(_)) => {
-                test(&ordering(&op), json!([constant]), &["lenient"])
+            ("contains", Value::String(_)) => {
+                test(Op::Contains, json!([constant]), &[Matching::WholeItems])
             }
+            ("starts_with", Value::String(_)) => test(Op::StartsWith, json!([constant]), &[]),
+            ("ends_with", Value::String(_)) => test(Op::EndsWith, json!([constant]), &[]),
+            ("<" | "<=" | ">" | ">=", Value::Number(_)) => test(
+                ordering(&op).ok_or_else(refusal)?,
+                json!([constant]),
+                &[Matching::Lenient],
+            ),
             _ => version(&name, &op, constant).ok_or_else(refusal)?,
         };
         // A missing attribute has the default of its `var`, or is null, which is 0 in a comparison of numbers.
@@ -210,8 +232,14 @@ _ => Err(unsupported(expression)),
     }
 }
 
-fn ordering(op: &str) -> String {
-    op.replace('<', "lt").replace('>', "gt").replace('=', "e")
+fn ordering(op: &str) -> Option<Op> {
+    match op {
+        "<" => Some(Op::Lt),
+        "<=" => Some(Op::Lte),
+        ">" => Some(Op::Gt),
+        ">=" => Some(Op::Gte),
+        _ => None,
+    }
 }
 
 /// flagd's time is in whole seconds.
@@ -224,15 +252,14 @@ fn timestamp(op: &str, seconds: &Value) -> Option<Condition> {
     };
     let bound = json!([jiff::Timestamp::from_second(first as i64).ok()?.to_string()]);
     Some(match op.starts_with('<') {
-        true => Condition::test(NOW, "before", bound, &[]),
-        false => Condition::test(NOW, "after", bound, &["inclusive"]),
+        true => Condition::test(NOW, Op::Before, bound, &[]),
+        false => Condition::test(NOW, Op::After, bound, &[Matching::Inclusive]),
     })
 }
 
 fn version(name: &str, op: &str, bound: &Value) -> Option<Condition> {
-    let bound = bound.as_str().filter(|_| accepts("semver_eq", bound))?;
-    let test =
-        |op: &str, bound: &str| Condition::test(name, &format!("semver_{op}"), json!([bound]), &[]);
+    let bound = bound.as_str().filter(|_| accepts(Op::SemverEq, bound))?;
+    let test = |op: Op, bound: &str| Condition::test(name, op, json!([bound]), &[]);
     let mut numbers = bound
         .trim_start_matches(['v', 'V'])
         .split(['-', '+'])
@@ -241,16 +268,18 @@ fn version(name: &str, op: &str, bound: &Value) -> Option<Condition> {
         .map(str::parse::<u128>);
     let (major, minor) = (numbers.next()?.ok()?, numbers.next().unwrap_or(Ok(0)).ok()?);
     let between = |[a, b]: [u128; 2], [c, d]: [u128; 2]| {
-        test("gte", &format!("{a}.{b}.0-0"))
-            .and(test("lt", &format!("{c}.{d}.0-0")))
+        test(Op::SemverGte, &format!("{a}.{b}.0-0"))
+            .and(test(Op::SemverLt, &format!("{c}.{d}.0-0")))
             .ok()
     };
     match op.strip_prefix("sem_ver ")? {
-        "=" => Some(test("eq", bound)),
-        "!=" => Some(test("lt", bound).or(test("gt", bound))),
+        "=" => Some(test(Op::SemverEq, bound)),
+        "!=" => Some(test(Op::SemverLt, bound).or(test(Op::SemverGt, bound))),
         "^" => between([major, 0], [major + 1, 0]),
         "~" => between([major, minor], [major, minor + 1]),
-        op @ ("<" | "<=" | ">" | ">=") => Some(test(&ordering(op), bound)),
-        _ => None,
+        op => Some(test(
+            Op::named(&format!("semver_{}", ordering(op)?))?,
+            bound,
+        )),
     }
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use pennon_evaluator::SUBJECT_KEY;
+use pennon_evaluator::{Op, SUBJECT_KEY, Scheme, document};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::condition::{Condition, accepts};
-use super::{CALLER_DEFAULT, Sdk, Translated, Translation, read, variant, weights, with_policy};
+use super::{CALLER_DEFAULT, Sdk, Translated, Translation, bucketing, read, variant};
 
 const BUCKETS: u64 = 100_000;
 
@@ -105,7 +105,7 @@ pub(super) fn translate(document: &Value, sdks: &[Sdk]) -> Result<Translation, S
         document,
         key,
         is_python: sdks.contains(&Sdk::Python),
-        out: with_policy(json!({})),
+        out: Translated::new(false),
     };
     Ok(Translation {
         flags: live("flags")
@@ -170,16 +170,17 @@ impl Translator<'_> {
     }
 
     fn flag(mut self, flag: &Flag) -> Result<Translated, String> {
-        self.out.policy["enabled"] = flag.on.into();
+        self.out.policy.enabled = flag.on;
         let off = self.name(self.key, flag.off_variation);
         for Prerequisite { key, variation } in &flag.prerequisites {
             let name = self.name(key, Some(*variation));
             match is_live(&self.document["flags"][key]) && name != CALLER_DEFAULT {
-                true => self
-                    .out
-                    .push("prerequisites", json!({"flag": key, "variants": [name]})),
+                true => self.out.require(key, vec![name], false)?,
                 false => {
-                    self.out.notes.insert(format!("always off, and imported without its rules: the prerequisite {key} can never hold"));
+                    self.out.notes.insert(format!(
+                        "always off, and imported without its rules: the prerequisite {key} can \
+                         never hold"
+                    ));
                     self.out.rule(true.into(), &variant(&off));
                 }
             }
@@ -234,16 +235,14 @@ impl Translator<'_> {
                 .flat_map(|one| &one.values)
                 .filter(|value| key != SUBJECT_KEY || seen.insert(value.as_str()))
                 .collect();
-            match key == SUBJECT_KEY
-                && self.out.policy["rules"].is_null()
-                && self.out.policy["default"].is_null()
-            {
+            match key == SUBJECT_KEY && self.out.policy.rules.is_empty() && !self.out.is_complete {
                 _ if values.is_empty() => {}
-                true => self
-                    .out
-                    .push("targets", json!({"variant": name, "subjects": values})),
+                true => self.out.policy.targets.push(pennon_evaluator::Target {
+                    variant: name,
+                    subjects: values.into_iter().cloned().collect(),
+                }),
                 false => self.out.rule(
-                    Condition::test(&key, "in", json!(values), &[]),
+                    Condition::test(&key, Op::In, json!(values), &[]),
                     &variant(&name),
                 ),
             }
@@ -253,7 +252,9 @@ impl Translator<'_> {
     fn rollout(&mut self, when: Condition, rollout: &Rollout, salt: &str) -> Result<(), String> {
         let is_experiment = rollout.kind == "experiment";
         if is_experiment {
-            self.out.notes.insert("an experiment is imported as a rollout with the same assignment, without its metrics".into());
+            let note = "an experiment is imported as a rollout with the same assignment, without \
+                        its metrics";
+            self.out.notes.insert(note.into());
         }
         // The last variation gets the remaining buckets.
         let (mut left, mut shares) = (BUCKETS, Vec::new());
@@ -289,9 +290,9 @@ impl Translator<'_> {
             .iter()
             .find(|share| share.1 > 0)
             .map(|share| &share.0);
-        let weights = weights(shares.iter().map(|(name, weight)| (name.as_str(), *weight)));
-        let rollout = json!({"algorithm": "launchdarkly", "salt": salt, "bucket_by": by, "if_missing": first, "weights": weights});
-        self.out.rule(when, &json!({"rollout": rollout}));
+        let bucketing = bucketing(Scheme::LaunchDarkly, salt, vec![by]);
+        self.out
+            .rule(when, &super::rollout(bucketing, &shares, first.cloned()));
         Ok(())
     }
 
@@ -302,7 +303,7 @@ impl Translator<'_> {
         let listed = |target: &Target| {
             Condition::test(
                 &key_of(&target.context_kind),
-                "in",
+                Op::In,
                 json!(target.values),
                 &[],
             )
@@ -312,7 +313,7 @@ impl Translator<'_> {
             .difference(&segment.included)
             .filter(|key| !key.is_empty())
             .collect();
-        self.out.policy["included"] = segment
+        self.out.segment.included = segment
             .included
             .iter()
             .filter(|key| !key.is_empty())
@@ -321,8 +322,8 @@ impl Translator<'_> {
         // Any inclusion wins over any exclusion.
         let mut eligible = Condition::from(true);
         match segment.included_contexts.is_empty() || excluded.is_empty() {
-            true => self.out.policy["excluded"] = json!(excluded),
-            false => eligible = Condition::test(SUBJECT_KEY, "in", json!(excluded), &[]).not()?,
+            true => self.out.segment.excluded = excluded.into_iter().cloned().collect(),
+            false => eligible = Condition::test(SUBJECT_KEY, Op::In, json!(excluded), &[]).not()?,
         }
         for target in &segment.included_contexts {
             self.out.segment_rule(listed(target), None);
@@ -350,9 +351,11 @@ impl Translator<'_> {
             )?;
             let salt = format!("{}.{}.", self.key, segment.salt);
             let share = rule.weight.map(|weight| {
-                json!({
-                    "algorithm": "launchdarkly", "salt": salt, "bucket_by": by,
-                    "if_missing": weight > 0, "share": weight.min(BUCKETS), "of": BUCKETS,
+                build!(document::Share {
+                    bucketing: bucketing(Scheme::LaunchDarkly, salt, vec![by]),
+                    if_missing: weight > 0,
+                    share: weight.min(BUCKETS) as u32,
+                    of: BUCKETS as u32
                 })
             });
             self.out.segment_rule(when, share.as_ref());
@@ -383,16 +386,20 @@ impl Translator<'_> {
                     Ok(within)
                 };
             }
-            same @ ("in" | "contains" | "matches" | "before" | "after") => same,
-            "startsWith" => "starts_with",
-            "endsWith" => "ends_with",
-            "lessThan" => "lt",
-            "lessThanOrEqual" => "lte",
-            "greaterThan" => "gt",
-            "greaterThanOrEqual" => "gte",
-            "semVerEqual" => "semver_eq",
-            "semVerLessThan" => "semver_lt",
-            "semVerGreaterThan" => "semver_gt",
+            "in" => Op::In,
+            "contains" => Op::Contains,
+            "matches" => Op::Matches,
+            "before" => Op::Before,
+            "after" => Op::After,
+            "startsWith" => Op::StartsWith,
+            "endsWith" => Op::EndsWith,
+            "lessThan" => Op::Lt,
+            "lessThanOrEqual" => Op::Lte,
+            "greaterThan" => Op::Gt,
+            "greaterThanOrEqual" => Op::Gte,
+            "semVerEqual" => Op::SemverEq,
+            "semVerLessThan" => Op::SemverLt,
+            "semVerGreaterThan" => Op::SemverGt,
             other => return Err(format!("unknown operator {other:?}")),
         };
         let name = match attribute(&clause.context_kind, &clause.attribute)? {
@@ -404,19 +411,21 @@ impl Translator<'_> {
                 "always pass the attribute {name}, which LaunchDarkly's SDKs fill in"
             ));
         }
-        let is_version = op.starts_with("semver_");
+        let is_version = op.is_semver();
         // A value of the wrong type or syntax never matches.
         let values = clause.values.iter().filter_map(|value| match (op, value) {
             (_, Value::Null) => None,
-            ("in", _) | ("lt" | "lte" | "gt" | "gte", Value::Number(_)) => Some(value.clone()),
-            ("matches", Value::String(source)) => Some(self.out.pattern(source).into()),
+            (Op::In, _) | (Op::Lt | Op::Lte | Op::Gt | Op::Gte, Value::Number(_)) => {
+                Some(value.clone())
+            }
+            (Op::Matches, Value::String(source)) => Some(self.out.pattern(source).into()),
             (_, Value::String(text)) if is_version && text.starts_with(['v', 'V']) => None,
             _ => accepts(op, value).then(|| value.clone()),
         });
         let mut test = Condition::test(&name, op, values.collect(), &[]);
         if is_version {
             test =
-                test.and(Condition::test(&name, "starts_with", json!(["v", "V"]), &[]).negate()?)?;
+                test.and(Condition::test(&name, Op::StartsWith, json!(["v", "V"]), &[]).negate()?)?;
         }
         match (clause.negate, name.as_str()) {
             (false, _) => Ok(test),

@@ -11,12 +11,17 @@ mod unleash;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pennon_evaluator::document::{
+    Bucketing, Document, Flag, FlagType, Policy, Prerequisite, Rollout, Rule, Segment, SegmentRule,
+    Serve, Share,
+};
 use pennon_evaluator::{
-    DEPTH_MAX, EvaluationState, Extended, Fault, FlagConfig, FlagKey, Limits, References,
-    SegmentKey, SegmentPolicy, StateKey, TargetingPolicy, Version, check_graph,
+    DEPTH_MAX, EvaluationState, Extended, Fault, FlagConfig, FlagKey, KeyError, Limits, References,
+    SUBJECT_KEY, Scheme, SegmentKey, SegmentPolicy, StateKey, TargetingPolicy, Version,
+    check_graph,
 };
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use self::condition::Condition;
 
@@ -48,11 +53,14 @@ pub(crate) enum Sdk {
 }
 
 /// A flag or segment.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Translated {
-    /// Null for a segment.
-    pub(crate) config: Value,
-    pub(crate) policy: Value,
+    /// `None` for a segment.
+    pub(crate) flag: Option<Flag>,
+    pub(crate) policy: Policy,
+    pub(crate) segment: Segment,
+    /// Whether the policy has its default, after which no rule could match.
+    is_complete: bool,
     /// How it differs from the original.
     pub(crate) approximations: BTreeSet<String>,
     /// What the application must do for it to be exact.
@@ -128,11 +136,10 @@ impl Vendor {
             .chain(translation.segments.values_mut())
             .flatten()
         {
-            if self != Self::Launchdarkly
-                && sdks.contains(&Sdk::Node)
-                && one.policy.to_string().contains("\"rollout\":")
-            {
-                one.approximations.insert("subjects with non-ASCII keys may move, because the Node SDK hashes them differently".into());
+            if self != Self::Launchdarkly && sdks.contains(&Sdk::Node) && one.has_rollout() {
+                let caveat = "subjects with non-ASCII keys may move, because the Node SDK hashes \
+                              them differently";
+                one.approximations.insert(caveat.into());
             }
         }
         Ok(translation)
@@ -145,13 +152,8 @@ impl References for Translation {
     }
 
     fn flag_variants(&self, key: &FlagKey) -> Option<Vec<String>> {
-        Some(
-            self.flags.get(key.as_str())?.as_ref().ok()?.config["variants"]
-                .as_object()?
-                .keys()
-                .cloned()
-                .collect(),
-        )
+        let flag = self.flags.get(key.as_str())?.as_ref().ok()?.flag.as_ref()?;
+        Some(flag.variants.keys().cloned().collect())
     }
 }
 
@@ -226,22 +228,24 @@ impl Translation {
     }
 
     fn compile(&self, key: &str, one: &Translated) -> Result<Extended<EvaluationState>, String> {
-        let (text, limits, at) = (one.policy.to_string(), Limits::GREATEST, Version::ZERO);
+        let limits = Limits::GREATEST;
+        let at = Version::ZERO;
         let invalid =
             |faults: Vec<Fault>| faults.first().map(ToString::to_string).unwrap_or_default();
-        let invalid_key = |why: pennon_evaluator::KeyError| format!("invalid key: {why}");
-        if one.config.is_null() {
-            return Extended::<SegmentPolicy>::parse(&text)
+        let Some(flag) = &one.flag else {
+            return Extended::<SegmentPolicy>::parse(&one.segment.to_json().to_string())
                 .map_err(invalid)?
                 .compile(&key.parse().map_err(invalid_key)?, [at; 2], self, &limits)
                 .map_err(invalid);
+        };
+        if !one.is_complete {
+            return Err("malformed: it has no default for all subjects".into());
         }
-        let config = Extended::<FlagConfig>::parse(
-            &key.parse().map_err(invalid_key)?,
-            &one.config.to_string(),
-        )
-        .map_err(invalid)?;
-        let policy = Extended::<TargetingPolicy>::parse(&text).map_err(invalid)?;
+        let key = key.parse().map_err(invalid_key)?;
+        let config =
+            Extended::<FlagConfig>::parse(&key, &flag.to_json().to_string()).map_err(invalid)?;
+        let policy = Extended::<TargetingPolicy>::parse(&one.policy.to_json().to_string())
+            .map_err(invalid)?;
         for prerequisite in &policy.base.prerequisites {
             if let Some(Err(why)) = self.flags.get(prerequisite.flag.as_str()) {
                 return Err(format!("flag/{} is refused: {why}", prerequisite.flag));
@@ -254,6 +258,23 @@ impl Translation {
 }
 
 impl Translated {
+    /// An empty segment, or a flag that is yet to be defined.
+    fn new(enabled: bool) -> Self {
+        Self {
+            flag: None,
+            policy: Policy::serving(CALLER_DEFAULT, enabled),
+            segment: Segment::default(),
+            is_complete: false,
+            approximations: BTreeSet::new(),
+            notes: BTreeSet::new(),
+        }
+    }
+
+    fn has_rollout(&self) -> bool {
+        let mut segment_rules = self.segment.rules.iter();
+        self.policy.rollouts().next().is_some() || segment_rules.any(|rule| rule.rollout.is_some())
+    }
+
     /// Defines the flag, with the narrowest type that holds its variants.
     fn define(
         &mut self,
@@ -267,51 +288,57 @@ impl Translated {
         }
         let values = || variants.values().filter(|value| !value.is_null());
         let types = [
-            ("boolean", values().all(Value::is_boolean)),
-            ("string", values().all(Value::is_string)),
-            ("number", values().all(Value::is_number)),
-            ("object", values().all(Value::is_object)),
+            (FlagType::Boolean, values().all(Value::is_boolean)),
+            (FlagType::String, values().all(Value::is_string)),
+            (FlagType::Number, values().all(Value::is_number)),
+            (FlagType::Object, values().all(Value::is_object)),
         ];
-        let value_type = types.iter().find(|one| one.1).map_or("json", |one| one.0);
-        if off_variant == CALLER_DEFAULT || self.policy.to_string().contains(CALLER_DEFAULT) {
+        let value_type = types
+            .iter()
+            .find(|one| one.1)
+            .map_or(FlagType::Json, |one| one.0);
+        if off_variant == CALLER_DEFAULT
+            || self.policy.to_json().to_string().contains(CALLER_DEFAULT)
+        {
             variants.insert(CALLER_DEFAULT.into(), Value::Null);
         }
-        self.config = json!({"type": value_type, "variants": variants, "off_variant": off_variant});
-        if let Some(text) = description.filter(|text| !text.is_empty()) {
-            self.config["description"] = text.into();
-        }
+        self.flag = Some(build!(Flag {
+            value_type,
+            variants,
+            off_variant: off_variant.into(),
+            description: description.unwrap_or_default().into()
+        }));
     }
 
     /// Appends one rule per alternative of a condition. A rule for everyone becomes the default and ends the list.
-    fn rule(&mut self, when: Condition, serve: &Value) {
+    fn rule(&mut self, when: Condition, serve: &Serve) {
         for clauses in when.0 {
-            if self.policy.get("default").is_some() {
+            if self.is_complete {
                 return;
             }
-            match clauses.is_empty() {
-                true => self.policy["default"] = serve.clone(),
-                false => self.push("rules", json!({"when": clauses, "serve": serve})),
+            let rule = Rule::new(clauses, serve.clone());
+            self.is_complete = rule.matches_everyone();
+            match self.is_complete {
+                true => self.policy.default = rule.serve,
+                false => self.policy.rules.push(rule),
             }
         }
     }
 
-    fn segment_rule(&mut self, when: Condition, rollout: Option<&Value>) {
-        for clauses in when.0 {
-            self.push(
-                "rules",
-                [("when", json!(clauses))]
-                    .into_iter()
-                    .chain(rollout.map(|one| ("rollout", one.clone())))
-                    .collect(),
-            );
-        }
+    fn segment_rule(&mut self, when: Condition, share: Option<&Share>) {
+        let rules = when.0.into_iter().map(|when| {
+            build!(SegmentRule {
+                when,
+                rollout: share.cloned()
+            })
+        });
+        self.segment.rules.extend(rules);
     }
 
-    fn push(&mut self, list: &str, item: Value) {
-        match &mut self.policy[list] {
-            Value::Array(items) => items.push(item),
-            missing => *missing = json!([item]),
-        }
+    fn require(&mut self, flag: &str, variants: Vec<String>, negate: bool) -> Result<(), String> {
+        let prerequisite = Prerequisite::new(flag.parse().map_err(invalid_key)?, variants, negate);
+        self.policy.prerequisites.push(prerequisite);
+        Ok(())
     }
 
     /// Rewrites word boundaries, of which Pennon has only the ASCII form.
@@ -328,22 +355,34 @@ impl Translated {
     }
 }
 
-fn with_policy(policy: Value) -> Translated {
-    Translated {
-        policy,
-        ..Translated::default()
+fn invalid_key(why: KeyError) -> String {
+    format!("invalid key: {why}")
+}
+
+fn variant(name: &str) -> Serve {
+    Serve::Variant(name.into())
+}
+
+fn bucketing(algorithm: Scheme, salt: String, mut bucket_by: Vec<String>) -> Bucketing {
+    if bucket_by == [SUBJECT_KEY] {
+        bucket_by.clear();
     }
+    build!(Bucketing {
+        algorithm,
+        bucket_by,
+        salt: Some(salt)
+    })
 }
 
-fn variant(name: &str) -> Value {
-    json!({"variant": name})
-}
-
-fn weights<'a>(shares: impl IntoIterator<Item = (&'a str, u64)>) -> Value {
-    shares
-        .into_iter()
-        .map(|(variant, weight)| json!({"variant": variant, "weight": weight}))
-        .collect()
+/// A weight that is too large stays so, and the compiler refuses it.
+fn rollout(bucketing: Bucketing, shares: &[(String, u64)], if_missing: Option<String>) -> Serve {
+    let weights = shares
+        .iter()
+        .map(|(name, weight)| (name.as_str(), u32::try_from(*weight).unwrap_or(u32::MAX)));
+    let mut rollout = Rollout::new(weights);
+    rollout.bucketing = bucketing;
+    rollout.if_missing = if_missing;
+    rollout.into()
 }
 
 /// Refuses the attribute names that mean something else in Pennon.

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use pennon_evaluator::{NOW, SUBJECT_KEY};
+use pennon_evaluator::document::{Bucketing, Share};
+use pennon_evaluator::{NOW, Op, SUBJECT_KEY, Scheme};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::condition::{Condition, accepts};
-use super::{Objects, Sdk, Translated, Translation, read, variant, weights, with_policy};
+use super::condition::{Condition, Matching, accepts};
+use super::{Objects, Sdk, Translated, Translation, bucketing, read, rollout, variant};
 
 const DISABLED: &str = "disabled";
 /// Unleash reads only versions with three numbers and no prefix.
@@ -88,7 +89,7 @@ pub(super) fn translate(document: &Value, sdks: &[Sdk]) -> Result<Translation, S
         .try_for_each(|event| source.apply(event))?;
     let mut all = Translation::default();
     for (id, segment) in &source.segments {
-        let mut out = with_policy(json!({}));
+        let mut out = Translated::new(false);
         let when = read::<Vec<Constraint>>(&segment["constraints"])
             .and_then(|list| constraints(&list, &mut out));
         all.segments.insert(
@@ -203,10 +204,9 @@ impl<'a> Source<'a> {
         segments: &mut Objects,
     ) -> Result<Vec<Translated>, String> {
         let (name, values) = (&feature.name, feature.variant_values());
-        let mut flag = with_policy(json!({"enabled": feature.enabled}));
-        let mut variants = with_policy(
-            json!({"enabled": true, "prerequisites": [{"flag": name, "variants": ["on"]}]}),
-        );
+        let mut flag = Translated::new(feature.enabled);
+        let mut variants = Translated::new(true);
+        variants.require(name, vec!["on".into()], false)?;
         feature
             .dependencies
             .iter()
@@ -220,24 +220,25 @@ impl<'a> Source<'a> {
             Objects::new(),
         );
         for (at, strategy) in strategies.iter().enumerate() {
-            let (mut when, rollout) = self.strategy(strategy, name, &mut flag)?;
+            let (mut when, percentage) = self.strategy(strategy, name, &mut flag)?;
             let (is_last, mut serve) = (at + 1 == strategies.len(), variant("on"));
-            match rollout {
-                Some((percent, mut rollout)) if is_last => {
-                    rollout["weights"] = weights([("on", percent), ("off", 100 - percent)]);
-                    serve = json!({"rollout": rollout});
+            match percentage {
+                Some((percent, bucketing)) if is_last => {
+                    let shares = [("on".into(), percent), ("off".into(), 100 - percent)];
+                    serve = rollout(bucketing, &shares, None);
                 }
                 // Subjects outside a segment continue with the next rule, as they do with the next strategy.
-                Some((percent, mut rollout)) => {
-                    (rollout["share"], rollout["of"]) = (percent.into(), 100.into());
+                Some((percent, bucketing)) => {
+                    let share = build!(Share {
+                        bucketing,
+                        share: percent as u32,
+                        of: 100
+                    });
+                    let mut segment = Translated::new(false);
+                    segment.segment_rule(true.into(), Some(&share));
                     let key = format!("{name}/rollout-{}", at + 1);
                     when = when.and(Condition::in_segment(&[&key]))?;
-                    generated.insert(
-                        key,
-                        Ok(with_policy(
-                            json!({"rules": [{"when": [], "rollout": rollout}]}),
-                        )),
-                    );
+                    generated.insert(key, Ok(segment));
                 }
                 None => {}
             }
@@ -265,8 +266,8 @@ impl<'a> Source<'a> {
             "off",
             Some(&feature.description),
         );
-        if feature.impression_data {
-            flag.config["track"] = true.into();
+        if let Some(defined) = &mut flag.flag {
+            defined.track = feature.impression_data;
         }
         self.variants(true.into(), feature, &Strategy::default(), &mut variants)?;
         segments.extend(generated);
@@ -285,17 +286,17 @@ impl<'a> Source<'a> {
             .map(|parent| read::<Feature>(parent))
             .transpose()?;
         let Some(parent) = parent.filter(|parent| parent.dependencies.is_empty()) else {
-            out.notes.insert(format!("always off, and imported without its strategies: the parent {name} is missing or has a parent itself"));
+            out.notes.insert(format!(
+                "always off, and imported without its strategies: the parent {name} is missing \
+                 or has a parent itself"
+            ));
             out.rule(true.into(), &variant("off"));
             return Ok(());
         };
-        let (values, mut prerequisite) = (
-            parent.variant_values(),
-            json!({"flag": name, "variants": ["on"]}),
-        );
+        let values = parent.variant_values();
+        let must_be_off = dependency.enabled == Some(false);
         let needs_variant = !dependency.variants.is_empty() && values.len() > 1;
-        if dependency.enabled == Some(false) {
-            prerequisite["negate"] = true.into();
+        if must_be_off {
             if needs_variant {
                 out.approximations
                     .insert("the variants of a parent that must be off are ignored".into());
@@ -309,14 +310,10 @@ impl<'a> Source<'a> {
                         .iter()
                         .any(|name| value["name"] == *name)
             });
-            let accepted: Vec<_> = accepted.map(|(key, _)| key).collect();
-            out.push(
-                "prerequisites",
-                json!({"flag": format!("{name}/variant"), "variants": accepted}),
-            );
+            let accepted = accepted.map(|(key, _)| key.clone()).collect();
+            out.require(&format!("{name}/variant"), accepted, false)?;
         }
-        out.push("prerequisites", prerequisite);
-        Ok(())
+        out.require(name, vec!["on".into()], must_be_off)
     }
 
     /// The audience of a strategy, and its percentage and bucketing unless all of the audience is in.
@@ -325,7 +322,7 @@ impl<'a> Source<'a> {
         strategy: &Strategy,
         feature: &str,
         out: &mut Translated,
-    ) -> Result<(Condition, Option<(u64, Value)>), String> {
+    ) -> Result<(Condition, Option<(u64, Bucketing)>), String> {
         let mut when = constraints(&strategy.constraints, out)?;
         for id in &strategy.segments {
             if !self.segments.contains_key(id) {
@@ -341,7 +338,7 @@ impl<'a> Source<'a> {
             "userWithId" => {
                 return only(Condition::test(
                     SUBJECT_KEY,
-                    "in",
+                    Op::In,
                     strategy.items("userIds").into(),
                     &[],
                 ));
@@ -349,11 +346,11 @@ impl<'a> Source<'a> {
             "remoteAddress" => {
                 return only(Condition::test(
                     "remoteAddress",
-                    "in_cidr",
+                    Op::InCidr,
                     strategy
                         .items("IPs")
                         .into_iter()
-                        .filter(|one| accepts("in_cidr", one))
+                        .filter(|one| accepts(Op::InCidr, one))
                         .collect(),
                     &[],
                 ));
@@ -363,9 +360,9 @@ impl<'a> Source<'a> {
                     .insert("the host name must be passed as the attribute hostname".into());
                 return only(Condition::test(
                     "hostname",
-                    "in",
+                    Op::In,
                     strategy.items("hostNames").into(),
-                    &["ignore_case"],
+                    &[Matching::IgnoreCase],
                 ));
             }
             "gradualRolloutUserId" | "gradualRolloutSessionId" if group.is_none() => {
@@ -396,18 +393,12 @@ impl<'a> Source<'a> {
             (percent, _) => {
                 // At 0%, random stickiness makes no difference.
                 let by = if percent == 0 {
-                    bucket_by(&stickiness, &mut Translated::default())
+                    bucket_by(&stickiness, &mut Translated::new(false))
                 } else {
                     bucket_by(&stickiness, out)
                 }?;
                 let salt = format!("{}:", group.as_deref().unwrap_or(feature));
-                Ok((
-                    when,
-                    Some((
-                        percent,
-                        json!({"algorithm": "unleash", "salt": salt, "bucket_by": by}),
-                    )),
-                ))
+                Ok((when, Some((percent, bucketing(Scheme::Unleash, salt, by)))))
             }
         }
     }
@@ -440,7 +431,7 @@ impl<'a> Source<'a> {
             for listed in &one.overrides {
                 let listed = Condition::test(
                     &attribute(&listed.context_name)?,
-                    "in",
+                    Op::In,
                     json!(listed.values),
                     &[],
                 );
@@ -457,20 +448,18 @@ impl<'a> Source<'a> {
             [(only, _)] => variant(only),
             _ => {
                 let mut by = bucket_by(stickiness.as_deref().unwrap_or("default"), out)?;
-                match by.as_array_mut() {
-                    Some(fallbacks) => fallbacks.push("remoteAddress".into()),
-                    None => drop(out.notes.insert(format!(
-                        "subjects without {by} get the last variant, not a random one"
+                match &by[..] {
+                    [only] => drop(out.notes.insert(format!(
+                        "subjects without {only:?} get the last variant, not a random one"
                     ))),
+                    _ => by.push("remoteAddress".into()),
                 }
-                let algorithm = if self.is_legacy {
-                    "unleash"
-                } else {
-                    "unleash-variant"
+                let algorithm = match self.is_legacy {
+                    true => Scheme::Unleash,
+                    false => Scheme::UnleashVariant,
                 };
                 let salt = format!("{}:", group.as_ref().unwrap_or(&feature.name));
-                let weights = weights(shares.iter().map(|(key, weight)| (key.as_str(), *weight)));
-                json!({"rollout": {"algorithm": algorithm, "salt": salt, "bucket_by": by, "weights": weights}})
+                rollout(bucketing(algorithm, salt, by), &shares, None)
             }
         };
         out.rule(when, &serve);
@@ -478,13 +467,20 @@ impl<'a> Source<'a> {
     }
 }
 
-fn bucket_by(stickiness: &str, out: &mut Translated) -> Result<Value, String> {
+fn bucket_by(stickiness: &str, out: &mut Translated) -> Result<Vec<String>, String> {
     match stickiness {
-"default" => out.notes.insert("subjects with neither userId nor sessionId are not assigned at random; pass a random sessionId".into()),
-"random" => out.approximations.insert("random assignment becomes sticky by userId or sessionId".into()),
-field => return Ok(attribute(field)?.into()),
-};
-    Ok(json!([SUBJECT_KEY, "sessionId"]))
+        "default" => {
+            let note = "subjects with neither userId nor sessionId are not assigned at random; \
+                        pass a random sessionId";
+            out.notes.insert(note.into());
+        }
+        "random" => {
+            let caveat = "random assignment becomes sticky by userId or sessionId";
+            out.approximations.insert(caveat.into());
+        }
+        field => return Ok(vec![attribute(field)?]),
+    }
+    Ok(vec![SUBJECT_KEY.into(), "sessionId".into()])
 }
 
 fn attribute(field: &str) -> Result<String, String> {
@@ -515,12 +511,13 @@ fn constraint(constraint: &Constraint, out: &mut Translated) -> Result<Condition
             (family, op.to_lowercase())
         });
     let case: &[_] = if constraint.case_insensitive {
-        &["ignore_case"]
+        &[Matching::IgnoreCase]
     } else {
         &[]
     };
     let malformed = || format!("malformed: {operator} {value:?}");
-    let test = |op: &str, values, options: &[&str]| Condition::test(&name, op, values, options);
+    let test = |op, values, options: &[Matching]| Condition::test(&name, op, values, options);
+    let named = |op: &str| Op::named(op).ok_or_else(malformed);
     let holds = match (family, op.as_str()) {
         ("IN", "") | ("NOT", "in") => {
             // Unleash's SDKs turn numbers and booleans into text.
@@ -529,30 +526,34 @@ fn constraint(constraint: &Constraint, out: &mut Translated) -> Result<Condition
                     .iter()
                     .any(|text| text.parse::<f64>().is_ok() || text.parse::<bool>().is_ok());
             test(
-                "in",
+                Op::In,
                 json!(values),
-                if may_be_typed { &["lenient"] } else { &[] },
+                if may_be_typed {
+                    &[Matching::Lenient]
+                } else {
+                    &[]
+                },
             )
         }
         ("IN", "cidr") => test(
-            "in_cidr",
+            Op::InCidr,
             values
                 .iter()
                 .map(|one| json!(one))
-                .filter(|one| accepts("in_cidr", one))
+                .filter(|one| accepts(Op::InCidr, one))
                 .collect(),
             &[],
         ),
-        ("STR", "contains" | "starts_with" | "ends_with") => test(&op, json!(values), case),
+        ("STR", "contains" | "starts_with" | "ends_with") => test(named(&op)?, json!(values), case),
         ("REGEX", _) if regex_syntax::parse(value).is_err() => false.into(),
-        ("REGEX", _) => test("matches", json!([out.pattern(value)]), case),
+        ("REGEX", _) => test(Op::Matches, json!([out.pattern(value)]), case),
         ("NUM", "eq" | "lt" | "lte" | "gt" | "gte") => test(
-            if op == "eq" { "in" } else { &op },
+            if op == "eq" { Op::In } else { named(&op)? },
             json!([value.trim().parse::<f64>().map_err(|_| malformed())?]),
-            &["lenient"],
+            &[Matching::Lenient],
         ),
         ("DATE", "before" | "after") => test(
-            &op,
+            named(&op)?,
             json!([value
                 .parse::<jiff::Timestamp>()
                 .map_err(|_| malformed())?
@@ -566,8 +567,8 @@ fn constraint(constraint: &Constraint, out: &mut Translated) -> Result<Condition
                 .next()
                 .is_some_and(|core| core.split('.').count() == 3) =>
         {
-            test(&format!("semver_{op}"), json!([value]), &[]).and(test(
-                "matches",
+            test(named(&format!("semver_{op}"))?, json!([value]), &[]).and(test(
+                Op::Matches,
                 json!([FULL_VERSION]),
                 &[],
             ))?

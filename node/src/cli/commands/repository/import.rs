@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use pennon_client::api::ChangesWritten;
 use pennon_evaluator::EnvironmentKey;
+use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use serde_json::{Value, json};
 
@@ -21,6 +22,7 @@ use crate::cli::output::terminal::{Cell, Paint, Terminal, agree, counted, shown}
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::place::Place;
+use crate::editing::EditError;
 use crate::import::{Sdk, Translated, Translation, Vendor};
 
 #[derive(Args, Debug)]
@@ -56,6 +58,12 @@ pub(crate) struct ImportCommand {
 }
 
 type Objects = BTreeMap<ObjectId, Value>;
+
+/// An object in the notation of its existing value, so that importing the same again changes nothing.
+fn like(existing: &Objects, id: ObjectId, document: &impl Document) -> (ObjectId, Value) {
+    let value = document.to_json_like(existing.get(&id).unwrap_or(&Value::Null));
+    (id, value)
+}
 
 impl ImportCommand {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
@@ -182,9 +190,11 @@ impl ImportCommand {
             let shared_with = others.iter().find(|other| {
                 existing.contains_key(&ObjectId::policy((*other).clone(), key.as_str()))
             });
-            if let Ok(one) = flag
+            if let Ok(Translated {
+                flag: Some(config), ..
+            }) = flag
                 && let Err(why) = self.merge(
-                    &mut one.config,
+                    config,
                     existing.get(&ObjectId::flag(key.as_str())),
                     shared_with,
                 )
@@ -207,12 +217,16 @@ impl ImportCommand {
             .chain(&translation.segments)
             .filter_map(|(key, one)| Some((key.as_str(), one.as_ref().ok()?)))
         {
-            let (environment, policy) = (environment.clone(), one.policy.clone());
-            match one.config.is_null() {
-                true => changes.extend([(ObjectId::segment(environment, key), policy)]),
-                false => changes.extend([
-                    (ObjectId::flag(key), one.config.clone()),
-                    (ObjectId::policy(environment, key), policy),
+            let environment = environment.clone();
+            match &one.flag {
+                None => changes.extend([like(
+                    existing,
+                    ObjectId::segment(environment, key),
+                    &one.segment,
+                )]),
+                Some(flag) => changes.extend([
+                    like(existing, ObjectId::flag(key), flag),
+                    like(existing, ObjectId::policy(environment, key), &one.policy),
                 ]),
             }
         }
@@ -223,46 +237,46 @@ impl ImportCommand {
     /// Keeps what an existing definition has in addition. All environments share it, so theirs must not change.
     fn merge(
         &self,
-        config: &mut Value,
+        config: &mut Flag,
         existing: Option<&Value>,
         shared_with: Option<&EnvironmentKey>,
     ) -> Result<(), String> {
-        let (old, tag) = (
-            existing.cloned().unwrap_or_default(),
-            json!(format!("from-{}", self.from.name())),
-        );
-        let mut tags = old["tags"].as_array().cloned().unwrap_or_default();
+        let old = existing.map(Flag::from_json).transpose();
+        let old = old.map_err(|faults| {
+            format!(
+                "its existing definition is invalid: {}",
+                EditError::from(faults)
+            )
+        })?;
+        let old = old.unwrap_or_default();
+        let tag = format!("from-{}", self.from.name());
         if let Some(other) = shared_with {
-            let mut differs = ["type", "off_variant"]
-                .into_iter()
-                .find(|field| old[field] != config[field]);
-            let is_same_type = old["type"] == config["type"];
-            for (name, value) in old["variants"]
-                .as_object()
-                .into_iter()
-                .flatten()
-                .filter(|_| is_same_type)
-            {
-                match config["variants"].get(name) {
-                    None => config["variants"][name] = value.clone(),
-                    Some(new) if new != value => differs = Some("variants"),
-                    Some(_) => {}
+            let mut differs = (old.off_variant != config.off_variant).then_some("off_variant");
+            if old.value_type == config.value_type {
+                for (name, value) in &old.variants {
+                    if config.variants.entry(name).or_insert(value.clone()) != value {
+                        differs = Some("variants");
+                    }
                 }
+            } else {
+                differs = Some("type");
             }
-            if let Some(field) = differs.filter(|_| tags.contains(&tag) && !self.force) {
+            if let Some(field) = differs.filter(|_| old.tags.contains(&tag) && !self.force) {
                 return Err(format!(
                     "it would change the flag's {field} in {other} too; --force allows that"
                 ));
             }
         }
-        if !tags.contains(&tag) {
-            tags.push(tag);
+        let new = std::mem::replace(config, old);
+        config.value_type = new.value_type;
+        config.variants = new.variants;
+        config.off_variant = new.off_variant;
+        config.track |= new.track;
+        if config.description.is_empty() {
+            config.description = new.description;
         }
-        config["tags"] = tags.into();
-        for (name, value) in old.as_object().into_iter().flatten() {
-            if config.get(name).is_none() || name == "description" {
-                config[name] = value.clone();
-            }
+        if !config.tags.contains(&tag) {
+            config.tags.push(tag);
         }
         Ok(())
     }
