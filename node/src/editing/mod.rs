@@ -6,6 +6,8 @@
 pub(crate) mod draft;
 mod effects;
 mod ids;
+#[cfg(test)]
+mod journey;
 mod merge;
 mod notes;
 pub(crate) mod percentages;

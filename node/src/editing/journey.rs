@@ -1,0 +1,363 @@
+//! Seeded random sequences of what users do to one flag, against the real planner.
+//!
+//! After each step, for a fixed set of subjects, the `check_*` functions must hold. A new kind of edit adds a [`Step`].
+
+mod world;
+
+use std::collections::BTreeMap;
+
+use pennon_evaluator::Op;
+use pennon_evaluator::document::{Clause, Rule};
+use pennon_raft_store::values::Ramp;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use self::world::{COUNTRIES, Done, ENVIRONMENTS, Results, World};
+use super::percentages::Split;
+use super::targeting::{Choice, Edit};
+
+const SEEDS: u64 = 150;
+const STEPS: usize = 30;
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// Deletes the policy, as if the flag were new here.
+    Create,
+    Edit(Edit),
+    /// In the console: drafts a first rule, turns the flag on, and then saves the draft.
+    DraftAcrossSwitch,
+    GuardedRollout,
+    NextStep,
+    RollBack,
+    StartExperiment {
+        traffic: f64,
+    },
+    StopExperiment {
+        ship: bool,
+    },
+    /// From the other environment.
+    Promote,
+    Import,
+    /// The change that many steps ago.
+    Undo(usize),
+    Switch(bool),
+    Archive(bool),
+}
+
+fn rule(country: &str, variant: &str, position: Option<usize>) -> Edit {
+    Edit::AddRule {
+        id: None,
+        when: vec![Clause::new(Some("country"), Op::In, vec![country.into()])],
+        serve: Choice::Variant(variant.into()),
+        position,
+    }
+}
+
+fn percentage(on: f64, rule: Option<String>) -> Edit {
+    let percentages = BTreeMap::from([("on".into(), on)]);
+    let split = Split {
+        percentages,
+        bucket_by: None,
+    };
+    Edit::Rollout { rule, split }
+}
+
+fn random_step(random: &mut StdRng) -> Step {
+    let country = COUNTRIES[random.random_range(0..COUNTRIES.len())];
+    let variant = ["on", "off"][random.random_range(0..2)];
+    let position: usize = random.random_range(1..4);
+    let share = [0.0, 10.0, 100.0][random.random_range(0..3)];
+    match random.random_range(0..28) {
+        0 => Step::Create,
+        1..4 => Step::Edit(rule(country, variant, None)),
+        4 => Step::Edit(rule(country, variant, Some(position))),
+        5 => Step::Edit(Edit::MoveRule {
+            rule: "1".into(),
+            position,
+        }),
+        6 | 7 => Step::Edit(Edit::RemoveRule(position.to_string())),
+        8 => Step::Edit(Edit::Target {
+            subjects: vec![format!("{country}-0")],
+            variant: Some(variant.into()),
+        }),
+        9 | 10 => Step::Edit(percentage(share, None)),
+        11 => Step::Edit(percentage(share, Some(position.to_string()))),
+        12 => Step::DraftAcrossSwitch,
+        13..16 => Step::GuardedRollout,
+        16 => Step::NextStep,
+        17 => Step::RollBack,
+        18 => Step::StartExperiment {
+            traffic: share.max(50.0),
+        },
+        19 => Step::StopExperiment {
+            ship: variant == "on",
+        },
+        20 | 21 => Step::Promote,
+        22 => Step::Import,
+        23 | 24 => Step::Undo(position),
+        25 | 26 => Step::Switch(variant == "on"),
+        _ => Step::Archive(position == 1),
+    }
+}
+
+/// One step in one environment, and the states around it.
+struct Taken<'a> {
+    step: &'a Step,
+    environment: &'a str,
+    before: &'a World,
+    after: &'a World,
+    done: &'a Done,
+}
+
+impl Taken<'_> {
+    fn warns(&self, code: &str) -> bool {
+        self.done
+            .warnings
+            .iter()
+            .any(|one| one.code.starts_with(code))
+    }
+
+    fn results(&self) -> Results {
+        self.after.results(self.environment)
+    }
+
+    /// The subjects without attributes that get `on`. No targeted rule applies to them.
+    fn anonymous_on(&self) -> usize {
+        let is_on = |(key, variant): &(String, Option<String>)| {
+            key.starts_with("anonymous") && variant.as_deref() == Some("on")
+        };
+        self.results().into_iter().filter(is_on).count()
+    }
+
+    fn check_review_came_true(&self) {
+        let Some(review) = &self.done.review else {
+            return;
+        };
+        for environment in ENVIRONMENTS {
+            let mut announced = self.before.results(environment);
+            let effects = review
+                .effects
+                .iter()
+                .filter(|one| one.environment == environment);
+            for subject in effects.flat_map(|one| &one.subjects) {
+                assert_eq!(announced[&subject.subject_key], subject.before);
+                announced.insert(subject.subject_key.clone(), subject.after.clone());
+            }
+            let actual = self.after.results(environment);
+            assert_eq!(actual, announced, "the review announced other results");
+            let mut lines = review.diffs.iter().flat_map(|one| &one.lines);
+            let shows_change = lines.any(|line| !line.starts_with(' '));
+            assert!(
+                shows_change || actual == self.before.results(environment),
+                "the diff hid a change"
+            );
+        }
+    }
+
+    fn check_exclusion_holds(&self) {
+        let Step::Edit(Edit::AddRule {
+            when,
+            serve: Choice::Variant(variant),
+            position,
+            ..
+        }) = self.step
+        else {
+            return;
+        };
+        let is_late = self.warns("after-managed-rule");
+        assert!(
+            position.is_some() || !is_late,
+            "a new rule went behind a managed one"
+        );
+        let country = when[0].values[0].as_str().unwrap();
+        let mut results = self.results().into_iter();
+        let escapes =
+            results.any(|(key, got)| key.starts_with(country) && got.as_deref() == Some("on"));
+        let is_explained = variant == "on" || self.warns("incomplete-exclusion");
+        assert!(
+            !escapes || is_explained,
+            "an exclusion does not hold, with no warning"
+        );
+    }
+
+    fn check_zero_percent_holds(&self) {
+        if let Step::Edit(Edit::Rollout { rule: None, split }) = self.step
+            && split.percentages["on"] == 0.0
+        {
+            let mut messages = self.done.warnings.iter().map(|one| &one.message);
+            let is_explained = messages.any(|text| text.starts_with("on is still served by"));
+            assert!(
+                self.anonymous_on() == 0 || is_explained,
+                "0% still serves the variant, with no warning"
+            );
+        }
+    }
+
+    fn check_disabled_serves_off(&self) {
+        let policy = self.after.policy(self.environment);
+        let is_disabled = policy.is_some_and(|policy| !policy.enabled);
+        assert!(is_disabled || !matches!(self.step, Step::Switch(false)));
+        let off = (!self.after.flag().archived).then(|| "off".to_owned());
+        assert!(
+            !is_disabled || self.results().values().all(|got| *got == off),
+            "a disabled flag is served"
+        );
+    }
+
+    fn check_managed_rules_have_owners(&self) {
+        for environment in ENVIRONMENTS {
+            let known = self.before.orphans(environment);
+            let is_new = self
+                .after
+                .orphans(environment)
+                .iter()
+                .any(|one| !known.contains(one));
+            assert!(
+                !is_new || self.warns("managed-rule"),
+                "a managed rule lost its owner, with no warning"
+            );
+            // Only a raw write or an undo may do that at all. A promotion may copy what has no owner anyway.
+            let may = match self.step {
+                Step::Import | Step::Undo(_) => true,
+                Step::Promote => ENVIRONMENTS
+                    .iter()
+                    .any(|one| !self.before.orphans(one).is_empty()),
+                _ => false,
+            };
+            assert!(
+                !is_new || may,
+                "an editing command left a managed rule without its owner"
+            );
+        }
+    }
+
+    /// Beside a rollout, no step gives the variant to more subjects without attributes than the rollout chose.
+    fn check_rollout_limits_exposure(&self) {
+        let rules = |world: &World| {
+            let rules = world.policy(self.environment).map(|policy| policy.rules);
+            let general = rules
+                .into_iter()
+                .flatten()
+                .filter(|rule| rule.when.is_empty());
+            general
+                .filter(|rule: &Rule| !Ramp::has_written(rule))
+                .count()
+        };
+        let is_rolling = [self.before, self.after]
+            .iter()
+            .all(|one| one.rollout(self.environment).is_some());
+        let is_raw = matches!(self.step, Step::Undo(_))
+            && (self.warns("managed-rule") || self.warns("after-managed-rule"));
+        assert!(
+            !is_rolling || is_raw || rules(self.after) <= rules(self.before),
+            "a rule for all subjects joined a rollout"
+        );
+    }
+
+    /// The first rule or target of a flag that was never on launches it to nobody else.
+    fn check_first_targeting_is_no_launch(&self) {
+        let flag = self.before.flag();
+        let was_unlaunched = self
+            .before
+            .policy(self.environment)
+            .is_none_or(|old| !old.enabled && old.is_untargeted(&flag));
+        let targets_on = match self.step {
+            Step::Edit(
+                Edit::AddRule {
+                    serve: Choice::Variant(variant),
+                    ..
+                }
+                | Edit::Target {
+                    variant: Some(variant),
+                    ..
+                },
+            ) => variant == "on",
+            step => matches!(step, Step::DraftAcrossSwitch),
+        };
+        if was_unlaunched && targets_on {
+            let default = self.after.policy(self.environment).unwrap().default;
+            assert_eq!(
+                default.variant(),
+                Some("off"),
+                "the first targeting became a launch"
+            );
+        }
+    }
+
+    /// Enabling a flag without targeting is a launch.
+    fn check_plain_enable_serves_on(&self) {
+        let flag = self.before.flag();
+        let was_untargeted = self
+            .before
+            .policy(self.environment)
+            .is_none_or(|old| old.is_untargeted(&flag));
+        if was_untargeted && !flag.archived && matches!(self.step, Step::Switch(true)) {
+            assert!(
+                self.results()
+                    .values()
+                    .all(|got| got.as_deref() == Some("on"))
+            );
+        }
+    }
+}
+
+/// Takes a step and checks it. Returns `None` if it was refused, which must change nothing.
+fn take(world: &mut World, environment: &str, step: &Step) -> Option<Done> {
+    let before = world.clone();
+    let Some(done) = world.take(environment, step) else {
+        assert_eq!(world.machine.digest(), before.machine.digest());
+        return None;
+    };
+    let taken = Taken {
+        step,
+        environment,
+        before: &before,
+        after: world,
+        done: &done,
+    };
+    taken.check_review_came_true();
+    taken.check_exclusion_holds();
+    taken.check_zero_percent_holds();
+    taken.check_disabled_serves_off();
+    taken.check_managed_rules_have_owners();
+    taken.check_rollout_limits_exposure();
+    taken.check_first_targeting_is_no_launch();
+    taken.check_plain_enable_serves_on();
+    Some(done)
+}
+
+#[test]
+fn every_step_of_a_random_journey_does_what_it_says() {
+    let mut taken = BTreeMap::new();
+    for seed in 0..SEEDS {
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut world = World::new();
+        let mut story = Story(format!("seed {seed}"));
+        for _ in 0..STEPS {
+            let environment = ENVIRONMENTS[usize::from(random.random_ratio(1, 3))];
+            let step = random_step(&mut random);
+            let text = format!("{step:?}");
+            story.0 += &format!("\n{environment}: {text}");
+            let is_taken = take(&mut world, environment, &step).is_some();
+            story.0 += if is_taken { "" } else { " (refused)" };
+            let kind = text.trim_start_matches("Edit(").split([' ', '(']).next();
+            *taken.entry(kind.unwrap().to_owned()).or_insert(0) += usize::from(is_taken);
+        }
+    }
+    assert!(
+        taken.values().all(|count| *count >= 10),
+        "some steps were rarely possible: {taken:?}"
+    );
+}
+
+/// The steps so far, printed when a check fails.
+struct Story(String);
+
+impl Drop for Story {
+    #[expect(clippy::print_stderr, reason = "the test harness shows it")]
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{}", self.0);
+        }
+    }
+}
