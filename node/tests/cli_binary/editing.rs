@@ -118,6 +118,8 @@ fn a_preview_shows_nothing_of_an_environment_that_the_token_does_not_cover() {
         node.run(&format!("{line} --dry-run --token {writer}"))
             .exits(6);
     }
+    node.run(&format!("flag compare f --from b --to a --token {writer}"))
+        .exits(6);
     node.run(&format!("undo {version} --dry-run --token {writer}"))
         .complains("no such change");
 }

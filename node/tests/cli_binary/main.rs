@@ -26,6 +26,7 @@ mod history;
 mod import;
 mod input;
 mod large;
+mod managed;
 mod members;
 mod nodes;
 mod outputs;

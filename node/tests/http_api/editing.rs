@@ -41,6 +41,12 @@ pub(crate) async fn exercise(api: &Api) {
             .contains(r#""previewed","status":"used""#)
     );
     api.get("/v1/environments/prod/clients").await.ok();
+    let flags = json!({"flags": ["previewed", "no such flag"], "detailed": true});
+    let described = api.post("/v1/environments/prod/describe", flags).await.ok();
+    let [only] = &described.json["items"].as_array().unwrap()[..] else {
+        panic!("{}", described.text);
+    };
+    assert_eq!(only["state"], "unconfigured");
     api.send("DELETE", "/v1/flags/previewed", &[("if-match", "*")], None)
         .await
         .ok();

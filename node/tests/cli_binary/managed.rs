@@ -1,0 +1,233 @@
+//! Edits beside rollouts and experiments, and what lists and comparisons show of them.
+
+use serde_json::Value;
+
+use crate::support::{Said, Single};
+
+fn node() -> Single {
+    let node = crate::import::node();
+    for line in [
+        "env create a",
+        "env create b",
+        "flag create f",
+        "metric create m --kind conversion",
+    ] {
+        node.run(line).exits(0);
+    }
+    node
+}
+
+/// A node where `f` is at 40% of a guarded rollout in `a`.
+fn rolling() -> Single {
+    let node = node();
+    node.run("rollout start f -e a --steps 40,100 --every 1h --guard m")
+        .exits(0);
+    crate::support::eventually("the first step", || {
+        (served(&node, "-e a") > 0).then_some(())
+    });
+    node
+}
+
+fn rule(node: &Single, options: &str, when: &str) -> Said {
+    node.run_with(&format!("rule add f {options} --when"), &[when])
+}
+
+/// How many of 12 subjects get `on`.
+fn served(node: &Single, options: &str) -> usize {
+    let is_on = |n: &u32| {
+        node.run(&format!("eval f -o json -s u{n} {options}"))
+            .json()["variant"]
+            == "on"
+    };
+    (0..12).filter(is_on).count()
+}
+
+fn policy(node: &Single, environment: &str) -> Value {
+    node.run(&format!("policy get f -e {environment} -o json"))
+        .json()["value"]
+        .take()
+}
+
+#[test]
+fn an_exclusion_during_a_rollout_excludes() {
+    let node = rolling();
+    rule(&node, "-e a --serve off", "country in DE")
+        .exits(0)
+        .complains("managed-rule-shadowed");
+    assert_eq!(served(&node, "-e a -a country=DE"), 0);
+    node.run("rollout status f -e a").exits(0).prints("active");
+    rule(&node, "-e a --serve off --position 3", "country in FR")
+        .exits(0)
+        .complains("after-managed-rule");
+}
+
+#[test]
+fn editing_commands_leave_a_rollout_alone() {
+    let node = rolling();
+    node.run("flag enable f -e b").exits(0);
+    let before = policy(&node, "a");
+    let step = node.run("policy get f -e a -o json").json()["version"].take();
+    let guard = before["rules"][0]["id"].as_str().unwrap();
+    for line in [
+        "flag rollout f -e a on=0",
+        "flag rollout f -e a on=90 --rule 1",
+        "rule remove f 1 -e a",
+        "experiment start x -e a --flag f --control off --metric m",
+        "flag promote f --from b --to a --yes",
+        &format!("experiment stop {guard} -e a"),
+        &format!("undo {step}"),
+    ] {
+        node.run(line)
+            .exits(1)
+            .complains("rollout a-")
+            .complains("abort");
+        assert_eq!(policy(&node, "a"), before, "{line}");
+    }
+}
+
+#[test]
+fn promotion_leaves_out_the_source_s_rollout_and_keeps_the_target_s_experiment() {
+    let node = rolling();
+    node.run("flag promote f --from a --to b --yes")
+        .exits(0)
+        .complains("is not copied");
+    assert_eq!(served(&node, "-e b"), 0);
+    node.run("experiment start x -e b --flag f --control off --metric m")
+        .exits(0);
+    rule(&node, "-e a --serve on", "plan in staff").exits(0);
+    node.run("flag promote f --from a --to b --yes")
+        .exits(0)
+        .complains("experiment x keeps its rule");
+    node.run("experiment list -e b").prints("running");
+    assert_eq!(served(&node, "-e b -a plan=staff"), 12);
+}
+
+#[test]
+fn every_raw_write_warns_about_a_managed_rule() {
+    let node = rolling();
+    let copy = policy(&node, "a").to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let files = directory.path().display();
+    node.run(&format!("export -f {files}")).exits(0);
+    node.run(&format!("policy put f -e b --value {copy}"))
+        .exits(0)
+        .complains("managed-rule-copied");
+
+    let altered = copy.replace("8000", "9000");
+    let later = format!("policy put f -e a --value {altered} --request-approval -o json");
+    let pending = node.run(&later).exits(0).json();
+    assert_eq!(pending["warnings"][0]["code"], "managed-rule-changed");
+    node.run(&format!(
+        "approval show {}",
+        pending["pending"].as_str().unwrap()
+    ))
+    .complains("managed-rule-changed");
+
+    let file = directory.path().join("environments/a/policies/f.json");
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, text.replace("8000", "9000")).unwrap();
+    node.run(&format!("diff -f {files}"))
+        .prints("managed-rule-changed");
+    node.run(&format!("policy put f -e a --value {altered}"))
+        .exits(0)
+        .complains("managed-rule-changed");
+}
+
+#[test]
+fn a_holdout_is_named_when_it_keeps_a_rollout_from_starting() {
+    let node = node();
+    node.run("segment add h -e a u").exits(0);
+    node.run("experiment start x -e a --flag f --control off --metric m --holdout h")
+        .exits(0);
+    node.run("rollout start f -e a --steps 10,100 --every 1h")
+        .complains("except its holdout h");
+    node.run("flag rollout f -e a on=0")
+        .exits(0)
+        .complains("on is still served by experiment x");
+}
+
+#[test]
+fn an_early_disable_does_not_turn_the_first_rule_into_a_launch() {
+    let node = node();
+    node.run("flag disable f -e a").exits(0);
+    rule(&node, "-e a --serve on", "plan in staff")
+        .exits(0)
+        .complains("from on to off");
+    node.run("flag enable f -e a").exits(0);
+    assert_eq!(served(&node, "-e a"), 0);
+    assert_eq!(served(&node, "-e a -a plan=staff"), 12);
+}
+
+#[test]
+fn enabling_a_flag_without_targeting_serves_on_as_the_list_says() {
+    let node = node();
+    node.run("rule list f -e a").prints("all others  on");
+    node.run("flag disable f -e b").exits(0);
+    for environment in ["a", "b"] {
+        node.run(&format!("flag enable f -e {environment}"))
+            .exits(0)
+            .complains("serves on to all");
+        assert_eq!(served(&node, &format!("-e {environment}")), 12);
+    }
+    rule(&node, "-e a --serve on", "plan in staff")
+        .exits(0)
+        .complains("the default also serves on");
+}
+
+#[test]
+fn the_flag_list_shows_rollouts_schedules_approvals_and_the_archive() {
+    let node = rolling();
+    node.run("flag list -e a")
+        .prints("40% on, else off [Rolling out on: 40%]");
+    node.run("flag enable f -e b --at 2099-01-05T09:00:00Z")
+        .exits(0);
+    node.run("flag list -e b")
+        .prints("Scheduled: enable f in b at 2099-01-05 09:00Z");
+    node.run("flag rollout f -e b on=5 --request-approval")
+        .exits(0);
+    node.run("flag list -e b").prints("Awaiting approval");
+    node.run("flag archive f").exits(0);
+    node.run("flag list -e a").prints("f     archived");
+}
+
+#[test]
+fn a_comparison_shows_every_difference_and_the_segments() {
+    let node = node();
+    for (environment, last, member) in [("a", "I,J", "u"), ("b", "X,Y", "v")] {
+        node.run(&format!("segment add s -e {environment} {member}"))
+            .exits(0);
+        let options = format!("-e {environment} --serve on");
+        rule(&node, &options, "in_segment s").exits(0);
+        rule(
+            &node,
+            &options,
+            &format!("country in A,B,C,D,E,F,G,H,{last}"),
+        )
+        .exits(0);
+    }
+    node.run("flag rollout f -e a on=10 --bucket-by org")
+        .exits(0);
+    node.run("flag rollout f -e b on=10").exits(0);
+    node.run("flag compare f --from a --to b")
+        .exits(0)
+        .prints(r#""I", "J""#)
+        .prints(r#""X", "Y""#)
+        .prints("+ Default: serve 10% on / 90% off (bucket_by org)")
+        .prints("segment s")
+        .prints("- Included (1): v")
+        .prints("+ Included (1): u");
+}
+
+#[test]
+fn dates_and_versions_are_not_misread_in_silence() {
+    let node = node();
+    rule(&node, "-e a --serve on", "signup after 1893456000")
+        .exits(0)
+        .complains("time-unit");
+    rule(&node, "-e a --serve on", "app_version >= 2.10")
+        .exits(1)
+        .complains("semver_gte");
+    rule(&node, "-e a --serve on", "app_version >= 2.9")
+        .exits(0)
+        .complains("version-as-number");
+}
