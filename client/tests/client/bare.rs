@@ -55,7 +55,9 @@ async fn frames_come_by_the_connection_itself_and_receipts_go_back_by_it() {
     node.send(&[ask(5), delta_message(0, 4, 5)]).await;
     assert_eq!(node.receipt().await, Some(5));
     let told = |client: &Client| client.status().acknowledged;
+    let began = std::time::Instant::now();
     while told(&client) != Some(version(5)) {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         node.send(&[heartbeat(5)]).await;
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -114,7 +116,9 @@ async fn a_node_that_refuses_or_is_not_there_is_offered_the_switch_again() {
     let (net, mut requests) = Net::new();
     net.door("n1:1", Door::Refuses);
     let client = start(&net);
+    let began = std::time::Instant::now();
     while client.status().counters.failures == 0 {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     net.door("n1:1", Door::Open);
@@ -126,7 +130,9 @@ async fn a_node_that_refuses_or_is_not_there_is_offered_the_switch_again() {
     // One that grants an ordinary answer, too.
     let stream = request.stream_by_node();
     stream.send(&hello("A", Intent::Full, 4));
+    let began = std::time::Instant::now();
     while !client.status().is_connected() {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     stream.cut();

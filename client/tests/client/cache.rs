@@ -35,7 +35,9 @@ async fn serve(requests: &mut Requests, at: u64) -> Stream {
 /// Waits until this version is in the file.
 async fn saved(client: &Client, at: u64) {
     let cache = || client.status().cache.unwrap();
+    let began = std::time::Instant::now();
     while cache().saved != Some(version(at)) {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -43,7 +45,9 @@ async fn saved(client: &Client, at: u64) {
 /// Waits until the task of a client that was dropped let go of the file.
 async fn unlocked(file: &Path) {
     let lock = std::fs::File::open(format!("{}.lock", file.display())).unwrap();
+    let began = std::time::Instant::now();
     while lock.try_lock().is_err() {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

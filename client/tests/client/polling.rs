@@ -94,7 +94,9 @@ async fn behind_a_proxy_that_holds_streams_back_the_client_polls_and_is_fresh() 
     assert_eq!(status.staleness_max, Some(Duration::from_secs(6)));
     assert_eq!(status.source, Some(Source::Node));
     for at in [5, 6, 8] {
+        let began = std::time::Instant::now();
         while client.version() != Some(version(at)) {
+            assert!(began.elapsed().as_secs() < 60, "timed out");
             tokio::select! {
                 stream = node(&mut requests, at) => held_back.extend(stream),
                 () = tokio::time::sleep(Duration::from_millis(100)) => {}
@@ -207,7 +209,9 @@ async fn an_answer_that_cannot_be_trusted_is_none() {
     ] {
         let (net, mut requests) = Net::new();
         let client = builder(&net).polling(Polling::Only).start().unwrap();
+        let began = std::time::Instant::now();
         while client.status().counters.failures == 0 {
+            assert!(began.elapsed().as_secs() < 60, "timed out");
             let request = requests.recv().await.unwrap();
             request.json(200, headers, &body.to_string());
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -228,7 +232,9 @@ async fn a_node_of_another_cluster_is_asked_for_everything() {
     client.ready(LONG).await.unwrap();
     stream.cut();
     let mut held_back = Vec::new();
+    let began = std::time::Instant::now();
     while client.version() == Some(version(2)) {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::select! {
             stream = node(&mut requests, 7) => held_back.extend(stream),
             () = tokio::time::sleep(Duration::from_millis(100)) => {}
@@ -250,7 +256,9 @@ async fn what_a_poll_brings_is_acknowledged_and_what_it_does_not_is_not() {
     let mut told = Vec::new();
     for at in [4, 4, 4, 5, 5, 8, 9] {
         assert!(node(&mut requests, at).await.is_none());
+        let began = std::time::Instant::now();
         loop {
+            assert!(began.elapsed().as_secs() < 60, "timed out");
             tokio::select! {
                 biased;
                 receipt = receipts.recv() => {

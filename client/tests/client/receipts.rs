@@ -104,14 +104,18 @@ async fn a_node_that_takes_no_receipts_goes_on_being_streamed_from() {
     stream.send(&delta_message(0, 4, 5));
     client.wait_for(version(5), LONG).await.unwrap();
     // This one is read and never answered; the next is cut.
+    let began = std::time::Instant::now();
     let unanswered = loop {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::select! {
             receipt = receipts.recv() => break receipt.unwrap(),
             () = tokio::time::sleep(Duration::from_secs(1)) => stream.send(&heartbeat(5)),
         }
     };
     assert_eq!(unanswered.receipt().1, 5);
+    let began = std::time::Instant::now();
     let cut = loop {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::select! {
             receipt = receipts.recv() => break receipt.unwrap(),
             () = tokio::time::sleep(Duration::from_secs(1)) => stream.send(&heartbeat(5)),

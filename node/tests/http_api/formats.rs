@@ -33,7 +33,9 @@ async fn archived(api: &Api, format: &str) -> Vec<Value> {
 #[tokio::test]
 async fn older_clients_lose_only_the_flags_that_depend_on_newer_constructs() {
     let (node, api) = furnished().await;
+    let began = std::time::Instant::now();
     while api.get("/v1/cluster").await.json["feature_level"].as_u64() < Some(5) {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     api.create(&format!("{PROD}/segments/s"), json!({})).await;

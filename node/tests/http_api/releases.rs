@@ -151,7 +151,9 @@ async fn only_an_approver_of_the_environment_approves_and_history_names_both() {
         .post(&action(&created, ":approve"), json!({}))
         .await
         .ok();
+    let began = std::time::Instant::now();
     while admin.get(&action(&created, "")).await.json["value"]["state"] == "active" {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     let line = admin.get("/v1/audit?kind=policy&limit=1").await.json["items"][0].take();

@@ -798,7 +798,9 @@ async fn writes_go_on_while_the_membership_changes_under_them() {
         async move {
             let before = core.view().version();
             let mut changed = 0;
+            let began = std::time::Instant::now();
             while core.view().version().get() < before.get() + 200 {
+                assert!(began.elapsed().as_secs() < 60, "timed out");
                 let mut member = core.status().leader_member().unwrap().member.clone();
                 member.api = format!("n{leader}:{}", 8000 + changed);
                 changed += u64::from(core.store_member(member, WITHIN).await);

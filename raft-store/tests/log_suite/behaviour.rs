@@ -233,7 +233,9 @@ fn append_waits_when_the_queue_is_full_and_goes_on() {
             started.store(true, Ordering::SeqCst);
             log.append(entries(1, 1..2, 10), Box::new(|_| {}));
         });
+        let began = std::time::Instant::now();
         while !started.load(Ordering::SeqCst) {
+            assert!(began.elapsed().as_secs() < 60, "timed out");
             std::thread::yield_now();
         }
         // Time enough for a call that does not wait. Other calls are not held up.
@@ -422,7 +424,9 @@ fn the_idle_seal_comes_by_itself_and_carries_the_commit_index() {
     wait(|done| log.append(entries(1, 0..2, 10), done)).unwrap();
     log.save_committed(Some(id(1, 1)));
     let syncs = disk.gate.syncs.load(Ordering::SeqCst);
+    let began = std::time::Instant::now();
     let image = loop {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         disk.gate
             .until(|gate| gate.syncs.load(Ordering::SeqCst) >= syncs);
         let image = disk.inner.crash_synced();
