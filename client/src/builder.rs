@@ -359,7 +359,8 @@ impl ClientBuilder {
         let driver = self.prepare()?;
         let runtime = Handle::try_current().map_err(|_| {
             Error::settings(
-                "a client must be started inside a tokio runtime; without one, use connect_blocking",
+                "a client must be started inside a tokio runtime; without one, use \
+                 connect_blocking",
             )
         })?;
         let shared = Arc::clone(&driver.shared);

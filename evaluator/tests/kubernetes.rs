@@ -39,9 +39,11 @@ impl Default {
 /// Rules newest first; before the oldest release of the table a gate is off.
 fn flag(gate: &Gate) -> serde_json::Value {
     let rules = gate.defaults.iter().rev().map(|default| {
-        let when = json!([{"attribute": "k8s_version", "op": "semver_gte", "values": [default.since]}]);
+        let when = json!([{"attribute": "k8s_version", "op": "semver_gte",
+            "values": [default.since]}]);
         let variant = if default.on { "on" } else { "off" };
-        json!({"id": format!("since-{}", default.since), "when": when, "serve": {"variant": variant}})
+        json!({"id": format!("since-{}", default.since), "when": when,
+            "serve": {"variant": variant}})
     });
     let rules: Vec<serde_json::Value> = rules.collect();
     json!({"enabled": true, "rules": rules, "default": {"variant": "off"}})

@@ -529,7 +529,10 @@ async fn half_requests_do_not_hold_up_others(address: &str) {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let half: &[u8] = match n % 2 {
             0 => b"PUT /v1/flags/kept HTTP/1.1\r\nhost: localhost\r\nif-ma",
-            _ => b"PUT /v1/flags/kept HTTP/1.1\r\nhost: localhost\r\nif-match: *\r\ncontent-type: application/json\r\ncontent-length: 100\r\n\r\n{",
+            _ => {
+                b"PUT /v1/flags/kept HTTP/1.1\r\nhost: localhost\r\nif-match: *\r\n\
+                       content-type: application/json\r\ncontent-length: 100\r\n\r\n{"
+            }
         };
         stream.write_all(half).await.unwrap();
         held.push(stream);

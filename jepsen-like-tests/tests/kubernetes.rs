@@ -70,11 +70,14 @@ fn flag(gate: &Gate) -> Change {
 /// Rules newest first; off before the first of them.
 fn policy(gate: &Gate) -> Change {
     let rules = gate.defaults.iter().rev().map(|(since, on)| {
-        let when = json!([{"attribute": "k8s_version", "op": "semver_gte", "values": [format!("1.{since}")]}]);
-        json!({"id": format!("since-1.{since}"), "when": when, "serve": {"variant": if *on { "on" } else { "off" }}})
+        let when = json!([{"attribute": "k8s_version", "op": "semver_gte",
+            "values": [format!("1.{since}")]}]);
+        json!({"id": format!("since-1.{since}"), "when": when,
+            "serve": {"variant": if *on { "on" } else { "off" }}})
     });
     let rules: Vec<Value> = rules.collect();
-    let policy = json!({"enabled": true, "rules": rules, "default": {"variant": "off"}});
+    let policy = json!({"enabled": true, "rules": rules,
+        "default": {"variant": "off"}});
     Change::put(Resource::policy(ENVIRONMENT, &gate.name), policy).expecting(Version::ZERO)
 }
 
@@ -181,7 +184,8 @@ async fn eighty_real_gates_hold_at_every_release_also_after_the_leader_is_killed
     let resource = Resource::policy(ENVIRONMENT, &changed.name);
     let current = admin.get(&resource).await.unwrap();
     let mut value = current.value.clone();
-    let when = json!([{"attribute": "k8s_version", "op": "semver_gte", "values": ["1.34"]}]);
+    let when = json!([{"attribute": "k8s_version", "op": "semver_gte",
+        "values": ["1.34"]}]);
     let newest = changed.at(RELEASE_LAST);
     let serve = json!({"variant": if newest { "off" } else { "on" }});
     value["rules"]

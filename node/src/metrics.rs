@@ -152,7 +152,12 @@ impl Metrics {
             "Raft log write latency, including fsync",
             self.log_writes.clone(),
         );
-        page.0.register("pennon_propagation_seconds", "Time from the leader's timestamp of a change until it is handed to a stream; includes clock skew", self.propagation.clone());
+        page.0.register(
+            "pennon_propagation_seconds",
+            "Time from the leader's timestamp of a change until it is handed to a stream; \
+             includes clock skew",
+            self.propagation.clone(),
+        );
         page.0.register(
             "pennon_log_slow_writes_ratio",
             "Fraction of roughly the last 1,000 log writes that took more than 0.1 s",
@@ -258,7 +263,12 @@ impl Page {
             "Number of voters",
             whole(voters.count() as u64),
         );
-        self.one("pennon_failure_tolerance", "Voters that can still fail without loss of quorum, as this node sees it; negative without quorum", sample.failure_tolerance as f64);
+        self.one(
+            "pennon_failure_tolerance",
+            "Voters that can still fail without loss of quorum, as this node sees it; negative \
+             without quorum",
+            sample.failure_tolerance as f64,
+        );
     }
 
     fn events(&mut self, member: &MemberSample) {

@@ -455,9 +455,15 @@ impl Token {
             person
         });
         let roles = fields.optional("roles").and_then(|value| {
-            let roles = BTreeMap::deserialize(value).ok().filter(|_| kind == Some(TokenKind::Writer));
+            let roles = BTreeMap::deserialize(value)
+                .ok()
+                .filter(|_| kind == Some(TokenKind::Writer));
             if roles.is_none() {
-                faults.push(&root.key("roles"), "must map environments or \"*\" to viewer, editor, approver or admin, and only on a writer token");
+                faults.push(
+                    &root.key("roles"),
+                    "must map environments or \"*\" to viewer, editor, approver or admin, and \
+                     only on a writer token",
+                );
             }
             roles
         });

@@ -59,7 +59,8 @@ fn flag_json(flag: &FlagState) -> Value {
         .collect();
     let rules = flag.rules.iter().map(|rule| {
         let when = clauses_json(&rule.when, &flag.segments);
-        json!({ "id": rule.id, "when": when, "serve": serve_json(&rule.serve, &name, &flag.segments) })
+        json!({ "id": rule.id, "when": when,
+            "serve": serve_json(&rule.serve, &name, &flag.segments) })
     });
     json!({
         "kind": "flag",

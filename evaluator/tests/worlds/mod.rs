@@ -307,7 +307,8 @@ fn flag(below: usize) -> impl Strategy<Value = (Value, Value)> {
 
 fn segment_rule(when: BoxedStrategy<Value>) -> impl Strategy<Value = Value> {
     let share = (bucket_by(), salt(), 0_u32..4).prop_map(|(by, salt, share)| {
-        json!({"bucket_by": by, "salt": salt, "share": share, "of": 3.max(share)})
+        json!({"bucket_by": by, "salt": salt, "share": share,
+            "of": 3.max(share)})
     });
     let rollout = prop_oneof![Just(Value::Null), share];
     (when, rollout).prop_map(|(when, rollout)| json!({"when": when, "rollout": rollout}))
@@ -465,7 +466,8 @@ fn crowd() -> World {
 /// A flag that looks at many attributes, some of them often.
 fn wide() -> impl Strategy<Value = World> {
     let clause = (0..WIDE, 0..3, any::<bool>()).prop_map(|(n, value, negate)| {
-        json!({"attribute": wide_name(n), "op": "in", "values": [value], "negate": negate})
+        json!({"attribute": wide_name(n), "op": "in",
+            "values": [value], "negate": negate})
     });
     let rule = (prop::collection::vec(clause, 1..4), variant());
     let rule = rule.prop_map(|(when, v)| json!({"when": when, "serve": {"variant": v}}));

@@ -91,7 +91,8 @@ pub fn check(
             writes.len()
         )),
         false => Verdict::Unknown(format!(
-            "{fresh} evaluations were FRESH and {stale} STALE; {fresh_min} and {stale_min} are needed"
+            "{fresh} evaluations were FRESH and {stale} STALE; {fresh_min} and {stale_min} are \
+             needed"
         )),
     })
 }

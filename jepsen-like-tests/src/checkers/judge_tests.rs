@@ -30,9 +30,10 @@ fn what_did_not_get_to_its_end_is_unknown() {
 #[test]
 fn a_fault_without_proof_makes_the_whole_unknown() {
     let mut history = sample::run(3);
-    history.events.retain(
-        |event| !matches!(event, Event::Fault(fault) if matches!(fault.stage, FaultStage::Acted { .. })),
-    );
+    history.events.retain(|event| match event {
+        Event::Fault(fault) => !matches!(fault.stage, FaultStage::Acted { .. }),
+        _ => true,
+    });
     let report = judge(&history);
     assert_eq!(line(&report, "coverage"), Judgement::Unknown);
     assert_eq!(report.overall, Judgement::Unknown);

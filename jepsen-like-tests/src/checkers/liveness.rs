@@ -37,7 +37,8 @@ pub fn check(events: &[Event], nodes: usize) -> Verdict<Rule> {
         match first_after(&writes, at) {
             Resumed::Tried(None) => {
                 let what = format!(
-                    "node {node} led and died at {} ms, and no write that was sent after that was acknowledged",
+                    "node {node} led and died at {} ms, and no write that was sent after that was \
+                     acknowledged",
                     ms(at)
                 );
                 complaints.add_at(Place::at(node, at), Rule::WritesStopped, what);
@@ -60,7 +61,8 @@ pub fn check(events: &[Event], nodes: usize) -> Verdict<Rule> {
     let healed = check_healed(events, &writes, &mut complaints);
     complaints.verdict(|| match healed {
         Some(took) => Verdict::Valid(format!(
-            "writes went on after {judged} deaths of a leader that came alone, the longest pause {} ms; converged {} ms after healing",
+            "writes went on after {judged} deaths of a leader that came alone, the longest pause \
+             {} ms; converged {} ms after healing",
             ms(longest),
             ms(took)
         )),

@@ -70,8 +70,8 @@ pub fn check(receipts: &[Received], evaluations: &[Fresh], receipts_min: usize) 
                 Place::at(one.process, one.began),
                 Rule::FreshAfterReceipt, // I5
                 format!(
-                    "process {process}, at {began} ms: FRESH at version {version}, but a receipt of {at} ms says \
-                     that {settled_in} ms later nobody acts on less than {wanted}"
+                    "process {process}, at {began} ms: FRESH at version {version}, but a receipt \
+                     of {at} ms says that {settled_in} ms later nobody acts on less than {wanted}"
                 ),
             );
         }

@@ -70,7 +70,14 @@ pub fn check(releases: &[Release]) -> Verdict<Rule> {
                 stopped,
                 ..
             } = release;
-            complaints.add(rule, format!("{pending} has {steps} steps, approved {approved:?}, stopped {stopped:?}; written at {:?}", Vec::from_iter(versions().take(10))));
+            complaints.add(
+                rule,
+                format!(
+                    "{pending} has {steps} steps, approved {approved:?}, stopped {stopped:?}; \
+                     written at {:?}",
+                    Vec::from_iter(versions().take(10))
+                ),
+            );
         }
     }
     complaints.verdict(

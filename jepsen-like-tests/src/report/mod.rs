@@ -83,11 +83,16 @@ fn head(page: &mut String, history: &History, report: &Report) {
 }
 
 fn verdicts(page: &mut String, report: &Report) {
-    page.push_str("<section><h2>Verdicts</h2><table class=\"verdicts\"><thead><tr><th>verdict</th><th>checker</th><th>what it rests on</th></tr></thead><tbody>");
+    page.push_str(
+        "<section><h2>Verdicts</h2><table \
+         class=\"verdicts\"><thead><tr><th>verdict</th><th>checker</th><th>what it rests \
+         on</th></tr></thead><tbody>",
+    );
     for line in &report.lines {
         let _ = write!(
             page,
-            "<tr><td><span class=\"badge {}\">{}</span></td><td><b>{}</b> <small>{}</small></td><td>{}</td></tr>",
+            "<tr><td><span class=\"badge {}\">{}</span></td><td><b>{}</b> \
+             <small>{}</small></td><td>{}</td></tr>",
             class_of(line.judgement),
             line.judgement,
             line.checker,

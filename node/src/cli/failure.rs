@@ -247,7 +247,8 @@ impl Failure {
         let message = match (exit, problem) {
             (Exit::OutcomeUnknown, Some(_)) => {
                 format!(
-                    "the outcome is unknown, the write may have happened; the last attempt:\n  {message}"
+                    "the outcome is unknown, the write may have happened; the last attempt:\n  \
+                     {message}"
                 )
             }
             _ => message,
@@ -258,14 +259,20 @@ impl Failure {
         }
         failure.problem = problem.map(|problem| Box::new(problem.fields().clone()));
         match (exit, problem) {
-            (Exit::OutcomeUnknown, _) => failure.hint(
-                "Check the current state before retrying.",
+            (Exit::OutcomeUnknown, _) => failure.hint("Check the current state before retrying."),
+            (Exit::Unreachable, None) => failure.hint(
+                "Check that a node is running, and set its address with --url http://HOST:7400 or \
+                 PENNON_URL. To start a local cluster: pennon dev",
             ),
-            (Exit::Unreachable, None) => failure
-                .hint("Check that a node is running, and set its address with --url http://HOST:7400 or PENNON_URL. To start a local cluster: pennon dev"),
-            _ if error.slug() == "approval-required" => failure.hint("Add --request-approval. An admin can use --override --reason TEXT."),
-            (Exit::Denied, _) => failure.hint("Provide a token with --token-file, --token or PENNON_TOKEN, or run pennon login."),
-            (Exit::Timeout, _) => failure.hint("Increase --timeout, or try another node with --url."),
+            _ if error.slug() == "approval-required" => {
+                failure.hint("Add --request-approval. An admin can use --override --reason TEXT.")
+            }
+            (Exit::Denied, _) => failure.hint(
+                "Provide a token with --token-file, --token or PENNON_TOKEN, or run pennon login.",
+            ),
+            (Exit::Timeout, _) => {
+                failure.hint("Increase --timeout, or try another node with --url.")
+            }
             _ => failure,
         }
     }

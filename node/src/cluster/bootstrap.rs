@@ -111,7 +111,8 @@ fn obstacle(me: &Hello, everybody: &BTreeMap<u64, &Hello>) -> Option<String> {
         }
         if hello.expect != me.expect {
             return Some(format!(
-                "{name} was started with --expect {}, this node with --expect {}: use the same value on every node",
+                "{name} was started with --expect {}, this node with --expect {}: use the same \
+                 value on every node",
                 hello.expect, me.expect
             ));
         }
@@ -123,14 +124,18 @@ fn obstacle(me: &Hello, everybody: &BTreeMap<u64, &Hello>) -> Option<String> {
     let first_cluster = everybody
         .first_key_value()
         .and_then(|(_, hello)| hello.cluster);
-    promised.filter(|(_, hello)| hello.cluster != first_cluster).map(|(_, hello)| {
-        let cluster = hello.cluster.map_or_else(String::new, |cluster| cluster.to_string());
-        format!(
-            "{} was assigned to cluster {cluster}, which was never formed: stop it and remove its \
-             data directory (it contains no data)",
-            hello.member.name
-        )
-    })
+    promised
+        .filter(|(_, hello)| hello.cluster != first_cluster)
+        .map(|(_, hello)| {
+            let cluster = hello
+                .cluster
+                .map_or_else(String::new, |cluster| cluster.to_string());
+            format!(
+                "{} was assigned to cluster {cluster}, which was never formed: stop it and remove \
+                 its data directory (it contains no data)",
+                hello.member.name
+            )
+        })
 }
 
 #[cfg(test)]

@@ -137,7 +137,8 @@ impl Membership {
         let turn = timeout_at(deadline, self.settled()).await;
         let (turn, status) = turn.unwrap_or_else(|_| {
             Err(MembershipError::Refused(
-                "another membership change is in progress and needs more reachable voters to finish"
+                "another membership change is in progress and needs more reachable voters \
+                 to finish"
                     .into(),
             ))
         })?;
@@ -463,7 +464,8 @@ impl Membership {
         match answer >= quorum {
             true => Ok(()),
             false => Err(MembershipError::Refused(format!(
-                "the cluster would lose quorum: of the {} remaining voters, {answer} reachable and {quorum} required",
+                "the cluster would lose quorum: of the {} remaining voters, {answer} \
+                     reachable and {quorum} required",
                 alive.len()
             ))),
         }
@@ -529,7 +531,8 @@ fn check_reachable(status: &Status) -> Result<(), MembershipError> {
     match members.find(|member| is_everywhere(&member.peer)) {
         None => Ok(()),
         Some(Member { name, peer, .. }) => Err(MembershipError::Refused(format!(
-            "other nodes cannot connect to {name} at {peer}: restart it with --peer-advertise HOST:PORT"
+            "other nodes cannot connect to {name} at {peer}: restart it with \
+                 --peer-advertise HOST:PORT"
         ))),
     }
 }

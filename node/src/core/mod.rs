@@ -336,7 +336,11 @@ impl Core {
             }
         }
         if let dropped @ 1.. = self.recorder.dropped() {
-            warnings.push(format!("node {} dropped {dropped} exposures of its own evaluations, in all environments; see --exposures-rate", self.name));
+            warnings.push(format!(
+                "node {} dropped {dropped} exposures of its own evaluations, in all environments; \
+                 see --exposures-rate",
+                self.name
+            ));
         }
         build!(EventStatus {
             retained: usage.retained,

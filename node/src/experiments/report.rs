@@ -213,7 +213,13 @@ fn verdict(results: &ExperimentResults) -> Verdict {
         );
     }
     if results.srm.mismatch {
-        return verdict("invalid", None, "Do not trust these results: the subjects per variant do not match the weights (sample ratio mismatch).".into());
+        return verdict(
+            "invalid",
+            None,
+            "Do not trust these results: the subjects per variant do not match the weights \
+             (sample ratio mismatch)."
+                .into(),
+        );
     }
     if all("worse") {
         return verdict(

@@ -126,7 +126,11 @@ impl Parser {
         if !foreign.iter().all(|field| field.is_null())
             || !fields.r#type.is_null() && fields.r#type != name
         {
-            return Err("an event is either an exposure (flag, variant, version, experiment) or an outcome (metric, value)".into());
+            return Err(
+                "an event is either an exposure (flag, variant, version, experiment) or an \
+                 outcome (metric, value)"
+                    .into(),
+            );
         }
         Ok(Event {
             id,

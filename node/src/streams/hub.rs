@@ -385,8 +385,9 @@ impl Streaming {
             if !caller.stands(&shown.view) || caller.is_expired(&*self.open.hub.source.clock) {
                 // Nothing newer than the end of its token is sent, whenever this node hears of it. (I12)
                 self.ended = true;
-                let reason =
-                    "the token was revoked or has expired, or the cluster now requires authentication".into();
+                let reason = "the token was revoked or has expired, or the cluster now requires \
+                              authentication"
+                    .into();
                 self.say(&shown, &StreamMessage::Reset { reason });
                 continue;
             }

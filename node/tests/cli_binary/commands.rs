@@ -358,12 +358,13 @@ fn one_answer_of_several_nodes_is_enough() {
 #[test]
 fn an_evaluation_takes_attributes_of_every_type() {
     let node = Single::with_flag();
-    node.run_with("policy put web/new:ui --env prod --value", &[r#"{"enabled":true,"rules":[
+    let policy = r#"{"enabled":true,"rules":[
         {"id":"bool","when":[{"attribute":"a","op":"in","values":[true]}],"serve":{"variant":"on"}},
         {"id":"number","when":[{"attribute":"a","op":"gt","values":[41]}],"serve":{"variant":"on"}},
         {"id":"text","when":[{"attribute":"a","op":"in","values":["true","7"]}],"serve":{"variant":"on"}},
         {"id":"list","when":[{"attribute":"a","op":"in","values":["x"]}],"serve":{"variant":"on"}}],
-        "default":{"variant":"off"}}"#])
+        "default":{"variant":"off"}}"#;
+    node.run_with("policy put web/new:ui --env prod --value", &[policy])
         .exits(0);
     let eval = |more: &str| {
         node.run(&format!(
@@ -532,14 +533,15 @@ fn the_command_line_wins_over_the_environment() {
 fn a_long_list_is_shown_to_its_end() {
     const COUNT: usize = 1_003;
     let node = Single::with_flag();
-    let flag =
-        json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
+    let flag = json!({"type": "boolean", "variants": {"on": true, "off": false},
+            "off_variant": "off"});
     let policy = json!({"enabled": true, "default": {"variant": "on"}});
     let changes = (1..COUNT).flat_map(|n| {
         let key = format!("many/{n:04}");
         [
             json!({"op": "put", "kind": "flag", "key": key, "value": flag}),
-            json!({"op": "put", "kind": "policy", "environment": "prod", "key": key, "value": policy}),
+            json!({"op": "put", "kind": "policy", "environment": "prod", "key": key,
+                "value": policy}),
         ]
     });
     let mut file = tempfile::NamedTempFile::new().unwrap();

@@ -93,13 +93,13 @@ fn the_answer_comes_first_then_everything_on_the_way_to_it() {
     let version = node.run("flag get form -o json").json()["version"].clone();
     let said = node
         .run(
-            "explain form --env prod --subject user-42 -a country=DE -a signed_up=2024-06-01T10:00:00Z \
-             -a email=ann@pennon.example -a ip=10.1.2.3 -a app=2.1",
+            "explain form --env prod --subject user-42 -a country=DE -a \
+             signed_up=2024-06-01T10:00:00Z -a email=ann@pennon.example -a ip=10.1.2.3 -a app=2.1",
         )
         .exits(0);
     let answer = format!(
-        "form = a  (variant old)\n  SPLIT test, experiment form-test; last changed at version {version}, \
-         decided at version {version}, FRESH\n\n"
+        "form = a  (variant old)\n  SPLIT test, experiment form-test; last changed at version \
+         {version}, decided at version {version}, FRESH\n\n"
     );
     assert!(said.out.starts_with(&answer), "{}", said.out);
     shows(
@@ -134,9 +134,12 @@ fn the_answer_comes_first_then_everything_on_the_way_to_it() {
     );
     // The commonest slip with attributes, and what mends it.
     said.complains("--attr-str app=2.1");
-    node.run("explain form -e prod -s user-42 -a ip=::1 -a email=a@pennon.example --attr-str app=2.4 -a code=7")
-        .exits(0)
-        .complains("--attr-str code=7");
+    node.run(
+        "explain form -e prod -s user-42 -a ip=::1 -a email=a@pennon.example --attr-str app=2.4 \
+         -a code=7",
+    )
+    .exits(0)
+    .complains("--attr-str code=7");
 }
 
 #[test]

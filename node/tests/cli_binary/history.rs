@@ -228,7 +228,8 @@ fn scripted(listener: TcpListener, answers: Vec<(&str, Value)>) -> Vec<String> {
         };
         write!(
             stream,
-            "HTTP/1.1 {status}\r\ncontent-type: {kind}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
+            "HTTP/1.1 {status}\r\ncontent-type: {kind}\r\ncontent-length: {}\r\nconnection: \
+             close\r\n\r\n{body}",
             body.len()
         )
         .unwrap();

@@ -115,7 +115,12 @@ fn breaking_a_promise_on_purpose_is_for_debug_builds() {
 fn settings_come_from_flags_then_environment_then_file() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("pennon.toml");
-    std::fs::write(&file, "name = \"of-file\"\nlog = \"info\"\nlisten = \"127.0.0.1:0\"\npeer-listen = \"127.0.0.1:0\"").unwrap();
+    std::fs::write(
+        &file,
+        "name = \"of-file\"\nlog = \"info\"\nlisten = \"127.0.0.1:0\"\npeer-listen = \
+         \"127.0.0.1:0\"",
+    )
+    .unwrap();
     let file = file.to_str().unwrap();
     let data = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     let (a, b, c) = (data("a"), data("b"), data("c"));

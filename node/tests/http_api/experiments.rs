@@ -14,7 +14,9 @@ const TRIAL: &str = "/v1/environments/prod/experiments/trial";
 const POLICY: &str = "/v1/environments/prod/policies/f";
 
 async fn define(api: &Api) {
+    let began = std::time::Instant::now();
     while api.get("/v1/cluster").await.json["feature_level"].as_u64() < Some(4) {
+        assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     api.create("/v1/flags/f", flag()).await;
@@ -462,11 +464,20 @@ async fn browsers_report_known_names_within_their_own_rate() {
     api.create(PROD, json!({})).await;
     define(&api).await;
     begin(&api, "trial", json!({})).await.ok();
-    let tokens = [("admin", "aaaaaaaa", json!([])), ("browser", "bbbbbbbb", json!(["prod"]))].map(|(kind, id, environments)| {
-let text = format!("pn_{kind}_{id}_{}", "c".repeat(52));
-let value = json!({"kind": kind, "environments": environments, "sha256": pennon_evaluator::SecretHash::of(&text).to_string()});
-(format!("Bearer {text}"), json!({"op": "put", "kind": "token", "key": id, "value": value}))
-});
+    let tokens = [
+        ("admin", "aaaaaaaa", json!([])),
+        ("browser", "bbbbbbbb", json!(["prod"])),
+    ]
+    .map(|(kind, id, environments)| {
+        let text = format!("pn_{kind}_{id}_{}", "c".repeat(52));
+        let value = json!({"kind": kind, "environments": environments,
+    "sha256": pennon_evaluator::SecretHash::of(&text).to_string()});
+        (
+            format!("Bearer {text}"),
+            json!({"op": "put", "kind": "token", "key": id,
+    "value": value}),
+        )
+    });
     api.post("/v1/changes", json!([tokens[0].1, tokens[1].1]))
         .await
         .ok();

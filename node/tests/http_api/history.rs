@@ -186,7 +186,8 @@ async fn a_filter_that_finds_nothing_looks_at_so_many_changes_and_says_where_to_
     api.create("/v1/flags/needle", flag()).await;
     for round in 0..11 {
         let puts = (0..1_000).map(|n| {
-            json!({"op": "put", "kind": "application", "key": format!("{round}.{n}"), "value": {"tags": ["t"]}})
+            json!({"op": "put", "kind": "application",
+                "key": format!("{round}.{n}"), "value": {"tags": ["t"]}})
         });
         api.post("/v1/changes", json!(puts.collect::<Vec<_>>()))
             .await

@@ -465,9 +465,10 @@ async fn experiments_of_one_layer_do_not_overlap() {
         .problem(400, "validation");
     let pointers = refused.pointers();
     assert!(
-        pointers
-            .iter()
-            .all(|pointer| pointer.ends_with("/value/rules/0/serve/rollout/experiment/layer/range")),
+        pointers.iter().all(|pointer| {
+            let field = "/value/rules/0/serve/rollout/experiment/layer/range";
+            pointer.ends_with(field)
+        }),
         "{pointers:?}"
     );
     let set = json!([put("b/x:y", &late), put("a", &moved)]);

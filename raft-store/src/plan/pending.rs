@@ -274,7 +274,10 @@ impl Transition<'_> {
             }
             (PendingAction::Resume(author), Paused | Suspended) => {
                 if let Some(object) = self.conflicting() {
-                    return Err(self.blocked(format!("no longer fits the {object}; restore that first, for example by enabling the flag, or cancel the change")));
+                    return Err(self.blocked(format!(
+                        "no longer fits the {object}; restore that first, for example by enabling \
+                         the flag, or cancel the change"
+                    )));
                 }
                 self.check_size(0)?;
                 if state == Suspended {

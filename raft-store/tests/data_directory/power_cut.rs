@@ -127,7 +127,8 @@ fn a_node_that_receives_a_snapshot_keeps_every_entry_it_counted_for() {
     two.record();
     let acknowledged = runtime().block_on(joined(&one, &two));
     let snapshots = two.journal().into_iter().filter(|operation| {
-        matches!(operation, pennon_raft_store::disk::Operation::Rename { to, .. } if to.ends_with(".snap"))
+        use pennon_raft_store::disk::Operation::Rename;
+        matches!(operation, Rename { to, .. } if to.ends_with(".snap"))
     });
     assert!(snapshots.count() >= 3, "one received, others taken");
     let images = every_image(2, &two, &acknowledged, async |image, acknowledged| {

@@ -302,7 +302,10 @@ fn a_scheduled_disable_leaves_a_later_enable_alone() {
 #[test]
 fn revoking_any_sign_in_of_the_author_suspends() {
     let mut cluster = cluster("{}");
-    let sign_in = json!({"kind": "admin", "sha256": "0".repeat(64), "person": {"id": "7", "name": "Ann"}, "expires_at": "2999-01-01T00:00:00Z"}).to_string();
+    let sign_in = json!({"kind": "admin", "sha256": "0".repeat(64),
+        "person": {"id": "7", "name": "Ann"},
+        "expires_at": "2999-01-01T00:00:00Z"})
+    .to_string();
     let tokens = ["aaaaaaaa", "bbbbbbbb"].map(ObjectId::token);
     cluster.written(
         tokens

@@ -127,7 +127,8 @@ fn split(key: &str, weights: &[(&str, u32)]) -> Value {
     let splits = weights.iter().map(|(variation, weight)| {
         let start = end;
         end = (start + weight.div_ceil(100_000 / SHARDS)).min(SHARDS);
-        json!({"variationKey": variation, "shards": [{"salt": key, "ranges": [{"start": start, "end": end}]}]})
+        json!({"variationKey": variation, "shards": [{"salt": key,
+            "ranges": [{"start": start, "end": end}]}]})
     });
     splits.collect()
 }

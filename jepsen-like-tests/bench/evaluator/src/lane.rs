@@ -102,15 +102,21 @@ impl<C: Contestant> Lane for Prepared<C> {
 
     fn run(&self, plan: &Plan, laps: usize) -> u64 {
         let mut sum = 0_u64;
-if plan.workload == Workload::Request {
-for step in (0..laps).flat_map(|_| &plan.steps) {
-// None was refused when the lane was prepared.
-if let Ok(subject) = &self.contestant.subject(black_box(&self.specs[step.subject])) {
-sum += u64::from(self.contestant.variant(black_box(&step.flag), black_box(subject)));
-}
-}
-return black_box(sum);
-}
+        if plan.workload == Workload::Request {
+            for step in (0..laps).flat_map(|_| &plan.steps) {
+                // None was refused when the lane was prepared.
+                if let Ok(subject) = &self
+                    .contestant
+                    .subject(black_box(&self.specs[step.subject]))
+                {
+                    sum += u64::from(
+                        self.contestant
+                            .variant(black_box(&step.flag), black_box(subject)),
+                    );
+                }
+            }
+            return black_box(sum);
+        }
         for lap in 0..laps {
             let shift = if plan.moves { lap } else { 0 };
             for step in &plan.steps {

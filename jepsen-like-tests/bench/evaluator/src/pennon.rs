@@ -237,7 +237,18 @@ pub fn consistent(client: &Client, store: &Store) -> Result<()> {
 }
 
 fn subject_of(spec: &SubjectSpec) -> Subject {
-    Subject::borrowed(&spec.key, [("country", spec.country.into()),("plan", spec.plan.into()),("platform", spec.platform.into()),("build", spec.build.into()),("seats", spec.seats.into()),("beta", spec.beta.into())])}
+    Subject::borrowed(
+        &spec.key,
+        [
+            ("country", spec.country.into()),
+            ("plan", spec.plan.into()),
+            ("platform", spec.platform.into()),
+            ("build", spec.build.into()),
+            ("seats", spec.seats.into()),
+            ("beta", spec.beta.into()),
+        ],
+    )
+}
 
 /// Answers on an earlier state do not count, nor do STALE ones.
 #[derive(Clone)]

@@ -16,7 +16,8 @@ const OURS: &str = "pennon read";
 const OURS_KEPT: &str = "pennon evaluate";
 const FLOOR: &str = "floor";
 /// At most this part of what the best peer takes.
-const GOALS: [(Workload, f64); 7] = [(Workload::Request, 0.3),
+const GOALS: [(Workload, f64); 7] = [
+    (Workload::Request, 0.3),
     (Workload::On, 0.7),
     (Workload::Rollout, 0.4),
     (Workload::Rules, 0.25),

@@ -240,8 +240,8 @@ pub fn witnesses() -> [(SubjectSpec, bool); 5] {
 /// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Workload {
-/// Building a subject, then `Rules`: the whole cost of a request.
-Request,
+    /// Building a subject, then `Rules`: the whole cost of a request.
+    Request,
     /// A boolean flag that is on for everybody.
     On,
     /// A rollout to half of the subjects.
@@ -260,7 +260,8 @@ Request,
 
 impl Workload {
     /// All of them, in the order shown.
-    pub const ALL: [Workload; 8] = [Workload::Request,
+    pub const ALL: [Workload; 8] = [
+        Workload::Request,
         Workload::On,
         Workload::Rollout,
         Workload::Rules,
@@ -273,7 +274,8 @@ impl Workload {
     /// Returns its name: `W1` to `W5`, `W4-100`, `mix`.
     pub fn name(self) -> &'static str {
         match self {
-            Workload::Request => "request", Workload::On => "W1",
+            Workload::Request => "request",
+            Workload::On => "W1",
             Workload::Rollout => "W2",
             Workload::Rules => "W3",
             Workload::Segment => "W4",
@@ -286,7 +288,8 @@ impl Workload {
     /// Returns what it is, in a few words.
     pub fn title(self) -> &'static str {
         match self {
-            Workload::Request => "build a subject and evaluate", Workload::On => "on, no rules",
+            Workload::Request => "build a subject and evaluate",
+            Workload::On => "on, no rules",
             Workload::Rollout => "50/50 rollout",
             Workload::Rules => "fifth rule, 3-way split",
             Workload::Segment => "segment of 10,000 keys",
@@ -335,7 +338,9 @@ impl Plan {
         let (flags, subjects) = match workload {
             Workload::On => (vec![first(|kind| kind == Kind::On)], in_turn()),
             Workload::Rollout => (vec![first(|kind| kind == Kind::Rollout)], in_turn()),
-            Workload::Request | Workload::Rules => (vec![first(|kind| kind == Kind::Rules)], in_turn()),
+            Workload::Request | Workload::Rules => {
+                (vec![first(|kind| kind == Kind::Rules)], in_turn())
+            }
             Workload::Segment => (vec![first(|kind| kind == Kind::Segment(0))], half_members()),
             Workload::SmallSegment => {
                 (vec![first(|kind| kind == Kind::Segment(1))], half_members())

@@ -83,10 +83,9 @@ async fn run(settings: Settings) -> Result<()> {
     let (version, digest) = cluster.converged(READY_MAX).await?;
     environment["converged"] = format!("digest {digest} at version {version}").into();
     match settings.asked.json {
-        true => tool::print(
-            json!({"bench": "restart", "flags": settings.flags, "environments": ENVIRONMENTS,
-            "environment": environment, "pennon_ms": ours, "etcd_ms": theirs}),
-        ),
+        true => tool::print(json!({"bench": "restart", "flags": settings.flags,
+                "environments": ENVIRONMENTS,
+            "environment": environment, "pennon_ms": ours, "etcd_ms": theirs})),
         false => tool::print(report(&settings, &environment, &ours, &theirs)),
     }
 }
@@ -176,7 +175,8 @@ async fn load(address: &str, flags: usize) -> Result<()> {
     )
     .await?;
     let environments = (0..ENVIRONMENTS).map(|at| {
-        json!({"op": "put", "kind": "environment", "key": format!("env-{at}"), "value": {}, "expected_version": 0})
+        json!({"op": "put", "kind": "environment", "key": format!("env-{at}"),
+            "value": {}, "expected_version": 0})
     });
     let environments = Value::Array(environments.collect());
     write(&mut connection, &Call::post("/v1/changes", &environments)).await?;

@@ -446,7 +446,8 @@ fn told(
         "\
 Make sure that no node of the old cluster starts again. Then
   pennon serve --name {} --data {data} …                   at an address that clients use
-  pennon serve --learner --join PEER --data NEW --name …   each additional node, with an empty directory
+  pennon serve --learner --join PEER --data NEW --name …   each additional node, with an empty \
+         directory
   pennon cluster add NAME                                  promote it once it has caught up",
         command.name
     ))

@@ -99,7 +99,12 @@ impl<'a> ChangeSets<'a> {
     /// Says so if there are several. Call it before asking for confirmation.
     pub(crate) fn announce(&self, asking: &Asking) {
         if !self.is_atomic() {
-            asking.terminal.note(format!("{} writes need {} change sets. Each is atomic, but clients see the states in between.", self.writes.len(), self.sets.len()));
+            asking.terminal.note(format!(
+                "{} writes need {} change sets. Each is atomic, but clients see the states in \
+                 between.",
+                self.writes.len(),
+                self.sets.len()
+            ));
         }
     }
 
@@ -129,10 +134,20 @@ impl<'a> ChangeSets<'a> {
             } else {
                 why.committed()
             };
-            body = match self.send(asking, set, &why, restores).await.map_err(|failure| failure.with_places(relocated)) {
+            body = match self
+                .send(asking, set, &why, restores)
+                .await
+                .map_err(|failure| failure.with_places(relocated))
+            {
                 Ok(answer) => answer.into_body(),
                 Err(failure) if done == 0 => return Err(failure),
-                Err(failure) => return Err(failure.hint(format!("{done} of {} change sets were written before this one. Run the command again for the rest.", self.sets.len()))),
+                Err(failure) => {
+                    return Err(failure.hint(format!(
+                        "{done} of {} change sets were written before this one. Run the command \
+                         again for the rest.",
+                        self.sets.len()
+                    )));
+                }
             };
             if self.is_atomic() {
                 return Ok(body);

@@ -174,7 +174,10 @@ fn people(asking: &Asking, delivery: &Delivery) -> Result<(), Failure> {
         .iter()
         .any(|one| one.state == "needs-upgrade".to_owned().into())
     {
-        return terminal.line("clients that need an upgrade cannot read this change and serve the default in their code");
+        return terminal.line(
+            "clients that need an upgrade cannot read this change and serve the default in their \
+             code",
+        );
     }
     match delivery.settled_in_ms {
         Some(0) | None => Ok(()),

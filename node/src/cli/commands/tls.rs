@@ -254,7 +254,8 @@ fn read_key(key: &Path, ca: &Path) -> Result<KeyPair, Failure> {
     let text = pennon_client::read_text(key).map_err(|why| {
         let (key, ca) = (key.display(), ca.display());
         Failure::new(Exit::Failure, format!("{key} cannot be read: {why}")).hint(format!(
-            "The key of {ca} is required to sign certificates. Restore it, or use another --dir for a new CA."
+            "The key of {ca} is required to sign certificates. Restore it, or use another --dir \
+             for a new CA."
         ))
     })?;
     KeyPair::from_pem(&text)

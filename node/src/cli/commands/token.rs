@@ -188,7 +188,8 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     ));
     if *kind == TokenKind::Admin {
         asking.terminal.note(
-            "Authentication is on: every request needs a token, from --token-file or PENNON_TOKEN_FILE.",
+            "Authentication is on: every request needs a token, from --token-file or \
+             PENNON_TOKEN_FILE.",
         );
     }
     // Only the token goes to stdout.
@@ -224,7 +225,8 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
         return delivery::report(asking, written.delivery);
     }
     asking.terminal.line(format!(
-        "{}: revoked at version {}. It was {}; its open streams are closed and further requests are rejected.",
+        "{}: revoked at version {}. It was {}; its open streams are closed and further requests \
+         are rejected.",
         shown(&id),
         written.version,
         described(&found.value)

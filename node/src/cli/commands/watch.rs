@@ -159,8 +159,10 @@ fn say(asking: &Asking, event: &str, status: &Status, text: &str) -> Result<(), 
         .age
         .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
     if asking.terminal.format() != Format::Table {
-        return asking.terminal.item(&json!({"event": event, "time": now().timestamp().to_string(),
-            "version": version, "age_ms": age_ms, "node": status.endpoint.to_string(), "text": text}));
+        return asking.terminal.item(&json!({"event": event,
+            "time": now().timestamp().to_string(),
+            "version": version, "age_ms": age_ms,
+                "node": status.endpoint.to_string(), "text": text}));
     }
     let age = age_ms.map_or_else(String::new, |ms| format!(", at most {ms} ms old"));
     let line = format!(
@@ -199,8 +201,10 @@ impl Change {
     fn show(&self, asking: &Asking, age: Option<Duration>) -> Result<(), Failure> {
         let age_ms = age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         if asking.terminal.format() != Format::Table {
-            return asking.terminal.item(&json!({"event": "change", "time": now().timestamp().to_string(),
-                "version": self.version, "kind": self.kind, "key": self.key, "what": self.what, "age_ms": age_ms}));
+            return asking.terminal.item(&json!({"event": "change",
+                "time": now().timestamp().to_string(),
+                "version": self.version, "kind": self.kind, "key": self.key,
+                    "what": self.what, "age_ms": age_ms}));
         }
         let paint = match self.what {
             "enabled" | "added" => Paint::Good,
@@ -339,12 +343,12 @@ mod tests {
     #[test]
     fn a_delta_says_what_became_of_each_flag() {
         let mut seen = Seen::default();
-        seen.take(&json!({"version": 5, "states": [flag("a", true, 1), flag("b", true, 2), flag("c", true, 3)]}));
-        let changes = seen.take(
-            &json!({"intent": "changes", "version": 9, "from": 5, "to": 9,
+        seen.take(&json!({"version": 5,
+            "states": [flag("a", true, 1), flag("b", true, 2), flag("c", true, 3)]}));
+        let delta = json!({"intent": "changes", "version": 9, "from": 5, "to": 9,
             "upserts": [flag("b", true, 8), flag("a", false, 7), flag("d", true, 9)],
-            "removals": [{"kind": "flag", "key": "c"}, {"kind": "flag", "key": "never"}]}),
-        );
+            "removals": [{"kind": "flag", "key": "c"}, {"kind": "flag", "key": "never"}]});
+        let changes = seen.take(&delta);
         assert_eq!(
             whats(&changes),
             [
@@ -362,9 +366,10 @@ mod tests {
     #[test]
     fn a_whole_snapshot_shows_only_what_is_different() {
         let mut seen = Seen::default();
-        seen.take(&json!({"version": 5, "states": [flag("a", true, 1), flag("b", true, 2)]}));
-        let changes =
-            seen.take(&json!({"intent": "full", "version": 7, "states": [flag("a", true, 1)]}));
+        seen.take(&json!({"version": 5,
+            "states": [flag("a", true, 1), flag("b", true, 2)]}));
+        let changes = seen.take(&json!({"intent": "full", "version": 7,
+                "states": [flag("a", true, 1)]}));
         assert_eq!(whats(&changes), [(7, "b", "removed")]);
     }
 }

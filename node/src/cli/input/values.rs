@@ -64,7 +64,10 @@ impl AttributeArgs {
             if let Ok(number) = text.parse::<Number>()
                 && (number.to_string() != text || name.to_lowercase().contains("version"))
             {
-                terminal.note(shown(&format!("note: --attr {name}={text} is read as the number {number}; for text use --attr-str {name}={text}")));
+                terminal.note(shown(&format!(
+                    "note: --attr {name}={text} is read as the number {number}; for text use \
+                     --attr-str {name}={text}"
+                )));
             }
         }
     }

@@ -591,8 +591,8 @@ impl Problem {
 
     pub(crate) fn past_bound(staleness_ms: u64, bound_ms: u64) -> Self {
         let detail = format!(
-            "this node may lag by {staleness_ms} ms and the staleness bound is {bound_ms} ms; use another node, \
-             or allow a stale response with ?consistency=stale"
+            "this node may lag by {staleness_ms} ms and the staleness bound is {bound_ms} ms; use \
+             another node, or allow a stale response with ?consistency=stale"
         );
         let problem = Self::new(Slug::NotFreshEnough, detail);
         problem
@@ -612,17 +612,22 @@ impl Problem {
         match why {
             ReadError::NoQuorum => Self::new(
                 Slug::NoQuorum,
-                "no leader with a quorum could be reached in time; try again, ask another node, or read with \
-                 ?consistency=bounded or =stale",
+                "no leader with a quorum could be reached in time; try again, ask another node, \
+                 or read with ?consistency=bounded or =stale",
             )
             .retry(),
             ReadError::NotFreshEnough { wanted, have } => {
                 let detail = format!(
-                    "this node is at version {have}, but version {wanted} was requested; wait longer with ?wait=, or use \
-                     another node"
+                    "this node is at version {have}, but version {wanted} was requested; wait \
+                     longer with ?wait=, or use another node"
                 );
                 let problem = Self::new(Slug::NotFreshEnough, detail);
-                problem.with(build!(api::NotFreshEnoughProblem {wanted_version: Some(*wanted), have_version: Some(*have)})).retry()
+                problem
+                    .with(build!(api::NotFreshEnoughProblem {
+                        wanted_version: Some(*wanted),
+                        have_version: Some(*have)
+                    }))
+                    .retry()
             }
             ReadError::NotFormed => Self::not_formed("a cluster"),
         }
@@ -653,10 +658,12 @@ impl Problem {
             WriteError::Unknown => {
                 let next = match repeatable {
                     true => {
-                        "send the same request with the same Idempotency-Key again to learn the outcome"
+                        "send the same request with the same Idempotency-Key again to learn the \
+                         outcome"
                     }
                     false => {
-                        "read the object before you write again, and send an Idempotency-Key next time"
+                        "read the object before you write again, and send an Idempotency-Key next \
+                         time"
                     }
                 };
                 Self::new(Slug::OutcomeUnknown, format!("{why}; {next}")) // I9
@@ -742,41 +749,68 @@ impl Problem {
 
     fn other_refusal(refusal: &Refusal, in_list: bool) -> Self {
         match refusal {
-            Refusal::Conflict { object, expected, found } => Self::conflict(object, *expected, *found, None),
+            Refusal::Conflict {
+                object,
+                expected,
+                found,
+            } => Self::conflict(object, *expected, *found, None),
             Refusal::NotFound { object } => Self::missing(object),
             Refusal::Invalid { write, faults } if in_list => {
                 let located = faults.iter().map(|fault| {
-                    Fault::new(format!("/{write}/value{}", fault.pointer), fault.message.clone())
+                    Fault::new(
+                        format!("/{write}/value{}", fault.pointer),
+                        fault.message.clone(),
+                    )
                 });
                 Self::faults(&located.collect::<Vec<_>>())
             }
             Refusal::Invalid { faults, .. } => Self::faults(faults),
             Refusal::InUse { object, users } => {
                 let some = users.iter().take(3).cloned().collect::<Vec<_>>().join("; ");
-                let more = if users.len() > 3 { format!(" and {} more", users.len() - 3) } else { String::new() };
+                let more = if users.len() > 3 {
+                    format!(" and {} more", users.len() - 3)
+                } else {
+                    String::new()
+                };
                 let detail = format!(
-                    "{object} is still used by {some}{more}; change those first, or in the same change set (POST /v1/changes)"
+                    "{object} is still used by {some}{more}; change those first, or in the same \
+                     change set (POST /v1/changes)"
                 );
-                Self::new(Slug::ReferenceInUse, detail).with(build!(api::ReferenceInUseProblem {users: users.clone(), object: named(object)}))
+                Self::new(Slug::ReferenceInUse, detail).with(build!(api::ReferenceInUseProblem {
+                    users: users.clone(),
+                    object: named(object)
+                }))
             }
             Refusal::IdempotencyMismatch { key } => Self::new(
                 Slug::IdempotencyMismatch,
-                format!("the Idempotency-Key {key:?} was used for another request; use a new key for a new request"),
+                format!(
+                    "the Idempotency-Key {key:?} was used for another request; use a new key for \
+                     a new request"
+                ),
             ),
             Refusal::Quota { what, max } => Self::new(
                 Slug::QuotaExceeded,
-                format!("limit exceeded: at most {max} {what}; delete unused objects, or send fewer at once"),
+                format!(
+                    "limit exceeded: at most {max} {what}; delete unused objects, or send fewer \
+                     at once"
+                ),
             )
-            .with(build!(api::QuotaExceededProblem {quota: what.clone(), max: *max})),
+            .with(build!(api::QuotaExceededProblem {
+                quota: what.clone(),
+                max: *max
+            })),
             Refusal::Moved => Self::state_moved(),
             Refusal::NotEnabled { needs, level } => Self::new(
                 Slug::FeatureNotEnabled,
                 format!(
-                    "this write requires feature level {needs}, but the cluster is at {level}; upgrade the members that \
-                     run an older release (see GET /v1/cluster)"
+                    "this write requires feature level {needs}, but the cluster is at {level}; \
+                     upgrade the members that run an older release (see GET /v1/cluster)"
                 ),
             )
-            .with(build!(api::FeatureNotEnabledProblem {needs_level: *needs, feature_level: *level})),
+            .with(build!(api::FeatureNotEnabledProblem {
+                needs_level: *needs,
+                feature_level: *level
+            })),
         }
     }
 }

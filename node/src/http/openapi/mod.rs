@@ -177,7 +177,8 @@ fn parameters(route: &Route) -> Vec<Value> {
         .params()
         .any(|param| matches!(param.name, "timeout" | "wait"))
     {
-        let about = "The client's timeout, such as 5s. The node responds within it, with an error if necessary.";
+        let about = "The client's timeout, such as 5s. The node responds within it, with an error \
+                     if necessary.";
         header(call::TIMEOUT, false, about.into());
     }
     if route.permission == Permission::Evaluate && route.path.ends_with("flag}") {
@@ -189,11 +190,17 @@ fn parameters(route: &Route) -> Vec<Value> {
             false,
             "1 if the client reports which flags it evaluates.".into(),
         );
-        header("Pennon-State-Format", false, "The highest state format that the client reads. Default: 1, which gets substitutes for newer states.".into());
+        header(
+            "Pennon-State-Format",
+            false,
+            "The highest state format that the client reads. Default: 1, which gets substitutes \
+             for newer states."
+                .into(),
+        );
     }
     if route.permission == Permission::Report {
-        let about = "The time since the first attempt that may have arrived. Events older than the deduplication window \
-         are rejected.";
+        let about = "The time since the first attempt that may have arrived. Events older than \
+                     the deduplication window are rejected.";
         header(TRIED_FOR, false, about.into());
     }
     if route.params().any(|param| param.name == "consistency") {
@@ -229,7 +236,8 @@ fn parameters(route: &Route) -> Vec<Value> {
     if route.conditions.is_write() {
         let max = write::KEY_LEN_MAX;
         let key = format!(
-            "1 to {max} visible ASCII characters. A retry with the same key returns the original outcome."
+            "1 to {max} visible ASCII characters. A retry with the same key returns the original \
+             outcome."
         );
         header("Idempotency-Key", false, key);
         header(
@@ -258,8 +266,8 @@ fn parameters(route: &Route) -> Vec<Value> {
             "Upgrade",
             false,
             format!(
-                "{PROTOCOL_FRAMES}, with Connection: upgrade. After a 101 response, messages and receipts are sent as \
-                 frames."
+                "{PROTOCOL_FRAMES}, with Connection: upgrade. After a 101 response, messages and \
+                 receipts are sent as frames."
             ),
         );
     }

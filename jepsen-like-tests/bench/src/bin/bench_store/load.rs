@@ -79,10 +79,10 @@ impl<T> Turns<T> {
 impl Worker {
     /// Connects to every address, the first call goes to one of them, and makes sure that the key is there.
     async fn open(engine: Engine, addresses: &[String], first: usize, key: &str) -> Result<Worker> {
-        let config =
-            json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off",
+        let config = json!({"type": "boolean", "variants": {"on": true, "off": false},
+                "off_variant": "off",
             "description": "written by scripts/bench", "tags": ["bench"]})
-            .to_string();
+        .to_string();
         let (mut connections, mut callers) = (Vec::new(), Vec::new());
         for address in addresses {
             match engine {

@@ -70,7 +70,10 @@ fn of_another(root: &Path, known: &str, this: &str) -> Failure {
         .hint(format!(
             "To compare it with this cluster: pennon diff -f {root}. To import it: pennon apply."
         ))
-        .hint("To overwrite it, use --force. This deletes the files of objects that this cluster does not have.")
+        .hint(
+            "To overwrite it, use --force. This deletes the files of objects \
+                     that this cluster does not have.",
+        )
 }
 
 async fn fate(
@@ -206,7 +209,8 @@ fn report(
         ))?;
     } else {
         terminal.value(&json!({
-            "written": written, "removed": removed, "not_applied": own, "changed_on_both_sides": both,
+            "written": written, "removed": removed, "not_applied": own,
+                "changed_on_both_sides": both,
         }))?;
     }
     if both.is_empty() {
@@ -218,7 +222,11 @@ fn report(
     for object in both.iter().take(SHOWN_MAX) {
         failure = failure.hint(object);
     }
-    Err(failure.hint("Review them with pennon diff. To keep the local values: pennon apply --force. To keep the cluster's: pennon export --force, which overwrites all files."))
+    Err(failure.hint(
+        "Review them with pennon diff. To keep the local values: \
+         pennon apply --force. To keep the cluster's: pennon export --force, which \
+         overwrites all files.",
+    ))
 }
 
 #[cfg(test)]
