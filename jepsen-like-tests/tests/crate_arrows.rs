@@ -375,6 +375,32 @@ fn the_time_of_day_is_read_in_few_places_and_never_for_ages() {
 }
 
 #[test]
+fn policies_are_read_as_documents_and_not_by_field_name() {
+    let fields = "serve when weights rollout rules targets prerequisites included excluded \
+                  bucket_by off_variant";
+    // The parser of drafts, and a reader of traces, whose fields have some of the same names.
+    let exempt = ["editing/draft.rs", "present/explanation.rs"];
+    let mut sources = Vec::new();
+    files(&root().join("node/src"), &mut sources);
+    files(&root().join("raft-store/src"), &mut sources);
+    sources.retain(|path| path.extension().is_some_and(|one| one == "rs"));
+    let mut found = Vec::new();
+    for path in sources {
+        let text = std::fs::read_to_string(&path).unwrap();
+        let source = text.split("#[cfg(test)]\nmod tests").next().unwrap();
+        let is_looked_up = |field: &str| {
+            source.contains(&format!("[\"{field}\"]"))
+                || source.contains(&format!("get(\"{field}\")"))
+        };
+        if fields.split(' ').any(is_looked_up) {
+            found.push(path);
+        }
+    }
+    found.sort();
+    assert_eq!(found, exempt.map(|path| root().join("node/src").join(path)));
+}
+
+#[test]
 fn no_file_names_a_package_registry() {
     let mut all = Vec::new();
     files(&root(), &mut all);
