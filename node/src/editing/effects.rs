@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api::{AudienceEffect, FlagEffect, SubjectEffect};
-use pennon_evaluator::document::{Flag, Policy};
+use pennon_evaluator::document::{Flag, Policy, is_enabled};
 use pennon_evaluator::{EnvironmentKey, Snapshot, StateKey, StateKind, Subject};
 use pennon_raft_store::command::{CompiledChange, ObjectId};
 use pennon_raft_store::machine::Machine;
@@ -79,7 +79,13 @@ pub(crate) fn effects(
             audiences: audiences(views, environment, key.key()),
             subjects: subjects.collect()
         });
-        effect.lines = words::effect(&effect);
+        let policy = ObjectId::policy(environment.clone(), key.key());
+        let is_on = |view: &Machine| {
+            view.object(&policy)
+                .and_then(|found| is_enabled(&found.value))
+                == Some(true)
+        };
+        effect.lines = words::effect(&effect, !views.into_iter().any(is_on));
         effect
     });
     effects.collect()

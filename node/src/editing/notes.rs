@@ -29,7 +29,8 @@ pub(super) fn of_draft(flag: &Flag, before: Option<&Policy>, after: &Policy) -> 
     notes.extend(without_effect(flag, before, after));
     let old = before.map_or(&[][..], |before| &before.rules);
     for (at, rule) in after.rules.iter().enumerate() {
-        if !old.contains(rule) {
+        let copies = |rules: &[Rule]| rules.iter().filter(|one| *one == rule).count();
+        if copies(&after.rules) > copies(old) {
             notes.extend(incomplete_exclusion(flag, after, at));
         }
     }

@@ -147,8 +147,9 @@ fn bucketing(bucketing: &Bucketing) -> String {
 }
 
 /// Who moves. Sample subjects have no attributes, so a share of zero does not mean that the change is harmless.
-pub(crate) fn effect(effect: &FlagEffect) -> Vec<String> {
+pub(crate) fn effect(effect: &FlagEffect, stays_off: bool) -> Vec<String> {
     let moved = match effect.moved_percent {
+        0.0 if stays_off => "the flag is off, so no result changes until it is enabled".into(),
         0.0 => "only subjects with particular keys or attributes can get another result".into(),
         ..1.0 => "less than 1% of subjects without attributes get another result".into(),
         percent => format!("about {percent:.0}% of subjects without attributes get another result"),
