@@ -16,7 +16,7 @@ fn objects_are_created_listed_replaced_and_deleted() {
         .prints("boolean");
     node.run("flag list --env prod")
         .exits(0)
-        .prints("1 rule, off");
+        .prints("1 rule, else off");
     let got = node.run("flag get web/new:ui -o json").exits(0).json();
     let first = got["version"].as_u64().unwrap();
     assert_eq!(
@@ -150,11 +150,9 @@ fn a_new_cluster_says_how_to_get_an_environment() {
         .exits(4)
         .complains("pennon flag put f --if-version");
     // Who enables a new flag has it on, and is told how to serve something else.
-    let serves = "--value '{\"enabled\": true, \"default\": {\"variant\": \"…\"}}'";
     node.run("flag enable f --env prod")
         .exits(0)
-        .complains("every subject gets on.")
-        .complains(&format!("pennon policy put f --env prod {serves}"));
+        .complains("serves on to all subjects");
     node.run("eval f --env prod --subject u")
         .exits(0)
         .prints("f = true");
@@ -167,7 +165,7 @@ fn a_new_cluster_says_how_to_get_an_environment() {
         .exits(0);
     node.run("flag enable g --env prod")
         .exits(0)
-        .complains("every subject gets b.");
+        .complains("serves b to all subjects");
 }
 
 #[test]

@@ -196,6 +196,8 @@ fn programs_get_the_answer_of_the_node() {
     let line = "form --env prod --subject user-42 -a country=DE -a signed_up=2024-06-01T10:00:00Z";
     let mut explained = node.run(&format!("explain {line} -o json")).exits(0).json();
     let trace = explained.as_object_mut().unwrap().remove("trace").unwrap();
+    let lines = explained.as_object_mut().unwrap().remove("lines").unwrap();
+    assert_eq!(lines[1]["text"], "rule 1 gold");
     assert_eq!(
         explained,
         node.run(&format!("eval {line} -o json")).exits(0).json()

@@ -55,7 +55,9 @@ fn an_exclusion_during_a_rollout_excludes() {
         .exits(0)
         .complains("managed-rule-shadowed");
     assert_eq!(served(&node, "-e a -a country=DE"), 0);
-    node.run("rollout status f -e a").exits(0).prints("active");
+    node.run("rollout status f -e a")
+        .exits(0)
+        .prints("running at 40%");
     rule(&node, "-e a --serve off --position 3", "country in FR")
         .exits(0)
         .complains("after-managed-rule");

@@ -236,6 +236,8 @@ async fn an_explanation_is_the_evaluation_with_its_trace() {
             let explained = explain(&api, key, &subject).await.ok();
             let mut json = explained.json.clone();
             let trace = json.as_object_mut().unwrap().remove("trace").unwrap();
+            let lines = json.as_object_mut().unwrap().remove("lines").unwrap();
+            assert_eq!(lines == json!([]), trace["steps"] == json!([]));
             assert_eq!(json, evaluated.json, "{key} for {subject}");
             assert_eq!(explained.version(), evaluated.version());
             assert_eq!(trace["truncated"], false);

@@ -279,7 +279,8 @@ pub(crate) async fn switch(
         (Some(previous), new) => format!("{state} in {place}, version {previous} -> {new}"),
         (None, new) => format!("{state} in {place}, policy created at version {new}"),
     })?;
-    if on && asking.terminal.is_table() {
+    let written: Written = decode(answer.body())?;
+    if on && asking.terminal.is_table() && written.previous_version != Some(written.version) {
         serves(asking, environment, flag).await;
     }
     Ok(())
