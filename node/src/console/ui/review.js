@@ -7,7 +7,6 @@ import { counted, fill, h } from '../dom.js';
 import { form } from './controls.js';
 import { notice, row, table } from './layout.js';
 import { subjectFields, testSubject } from './subject.js';
-import { withPlainNumbers } from '../store.js';
 /** @import { Json, Name, Page } from '../store.js' */
 
 /** @param {Json} edit */
@@ -20,10 +19,7 @@ export const diffView = ({ object, lines }) => [
 ];
 
 /** @param {Json} effect */
-const effectView = ({ flag, environment, moved_percent: moved, audiences }) => h(
-  'li', null, `${flag} in ${environment}: about ${Math.round(moved)}% of subjects without attributes get another result.`,
-  audiences.map((/** @type {Json} */ one) => h('div', null, h('b', null, `${one.moved_percent}% move`), ` within ${one.audience}.`)),
-);
+const effectView = ({ lines: [first, ...details] }) => h('li', null, first, [...details].map((text) => h('div', null, text)));
 
 /** @param {Json} edit */
 function beforeAndAfter(edit) {
@@ -52,7 +48,7 @@ export const review = async (page, title, edit) => {
     about: [
       diffs.map(diffView),
       warnings.map((/** @type {Json} */ one) => notice(one.pointer && `${one.pointer}: `, one.message)),
-      total > 0 && [h('h3', null, `Effect on ${counted(total, 'flag')}`), h('ul', null, withPlainNumbers(effects).map(effectView)), beforeAndAfter(edit)],
+      total > 0 && [h('h3', null, `Effect on ${counted(total, 'flag')}`), h('ul', null, effects.map(effectView)), beforeAndAfter(edit)],
     ],
     label: 'Save',
     guarded,

@@ -4,10 +4,9 @@
 import { evaluate, path } from '../api.js';
 import { fill, h } from '../dom.js';
 import { parse, short } from '../json.js';
-import { tree } from '../trace.js';
 import { field, form, submit } from './controls.js';
 import { badge, card, notice, row } from './layout.js';
-/** @import { Page } from '../store.js' */
+/** @import { Json, Page } from '../store.js' */
 
 const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?$/;
 
@@ -31,6 +30,19 @@ export const subjectFields = () => [
 
 export const testSubject = () => ({ subject_key: typed.key ?? '', attributes: attributes(typed.attributes ?? '') });
 
+/** Nests the lines of an explanation by their depth. @param {Json[]} lines */
+function tree(lines) {
+  const lists = [h('ul', { class: 'trace' })];
+  for (const { depth, holds, decisive, text } of lines) {
+    const [mark, tone] = { true: ['✓', 'yes'], false: ['✗', 'no'] }[String(holds)] ?? ['·', 'neither'];
+    const details = h('ul');
+    lists.splice(depth + 1);
+    lists.at(-1).append(h('li', { class: tone }, h('span', { class: 'mark' }, mark), ' ', decisive ? h('b', null, text) : text, details));
+    lists.push(details);
+  }
+  return lists[0];
+}
+
 /** Explains the saved policy. @param {Page} page @param {string} key */
 export function tester(page, key) {
   const result = h('div', { role: 'status' });
@@ -39,6 +51,6 @@ export function tester(page, key) {
     const notes = [...(typed.attributes ?? '').matchAll(/([^\s=]+)=(\d+\.\d*0)(?!\S)/g)]
       .map(([, name, text]) => notice(`${name} was read as the number ${Number(text)}. For text, write ${name}="${text}".`));
     const variant = found.variant === null ? 'the default in the code' : `${found.variant} (${short(found.value)})`;
-    fill(result, h('p', null, 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), notes, tree(found));
+    fill(result, h('p', null, 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), notes, tree(found.lines));
   }, row(subjectFields(), submit('Evaluate')), result));
 }

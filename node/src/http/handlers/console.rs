@@ -45,7 +45,7 @@ static PARTS: &[Part] = parts![
     "api.js" "builder/definition.js" "builder/policy.js" "builder/rules.js" "change.js" "cluster.js" "dom.js" "icon.svg"
     "json.js" "main.js" "pages/clients.js" "pages/experiments.js" "pages/flag.js" "pages/flags.js"
     "pages/history.js" "pages/objects.js" "pages/segments.js" "pages/tokens.js" "receipts.js" "store.js" "style.css"
-    "trace.js" "ui/controls.js" "ui/draft.js" "ui/health.js" "ui/layout.js" "ui/plots.js" "ui/review.js"
+    "ui/controls.js" "ui/draft.js" "ui/health.js" "ui/layout.js" "ui/plots.js" "ui/review.js"
     "ui/subject.js" "ui/switch.js" "ui/steps.js" "words.js" "pages/releases.js" "pages/webhooks.js" "session.js"
 ];
 
