@@ -94,18 +94,19 @@ async function send(method, where, { query = {}, headers = {}, body, signal } = 
   throw new Problem(isRefused ? 'refused' : 'unreadable', `A proxy responded with status ${answer.status}`);
 }
 
-/** Reads the newest state; where there is no majority, what this node has. */
-export async function read(where, query = {}, signal) {
+/** Reads the newest state; where there is no majority, what this node has. A `body` makes it a POST that only reads. */
+export async function read(where, query = {}, signal, body) {
+  const get = (parameters) => send(body ? 'POST' : 'GET', where, { query: parameters, body: JSON.stringify(body), signal });
   if (!last.stale) {
     try {
-      return await send('GET', where, { query: { wait: FRESH_WAIT, ...query }, signal });
+      return await get({ wait: FRESH_WAIT, ...query });
     } catch (why) {
       if (!['no-quorum', 'not-fresh-enough'].includes(why.slug)) throw why;
       last.stale = true;
       foundStaleAt = performance.now();
     }
   }
-  return send('GET', where, { query: { ...query, consistency: 'stale' }, signal });
+  return get({ ...query, consistency: 'stale' });
 }
 
 /** Asks for something that has no other consistency than its own. */

@@ -5,7 +5,6 @@
 // key, one that certainly changed nothing says nothing about those before it. (I9)
 
 import * as api from './api.js';
-import { differences } from './json.js';
 import { fill, h, keeper } from './dom.js';
 import { followAll } from './receipts.js';
 
@@ -132,26 +131,4 @@ export function problem(why) {
     faults.length > 1 && h('ul', null, faults.map(({ pointer, message }) => h('li', null, pointer && h('code', null, pointer), ' ', message))),
     users.length > 0 && h('p', null, `Used by ${users.join(', ')}.`),
   );
-}
-
-/** Lines around a difference that are shown. */
-const AROUND = 3;
-
-/** Two texts, line by line, without what is the same on both sides for long. */
-export function shownDifference(before, after) {
-  const lines = differences(before, after);
-  const near = lines.map(([mark]) => mark !== ' ');
-  const isShown = (at) => near.slice(Math.max(0, at - AROUND), at + AROUND + 1).some(Boolean);
-  const kinds = { '-': 'no', '+': 'yes' };
-  let hidden = false;
-  const rows = lines.map(([mark, text], at) => {
-    if (isShown(at)) {
-      hidden = false;
-      return h('span', { class: kinds[mark] }, `${mark} ${text}\n`);
-    }
-    const first = !hidden;
-    hidden = true;
-    return first && h('span', { class: 'neither' }, '…\n');
-  });
-  return h('pre', { class: 'difference', tabindex: 0 }, near.some(Boolean) ? rows : 'no difference');
 }

@@ -4,35 +4,41 @@
 import { ask, path } from '../api.js';
 import { definition } from '../builder/definition.js';
 import { targeting } from '../builder/policy.js';
+import { problem } from '../change.js';
 import { counted, fill, h } from '../dom.js';
 import { receipts } from '../receipts.js';
 import { button, option, select } from '../ui/controls.js';
-import { badge, card, heading, hint, live, notice, row, snippet, tabs } from '../ui/layout.js';
-import { reviewButton } from '../ui/review.js';
+import { describe } from '../ui/description.js';
+import { badge, card, heading, hint, live, notice, row, snippet, tabs, watch } from '../ui/layout.js';
+import { diffLines, diffView, reviewButton } from '../ui/review.js';
 import { tester } from '../ui/subject.js';
 import { archiveButton, flagSwitch } from '../ui/switch.js';
-import { steps } from '../ui/steps.js';
 import { changeList } from './history.js';
 import { flagReleases } from './releases.js';
 /** @import { Json, Page } from '../store.js' */
 
 /** @param {Page} page @param {string} key */
 async function comparison(page, key) {
-  const environments = [...new Set([page.env, ...page.environments.keys()])];
-  const lists = await Promise.all(environments.map((env) => page.store.list('policy', env)));
+  const compared = await watch(page, () => Promise.all([...new Set([page.env, ...page.environments.keys()])].map(
+    async (to) => ({ to, ...(await describe(page, page.env, [key], { compare_with: to }))[0] }),
+  )));
   /** @type {Json} */
   const edit = { flag: key, from: page.env };
-  const column = (/** @type {string} */ to, /** @type {number} */ at) => {
-    const [here, there] = [0, at].map((n) => steps(lists[n].get(key)?.value));
+  /** @param {{to: string, enabled: boolean | null, differences: any[]}} description */
+  const column = ({ to, enabled, differences = [] }) => {
+    /** @type {string[]} */
+    const lines = differences.flatMap((diff) => diff.lines);
+    if (to === page.env) return card(to, enabled === null ? hint('No targeting.') : diffLines(lines));
+    const differs = lines.some((line) => line[0] !== ' ');
     return card(
-      to, h('ul', null, there.map((line) => h('li', null, here.includes(line) ? line : h('mark', null, line)))),
-      at > 0 && lists[0].has(key) && reviewButton(page, `Promote to ${to}`, () => ({ promote: { ...edit, to } })),
+      to, differs ? [hint(`- only in ${to}, + only in ${page.env}`), differences.map(diffView)] : hint('No differences.'),
+      enabled !== null && reviewButton(page, `Promote to ${to}`, () => ({ promote: { ...edit, to } })),
     );
   };
   const segments = [['', 'Overwrite unless other flags use them'], ['keep', 'Keep'], ['overwrite', 'Overwrite']];
   return [
     hint(`Differences from ${page.env} are highlighted. Promotion copies its targeting and the segments that it needs.`),
-    live(page, () => h('div', { class: 'columns' }, environments.map(column))),
+    live(compared, () => (compared.error ? problem(compared.error) : h('div', { class: 'columns' }, compared.result?.map(column)))),
     card('Promotion options', row(
       select('Segments that differ', '', segments, (word) => { edit.segments = word || undefined; }),
       option('Leave the flag on or off as it is', edit, 'keep_state'),

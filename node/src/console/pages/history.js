@@ -2,31 +2,33 @@
 // The audit log, one entry per change set.
 
 import { path, read } from '../api.js';
-import { problem, shownDifference } from '../change.js';
+import { problem } from '../change.js';
 import { fill, h, moment } from '../dom.js';
-import { pretty } from '../json.js';
+import { differences, pretty } from '../json.js';
 import { button, form } from '../ui/controls.js';
 import { heading, hint, pagedTable, refill } from '../ui/layout.js';
-import { reviewButton } from '../ui/review.js';
-import { steps } from '../ui/steps.js';
+import { diffLines, reviewButton } from '../ui/review.js';
 /** @import { Json, Page } from '../store.js' */
 
-/** A policy is compared in words, with its JSON on request. @param {string} kind @param {(Json | undefined)[]} sides */
-function difference(kind, sides) {
-  const [before, after] = sides.map((value) => (value ? pretty(value) : ''));
-  if (kind !== 'policy') return shownDifference(before, after);
-  const [was, is] = sides.map((value) => steps(value).join('\n'));
-  return [was !== is && shownDifference(was, is), h('details', { open: was === is }, h('summary', null, 'JSON'), shownDifference(before, after))];
-}
+/** Unchanged lines that are shown around a changed one. */
+const CONTEXT = 3;
 
-/** @param {string} kind @param {Json} line */
-const values = (kind, { before, after }) => [before === undefined && hint('The previous value is no longer retained.'), difference(kind, [before, after])];
+/** Compares the two values of an audit entry as JSON. @param {Json} line */
+function values({ before, after }) {
+  const lines = differences(before ? pretty(before) : '', after ? pretty(after) : '').map((line) => line.join(' '));
+  const isShown = (/** @type {number} */ at) => lines.slice(Math.max(0, at - CONTEXT), at + CONTEXT + 1).some((line) => line[0] !== ' ');
+  const shown = lines.map((line, at) => (isShown(at) ? line : '  …')).filter((_, at) => isShown(at) || isShown(at - 1));
+  return [
+    before === undefined && hint('The previous value is no longer retained.'),
+    shown.length > 0 ? h('div', { class: 'difference', tabindex: 0 }, diffLines(shown)) : hint('No difference.'),
+  ];
+}
 
 /** Large values are fetched on request. @param {Json} object @param {number} version */
 function largeValues(object, version) {
   const place = h('div', null, form(async () => {
     const { items } = await read(path('audit'), { ...object, before: Number(version) + 1, limit: 1 });
-    fill(place, values(object.kind, items[0]));
+    fill(place, values(items[0]));
   }, h('button', null, 'Show the change')));
   return place;
 }
@@ -42,7 +44,7 @@ function sentence({ kind, environment, key, op, before, after }) {
 function entry(page, lines, isWhole) {
   const [{ version, updated_at: at, updated_by: by, reason }] = lines;
   const cells = (/** @type {Json} */ { key, environment, kind, ...line }) => [
-    [h('b', null, `${kind} ${key}`), line.values_omitted ? largeValues({ kind, key, environment }, version) : values(kind, line)],
+    [h('b', null, `${kind} ${key}`), line.values_omitted ? largeValues({ kind, key, environment }, version) : values(line)],
     !['token', 'experiment', 'pending'].includes(kind) && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment } })),
   ];
   const details = h('details', null, h(

@@ -5,7 +5,7 @@ import { path } from '../api.js';
 import { fill, h } from '../dom.js';
 import { sorted } from '../store.js';
 import { button, input } from './controls.js';
-/** @import { Item, Page } from '../store.js' */
+/** @import { Item, Json, Page } from '../store.js' */
 
 const PAGE_SIZE = 50;
 
@@ -52,6 +52,31 @@ export const live = (page, draw) => {
   const element = h('div', null, draw());
   page.onChange(() => refill(element, draw()));
   return element;
+};
+
+/**
+ * A page with the latest result of a request, which is repeated when anything changes. Its `onChange` waits for the response.
+ * @typedef {Page & {result?: Json, error?: Error}} Watched
+ * @type {(page: Page, request: () => Promise<Json>) => Promise<Watched>}
+ */
+export const watch = async (page, request) => {
+  const events = new EventTarget();
+  /** @type {Watched} */
+  const watched = { ...page, onChange: (listener) => events.addEventListener('change', listener) };
+  let started = 0;
+  let shown = 0;
+  const load = async () => {
+    started += 1;
+    const number = started;
+    const outcome = await request().then((result) => ({ result, error: undefined }), (error) => ({ error }));
+    if (number < shown || page.signal.aborted) return;
+    shown = number;
+    Object.assign(watched, outcome);
+    events.dispatchEvent(new Event('change'));
+  };
+  page.onChange(load);
+  await load();
+  return watched;
 };
 
 /** @type {(columns: string[], rows: unknown[][]) => HTMLElement} */

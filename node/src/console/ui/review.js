@@ -12,10 +12,12 @@ import { subjectFields, testSubject } from './subject.js';
 /** @param {Json} edit */
 const dryRun = (edit) => api.evaluate('v1/changes:preview', edit);
 
+/** @param {string[]} lines Each starts with `+`, `-` or a space. */
+export const diffLines = (lines) => h('div', { class: 'diff' }, lines.map((line) => h({ '+': 'ins', '-': 'del' }[line[0]] ?? 'span', null, line)));
+
 /** @param {{object: Name, lines: string[]}} diff */
 export const diffView = ({ object, lines }) => [
-  h('h3', null, `${object.kind} ${object.key}`, object.environment && ` in ${object.environment}`),
-  h('div', { class: 'diff' }, lines.map((line) => h({ '+': 'ins', '-': 'del' }[line[0]] ?? 'span', null, line))),
+  h('h3', null, `${object.kind} ${object.key}`, object.environment && ` in ${object.environment}`), diffLines(lines),
 ];
 
 /** @param {Json} effect */

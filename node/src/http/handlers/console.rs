@@ -46,7 +46,7 @@ static PARTS: &[Part] = parts![
     "json.js" "main.js" "pages/clients.js" "pages/experiments.js" "pages/flag.js" "pages/flags.js"
     "pages/history.js" "pages/objects.js" "pages/segments.js" "pages/tokens.js" "receipts.js" "store.js" "style.css"
     "ui/controls.js" "ui/draft.js" "ui/health.js" "ui/layout.js" "ui/plots.js" "ui/review.js"
-    "ui/subject.js" "ui/switch.js" "ui/steps.js" "words.js" "pages/releases.js" "pages/webhooks.js" "session.js"
+    "ui/subject.js" "ui/switch.js" "ui/description.js" "words.js" "pages/releases.js" "pages/webhooks.js" "session.js"
 ];
 
 const KINDS_MODULE: &str = "kinds.js";
