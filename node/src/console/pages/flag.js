@@ -8,7 +8,8 @@ import { problem } from '../change.js';
 import { counted, fill, h } from '../dom.js';
 import { receipts } from '../receipts.js';
 import { button, option, select } from '../ui/controls.js';
-import { describe } from '../ui/description.js';
+import { activityList, describe } from '../ui/description.js';
+import { unsavedNotice } from '../ui/draft.js';
 import { badge, card, heading, hint, live, notice, row, snippet, tabs, watch } from '../ui/layout.js';
 import { diffLines, diffView, reviewButton } from '../ui/review.js';
 import { tester } from '../ui/subject.js';
@@ -37,6 +38,7 @@ async function comparison(page, key) {
   };
   const segments = [['', 'Overwrite unless other flags use them'], ['keep', 'Keep'], ['overwrite', 'Overwrite']];
   return [
+    unsavedNotice(page.env, key),
     hint(`Differences from ${page.env} are highlighted. Promotion copies its targeting and the segments that it needs.`),
     live(compared, () => (compared.error ? problem(compared.error) : h('div', { class: 'columns' }, compared.result?.map(column)))),
     card('Promotion options', row(
@@ -57,27 +59,36 @@ async function delivery(page, key) {
   return [card('Latest change', element, button('Refresh', load)), snippet(page, key)];
 }
 
+/** Why a flag's targeting does not apply. @type {(env: string, off: string, description: Json) => string | undefined} */
+const idleText = (env, off, { state, default: first }) => ({
+  archived: 'This flag is archived. All subjects get the default in the code.',
+  off: `This flag is off in ${env}. Targeting applies once you turn it on. All subjects get the variant "${off}".`,
+  unconfigured: `This flag has no targeting in ${env}, so all subjects get the default in the code. Turning it on now serves ${first} `
+    + `to all subjects. If you save targeting first, its default is ${off} unless you choose another.`,
+})[String(state)];
+
 /** @param {Page} page @param {string} key @param {string} [tab] */
 export async function flagPage(page, key, tab) {
   if (key === '+') return [heading('Create flag'), await definition(page, key)];
   const [flags, policies] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
   const flag = flags.get(key);
   if (!flag) return [heading(key), hint('This flag does not exist.')];
-  const header = live(page, () => {
-    const now = flags.get(key) ?? flag;
-    const { description, type, archived, off_variant: off } = now.value;
-    const policy = policies.get(key)?.value;
-    const idle = archived ? 'This flag is archived.' : `This flag is off in ${page.env}. Targeting applies once you turn it on.`;
-    return [
-      heading(key, flagSwitch(page, page.env, now, policies), archiveButton(page, now)), hint(badge(type), description),
-      (archived || !policy?.enabled) && notice(`${idle} All subjects get ${policy && !archived ? `the variant "${off}"` : 'the default in the code'}.`),
-    ];
+  const now = () => flags.get(key) ?? flag;
+  const described = await watch(page, async () => (await describe(page, page.env, [key], { detailed: true }))[0]);
+  const header = live(page, () => [
+    heading(key, flagSwitch(page, page.env, now(), policies), archiveButton(page, now())), hint(badge(now().value.type), now().value.description),
+  ]);
+  const status = live(described, () => {
+    const { result, error } = described;
+    if (error) return notice(`Cannot show the rollouts, experiments and pending changes of this flag: ${error.message}`);
+    const idle = result && idleText(page.env, now().value.off_variant, result);
+    return [result && activityList(page.env, result), idle && notice(idle)];
   });
-  return [header, await tabs(page, ['flags', key], {
-    Targeting: () => targeting(page, flag),
+  return [header, status, await tabs(page, ['flags', key], {
+    Targeting: () => targeting(described, flag),
     Variants: () => definition(page, key),
     Releases: () => flagReleases(page, flag),
-    Test: () => tester(page, key),
+    Test: () => [unsavedNotice(page.env, key), tester(page, key)],
     Compare: () => comparison(page, key),
     Delivery: () => delivery(page, key),
     History: () => changeList(page, { key }, (line) => line.kind === 'flag' || (line.kind === 'policy' && line.environment === page.env)),

@@ -6,9 +6,9 @@ import { problem } from '../change.js';
 import { counted, fill, h, moment } from '../dom.js';
 import { sorted } from '../store.js';
 import { input, select } from '../ui/controls.js';
+import { activityList, describedCells } from '../ui/description.js';
 import { badge, createLink, heading, hint, linkTo, live, notice, pagedTable, refill, row, snippet } from '../ui/layout.js';
 import { archiveButton, flagSwitch } from '../ui/switch.js';
-import { summary } from '../words.js';
 /** @import { Item, Json, Page } from '../store.js' */
 
 const STATES = [
@@ -36,6 +36,13 @@ const usageCell = (usage) => usage && [
   badge(usage.status), usage.last_used_at && moment(usage.last_used_at), usage.single_variant && hint(`Always ${usage.single_variant}`),
 ];
 
+/** @type {(env: string, description: Json) => unknown} */
+const summaryCell = (env, description) => {
+  const { state, summary } = description;
+  const text = { on: `Serves: ${summary}`, off: `When on: ${summary}`, archived: 'Archived' }[String(state)];
+  return [hint(text ?? `No targeting. When on: ${description.default}`), activityList(env, description)];
+};
+
 /** @param {Page} page */
 export async function flagsPage(page) {
   const [flags, here] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
@@ -45,12 +52,12 @@ export async function flagsPage(page) {
   let usage = new Map();
   const notes = h('div');
   const showsUsage = () => ['unused', 'single'].includes(filters.state);
+  const summaries = environments.map((env) => describedCells(page, env, (description) => summaryCell(env, description)));
   const cells = (/** @type {Item} */ flag) => [
     [linkTo(page, 'flags', flag.key), ' ', [...flag.value.tags ?? []].map((tag) => badge(tag)), hint(flag.value.description)],
-    ...environments.map((env) => {
+    ...environments.map((env, at) => {
       const there = policies.get(env);
-      const policy = there?.get(flag.key)?.value;
-      return there ? [flagSwitch(page, env, flag, there), hint(policy ? `${policy.enabled ? 'Serves' : 'When on'}: ${summary(policy)}` : 'No targeting')] : '…';
+      return [there && flagSwitch(page, env, flag, there), summaries[at](flag.key)];
     }),
     ...showsUsage() ? [usageCell(usage.get(flag.key)), archiveButton(page, flag)] : [],
   ];

@@ -7,6 +7,7 @@ import { fill, h, moment } from '../dom.js';
 import { pretty } from '../json.js';
 import { withPlainNumbers } from '../store.js';
 import { button, field, form, numberField, select, submit } from '../ui/controls.js';
+import { unsavedNotice } from '../ui/draft.js';
 import { badge, card, heading, hint, live, notice, pagedTable, row, table } from '../ui/layout.js';
 import { act, diffView } from '../ui/review.js';
 /** @import { Item, Json, Page } from '../store.js' */
@@ -112,7 +113,8 @@ function startForm(page, { key, value }, metrics) {
     const { steps, minutes, ...rest } = typed;
     const body = { ...rest, steps: steps.split(',').map(parseFloat), every_seconds: Math.round(minutes * 60) };
     return act(page, page.env, `${api.path('environments', page.env, 'flags', key)}:rollout`, {
-      title: `Roll out ${typed.variant} of ${key} in ${page.env}?`, about: hint(`This turns the flag on. Steps: ${steps} percent.`), label: 'Start', body,
+      title: `Roll out ${typed.variant} of ${key} in ${page.env}?`, label: 'Start', body,
+      about: [hint(`This turns the flag on. Steps: ${steps} percent.`), unsavedNotice(page.env, key)],
     });
   };
   return card('Start a rollout', form(start, row(

@@ -22,6 +22,15 @@ const drafts = new Map();
 /** @param {Draft} draft */
 const isDirty = (draft) => JSON.stringify(draft.value) !== draft.original;
 
+/** @param {Name} name */
+const idOf = ({ kind, environment, key }) => JSON.stringify([kind, environment, key]);
+
+/** For whatever acts on the saved flag while the user has edited it. @param {string} environment @param {string} key */
+export function unsavedNotice(environment, key) {
+  const own = [{ kind: 'policy', environment, key }, { kind: 'flag', key }].map((name) => drafts.get(idOf(name)));
+  return own.some((draft) => draft && isDirty(draft)) && notice(`You have unsaved changes to ${key}. They do not apply until you save them.`);
+}
+
 addEventListener('beforeunload', (event) => {
   if ([...drafts.values()].some(isDirty)) event.preventDefault();
 });
@@ -35,7 +44,7 @@ const jsonField = (draft) => input('JSON', pretty(parse(JSON.stringify(draft.val
 /** With the key `+`, it creates an object. @type {(page: Page, name: Name, initial: Json, fields: Fields) => Promise<HTMLElement>} */
 export const editor = async (page, name, initial, fields) => {
   const objects = await page.store.list(name.kind, name.environment);
-  const [id, isNew] = [JSON.stringify(name), name.key === '+'];
+  const [id, isNew] = [idOf(name), name.key === '+'];
   const stored = () => objects.get(name.key)?.value;
   const fresh = () => {
     const original = JSON.stringify(stored() ?? initial);

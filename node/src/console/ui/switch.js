@@ -2,27 +2,37 @@
 // The switch of a flag. Turning it off needs no dry run, precondition or reason.
 
 import { path } from '../api.js';
-import { h } from '../dom.js';
+import { fill, h } from '../dom.js';
 import { sorted } from '../store.js';
-import { servedFirst, summary } from '../words.js';
 import { button } from './controls.js';
+import { describe } from './description.js';
+import { unsavedNotice } from './draft.js';
 import { notice } from './layout.js';
 import { act, reviewButton } from './review.js';
 /** @import { Item, Json, Page } from '../store.js' */
 
+/** What turning a flag on serves. The dialog does not wait for it. @type {(page: Page, env: string, key: string) => HTMLElement} */
+const forecast = (page, env, key) => {
+  const element = h('p', null, '…');
+  describe(page, env, [key]).then(([found]) => (found.state === 'unconfigured'
+    ? `It will serve ${found.default} to all subjects, because it has no saved targeting.`
+    : `It will serve: ${found.summary}.`
+  )).catch((why) => `Cannot show what it will serve: ${why.message}`).then((text) => fill(element, text));
+  return element;
+};
+
 /** @type {(page: Page, env: string, flag: Item, policies: Map<string, Item>) => HTMLElement} */
 export const flagSwitch = (page, env, { key, value }, policies) => {
-  const policy = policies.get(key)?.value;
-  const isOn = policy?.enabled === true;
+  const isOn = policies.get(key)?.value.enabled === true && !value.archived;
   return button(isOn ? 'On' : 'Off', () => {
     const needsIt = (/** @type {Json} */ one) => one.flag === key;
     const dependents = sorted(policies).filter((other) => other.value.prerequisites?.some(needsIt)).map((other) => other.key);
-    const serves = policy ? summary(policy) : `${servedFirst(/** @type {any} */ (value))} to all subjects, because it has no targeting yet`;
     const label = isOn ? 'Turn off' : 'Turn on';
     return act(page, env, `${path('environments', env, 'flags', key)}:${isOn ? 'disable' : 'enable'}`, {
       title: `${label} ${key} in ${env}?`,
       about: [
-        h('p', null, isOn ? `All subjects will get the variant "${value.off_variant}".` : `It will serve: ${serves}.`),
+        isOn ? h('p', null, `All subjects will get the variant "${value.off_variant}".`) : forecast(page, env, key),
+        unsavedNotice(env, key),
         dependents.length > 0 && notice(`It is a prerequisite of ${dependents.join(', ')}.`),
       ],
       label,
