@@ -7,17 +7,28 @@ import { choices, field, input, option, select } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
 import { card, hint, notice, row } from '../ui/layout.js';
 import { splitBar } from '../ui/plots.js';
-import { percentages, served, servedFirst } from '../words.js';
+import { managedParts, ownersIn } from './managed.js';
 import { addButton, removeButton, rulesCard } from './rules.js';
-/** @import { Item, Json, Page } from '../store.js' */
+/** @import { Item, Json } from '../store.js' */
+/** @import { Watched } from '../ui/layout.js' */
 
 /** @param {number} percent */
 const rounded = (percent) => Number(percent.toFixed(3));
 
+/** The variant that a new rule, target or prerequisite starts with. @param {Json} [flag] */
+const suggested = ({ variants, off_variant: off } = {}) => Object.keys(variants ?? {}).find((name) => name !== off) ?? off;
+
+/** @param {Json[]} weights */
+const weightOf = (weights) => weights.reduce((sum, one) => sum + one.weight, 0);
+
+/** @type {(serve: Json, variant: string) => number} */
+const percentage = ({ percentages, rollout }, variant) => (percentages
+  ? new Map(Object.entries(percentages)).get(variant) ?? 0
+  : (weightOf([...rollout.weights].filter((one) => one.variant === variant)) * 100) / (weightOf(rollout.weights) || 1));
+
 /** @param {Json} serve @param {string[]} variants */
 function splitFields(serve, variants) {
-  const known = serve.percentages ? new Map(Object.entries(serve.percentages)) : percentages(serve);
-  const shares = variants.map((name) => rounded(known.get(name) ?? 0));
+  const shares = variants.map((name) => rounded(percentage(serve, name)));
   const total = () => rounded(shares.reduce((sum, share) => sum + share, 0));
   if (!serve.percentages) shares[shares.indexOf(Math.max(...shares))] = rounded(Math.max(...shares) + 100 - total());
   const picture = h('div');
@@ -36,7 +47,8 @@ function splitFields(serve, variants) {
     const names = text.split(',').map((name) => name.trim()).filter(Boolean);
     (serve.rollout ??= {}).bucket_by = names.length > 1 ? names : names[0];
   }, { placeholder: 'subject_key' });
-  return [row(controls, by), draw(), serve.rollout?.experiment && notice(`Serves ${served(serve)}. Other subjects continue with the next rule.`)];
+  const experiment = serve.rollout?.experiment?.key;
+  return [row(controls, by), draw(), experiment && notice(`This splits the subjects in experiment ${experiment}. Others continue with the next rule.`)];
 }
 
 /** @type {(parent: Json, name: string, variants: string[], redraw: () => void) => unknown} */
@@ -57,7 +69,7 @@ const prerequisiteFields = (needed, flags, remove) => {
   const draw = () => choices('Must serve', Object.keys(flags.get(needed.flag)?.value.variants ?? {}), needed.variants);
   const variants = h('div', null, draw());
   return row(select('Required flag', needed.flag, sorted(flags).map(({ key }) => key), (flag) => {
-    Object.assign(needed, { flag, variants: [servedFirst(/** @type {any} */ (flags.get(flag)?.value))] });
+    Object.assign(needed, { flag, variants: [suggested(flags.get(flag)?.value)] });
     fill(variants, draw());
   }), variants, option('Require the opposite', needed, 'negate'), remove);
 };
@@ -71,12 +83,22 @@ const targetFields = (target, variants, remove) => {
   }, { rows: 1, placeholder: 'One per line' }), select('Variant', target.variant, variants, (name) => { target.variant = name; }), remove);
 };
 
-/** @param {Page} page @param {Item} flag */
+/** @param {Watched} page Its result is the flag's detailed description. @param {Item} flag */
 export async function targeting(page, flag) {
-  const [flags, segments] = await Promise.all([page.store.list('flag'), page.store.list('segment', page.env)]);
+  const [flags, segments, policies] = await Promise.all([page.store.list('flag'), page.store.list('segment', page.env), page.store.list('policy', page.env)]);
   const [variants, off] = [Object.keys(flag.value.variants), flag.value.off_variant];
-  const variant = variants.find((name) => name !== off) ?? off;
-  return editor(page, { kind: 'policy', environment: page.env, key: flag.key }, { enabled: false, default: { variant: off } }, (policy, redraw) => {
+  const variant = suggested(flag.value);
+  const saved = () => policies.get(flag.key)?.value;
+  const hooks = {
+    dependsOn: () => ownersIn(page.result),
+    /** Overwriting spares a kill switch, a rollout and an experiment. @param {Json} policy */
+    keep(policy) {
+      policy.enabled = saved()?.enabled ?? policy.enabled;
+      managedParts(page.env, page.result, saved()).keep(policy);
+    },
+  };
+  return editor(page, { kind: 'policy', environment: page.env, key: flag.key }, { enabled: false, default: { variant: off } }, (policy, redraw, base) => {
+    const managed = managedParts(page.env, page.result, saved());
     /** @type {Json[][]} */
     const [prerequisites, targets] = [policy.prerequisites ?? [], policy.targets ?? []];
     return [
@@ -90,8 +112,13 @@ export async function targeting(page, flag) {
         addButton('Add prerequisite', policy, 'prerequisites', { flag: '', variants: [] }, redraw),
         addButton('Add individual targets', policy, 'targets', { variant, subjects: [] }, redraw),
       ),
-      rulesCard(policy, [...segments.keys()], redraw, (rule) => serveFields(rule, 'serve', variants, redraw), { serve: { variant } }),
-      card('Default rule', serveFields(policy, 'default', variants, redraw)),
+      rulesCard(policy, [...segments.keys()], redraw, {
+        outcome: (rule) => serveFields(rule, 'serve', variants, redraw),
+        template: { serve: { variant } },
+        managed: (rule) => managed.rule(rule, base),
+        added: managed.added(policy, base),
+      }),
+      card('Default rule', managed.default(policy, base, serveFields(policy, 'default', variants, redraw))),
     ];
-  });
+  }, hooks);
 }

@@ -3,10 +3,15 @@
 
 import { h } from '../dom.js';
 import { button, field, iconButton, input, option, select } from '../ui/controls.js';
-import { card, hint, row } from '../ui/layout.js';
-import { OPERATORS } from '../words.js';
+import { badge, card, hint, row } from '../ui/layout.js';
 /** @import { Json } from '../store.js' */
 
+const OPERATORS = {
+  in: 'is', contains: 'contains', starts_with: 'starts with', ends_with: 'ends with', matches: 'matches',
+  lt: '<', lte: '≤', gt: '>', gte: '≥', before: 'is before', after: 'is after', in_cidr: 'is in the network',
+  semver_eq: 'is version', semver_lt: 'is a version <', semver_lte: 'is a version ≤',
+  semver_gt: 'is a version >', semver_gte: 'is a version ≥',
+};
 const NAMES = Object.entries({ ...OPERATORS, exists: 'exists', in_segment: 'is in segment' });
 const TEXT = ['in', 'contains', 'starts_with', 'ends_with', 'matches'];
 const COMPARING = Object.keys(OPERATORS);
@@ -75,11 +80,22 @@ export const addButton = (label, object, name, item, redraw) => button(label, ()
   redraw();
 });
 
+/** @type {(at: number, actions: unknown, ...content: unknown[]) => HTMLElement} */
+const ruleBox = (at, actions, ...content) => h(
+  'div', { class: 'rule', role: 'group', 'aria-label': `Rule ${at + 1}` },
+  h('div', { class: 'heading' }, h('h3', null, `Rule ${at + 1}`), actions), content,
+);
+
 /**
- * `outcome` draws what a rule does, and `template` is that part of a new rule.
- * @type {(value: Json, segments: string[], redraw: () => void, outcome: (rule: Json) => unknown, template: Json) => HTMLElement}
+ * @typedef {object} RuleKind
+ * @property {(rule: Json) => unknown} outcome Draws what a rule does.
+ * @property {Json} [template] That part of a new rule.
+ * @property {(rule: Json) => unknown} [managed] Draws a rule that is read-only, and nothing for the others.
+ * @property {unknown[]} [added] Read-only rules that follow those of the draft.
  */
-export const rulesCard = (value, segments, redraw, outcome, template) => {
+
+/** @type {(value: Json, segments: string[], redraw: () => void, kind: RuleKind) => HTMLElement} */
+export const rulesCard = (value, segments, redraw, { outcome, template, managed, added = [] }) => {
   /** @type {Json[]} */
   const rules = value.rules ?? [];
   /** @type {(at: number, step: number) => void} */
@@ -87,18 +103,27 @@ export const rulesCard = (value, segments, redraw, outcome, template) => {
     rules.splice(at + step, 0, ...rules.splice(at, 1));
     redraw();
   };
-  return card('Rules', hint('The first rule whose conditions all match applies.'), rules.map((rule, at) => h(
-    'div', { class: 'rule', role: 'group', 'aria-label': `Rule ${at + 1}` },
-    h(
-      'div', { class: 'heading' }, h('h3', null, `Rule ${at + 1}`),
+  const add = () => {
+    // After a managed rule or one without conditions, a new rule would miss subjects.
+    const at = rules.findIndex((rule) => !rule.when?.length || managed?.(rule));
+    value.rules = rules.toSpliced(at < 0 ? rules.length : at, 0, { when: [{ op: 'in', values: '' }], ...template });
+    redraw();
+  };
+  /** @type {(rule: Json, at: number) => HTMLElement} */
+  const editable = (rule, at) => ruleBox(
+    at, [
       at > 0 && iconButton('↑', 'Move up', () => move(at, -1)),
       at < rules.length - 1 && iconButton('↓', 'Move down', () => move(at, 1)),
       removeButton('Remove rule', rules, at, redraw),
-    ),
+    ],
     rule.when?.length > 0
       ? [...rule.when].map((clause, n) => clauseFields(clause, segments, redraw, removeButton('Remove condition', rule.when, n, redraw)))
       : hint('No conditions.'),
     addButton('Add condition', rule, 'when', { op: 'in', values: '' }, redraw),
     outcome(rule),
-  )), addButton('Add rule', value, 'rules', { when: [{ op: 'in', values: '' }], ...template }, redraw));
+  );
+  const boxes = [...rules.map((rule) => managed?.(rule)), ...added].map(
+    (view, at) => (view ? ruleBox(at, badge('read-only', 'warn'), view) : editable(rules[at], at)),
+  );
+  return card('Rules', hint('The first rule whose conditions all match applies.'), boxes, button('Add rule', add));
 };

@@ -6,10 +6,10 @@ import { problem } from '../change.js';
 import { fill, h } from '../dom.js';
 import { sorted, withPlainNumbers } from '../store.js';
 import { KEY, button, choices, field, form, numberField, select, submit } from '../ui/controls.js';
+import { unsavedNotice } from '../ui/draft.js';
 import { badge, card, createLink, heading, hint, linkTo, notice, objectTable, refill, row, table } from '../ui/layout.js';
 import { intervalPlot, signed, timePlot } from '../ui/plots.js';
 import { act } from '../ui/review.js';
-import { served } from '../words.js';
 /** @import { Json, Page } from '../store.js' */
 
 /** @param {Json} value */
@@ -48,7 +48,11 @@ async function creation(page) {
     const { key, primary, weights, ...body } = values;
     body.metrics = [...new Set([primary, ...body.metrics])];
     if ([...weights].some((one) => one.weight !== 1)) body.weights = [...weights].filter((one) => one.weight > 0);
-    const about = `Of the subjects that no earlier rule of ${body.flag} matches, ${body.traffic ?? 100}% get ${served({ rollout: { weights } })}.`;
+    const split = [...weights].map((one) => `${one.variant} ${one.weight}`).join(', ');
+    const about = [
+      `Of the subjects that no earlier rule of ${body.flag} matches, ${body.traffic ?? 100}% take part. Weights: ${split}.`,
+      unsavedNotice(page.env, body.flag),
+    ];
     const where = `${path('environments', page.env, 'experiments', key)}:start`;
     if (await act(page, page.env, where, { title: `Start ${key}?`, about, label: 'Start', body })) location.hash = page.link('experiments', key);
   };

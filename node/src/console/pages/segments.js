@@ -97,7 +97,7 @@ export async function segmentPage(page, key, tab) {
   const others = [...segments.keys()].filter((other) => other !== key);
   return [heading(key, await deleteButton(page, object)), await tabs(page, ['segments', key], {
     Members: () => [membersForm(page, key), memberList(page, () => segments.get(key)?.value ?? {})],
-    Rules: () => editor(page, object, {}, (value, redraw) => rulesCard(value, others, redraw, (rule) => shareField(rule, key), {})),
+    Rules: () => editor(page, object, {}, (value, redraw) => rulesCard(value, others, redraw, { outcome: (rule) => shareField(rule, key) })),
     Usage: () => live(page, () => pagedTable(['Used by', 'Kind'], usedBy(key), ([kind, user]) => [linkTo(page, kind, user), kind.slice(0, -1)])),
     History: () => changeList(page, object),
   }, tab)];

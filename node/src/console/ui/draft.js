@@ -12,7 +12,7 @@ import { review, reviewButton } from './review.js';
 /** @import { Json, Name, Page } from '../store.js' */
 
 /**
- * @typedef {(value: Json, redraw: () => void) => unknown} Fields
+ * @typedef {(value: Json, redraw: () => void, base: Json) => unknown} Fields
  * @typedef {{key: string, base?: Json, value: Json, original: string}} Draft
  */
 
@@ -41,8 +41,12 @@ const jsonField = (draft) => input('JSON', pretty(parse(JSON.stringify(draft.val
   draft.value = parse(text);
 }, { rows: 20, spellcheck: 'false' });
 
-/** With the key `+`, it creates an object. @type {(page: Page, name: Name, initial: Json, fields: Fields) => Promise<HTMLElement>} */
-export const editor = async (page, name, initial, fields) => {
+/**
+ * With the key `+`, it creates an object. `keep` restores in a draft what overwriting must spare. The fields are drawn again
+ * when the result of `dependsOn` changes.
+ * @type {(page: Page, name: Name, initial: Json, fields: Fields, hooks?: {keep?: (value: Json) => void, dependsOn?: () => unknown}) => Promise<HTMLElement>}
+ */
+export const editor = async (page, name, initial, fields, { keep, dependsOn } = {}) => {
   const objects = await page.store.list(name.kind, name.environment);
   const [id, isNew] = [idOf(name), name.key === '+'];
   const stored = () => objects.get(name.key)?.value;
@@ -54,12 +58,14 @@ export const editor = async (page, name, initial, fields) => {
   drafts.set(id, draft);
   const [body, status, conflict] = [h('div'), h('span', { class: 'about', role: 'status' }), h('div')];
   let asJson = false;
+  let drawnFor = '';
 
   const update = () => fill(status, isDirty(draft) && 'Unsaved changes', draft.base !== stored() && ' · The saved version has changed');
   function redraw() {
     let content;
+    drawnFor = JSON.stringify(dependsOn?.());
     try {
-      content = asJson ? jsonField(draft) : fields(draft.value, redraw);
+      content = asJson ? jsonField(draft) : fields(draft.value, redraw, draft.base ?? initial);
     } catch {
       content = [notice('The form cannot show this JSON.'), jsonField(draft)];
     }
@@ -73,8 +79,10 @@ export const editor = async (page, name, initial, fields) => {
   }
   function overwrite() {
     draft.base = stored();
-    // Even then, a kill switch stays.
-    if (draft.base?.enabled !== undefined) draft.value.enabled = draft.base.enabled;
+    keep?.(draft.value);
+    // The draft must share no part with the store.
+    draft.value = parse(JSON.stringify(draft.value));
+    if (!asJson) redraw();
     element.requestSubmit();
   }
   async function save() {
@@ -103,7 +111,11 @@ export const editor = async (page, name, initial, fields) => {
     status, button('Discard', reset), submit('Review and save'),
   ), conflict);
   for (const type of ['input', 'change']) element.addEventListener(type, update);
-  const follow = () => (isDirty(draft) || draft.base === stored() || body.querySelector(':invalid') ? update() : reset());
+  function follow() {
+    if (!isDirty(draft) && draft.base !== stored() && !body.querySelector(':invalid')) reset();
+    else if (!asJson && drawnFor !== JSON.stringify(dependsOn?.())) redraw();
+    else update();
+  }
   page.onChange(follow);
   redraw();
   follow();
