@@ -68,22 +68,25 @@ export function change(plan) {
         return;
       }
       for (const element of [fields, go, about]) element.remove();
-      fill(title, 'Saved');
+      const waits = (approval === 'request' && 'Approval requested') || (at && 'Scheduled');
+      fill(title, waits || 'Saved');
       fill(cancel, 'Close');
       cancel.focus();
       const before = written.previous_version;
       const same = before === written.version;
       const who_has_it = h('div');
       const [, place] = location.hash.split('/');
-      const isNewPending = written.pending && canWait;
+      const when = approval === 'request' ? 'It waits for another person\'s approval.' : `It is due on ${new Date(at).toLocaleString()}.`;
       fill(
         outcome,
-        h('p', { class: 'yes' }, same ? `Unchanged since version ${before}.` : `Saved as version ${written.version}.`),
-        isNewPending && h('p', null, written.change?.state === 'awaiting_approval' ? 'It waits for another person\'s approval. ' : 'The cluster applies it when it is due. ', h(
+        waits
+          ? h('p', null, `The change is not applied yet. ${when}`)
+          : h('p', { class: 'yes' }, same ? `Unchanged since version ${before}.` : `Saved as version ${written.version}.`),
+        warningList(written.warnings),
+        written.pending && canWait && h('p', null, h(
           'a', { href: `#/${place ?? ''}/releases/${encodeURIComponent(written.pending)}`, onclick: () => dialog.close() }, 'View the pending change',
         )),
         plan.after,
-        (written.warnings ?? []).map(({ pointer, message }) => h('p', { class: 'warn', role: 'alert' }, 'Warning: ', pointer && h('code', null, pointer), ' ', message)),
         who_has_it,
       );
       if (!written.pending) followAll(plan.environments, written.version, who_has_it, ended.signal);
@@ -118,6 +121,9 @@ async function insist(request, conditions, outcome, signal) {
     if (signal.aborted) throw new api.Problem('given-up', 'nobody waits for it any more');
   }
 }
+
+/** The node's warnings about a change. */
+export const warningList = (warnings) => (warnings ?? []).map(({ pointer, message }) => h('p', { class: 'notice' }, pointer && `${pointer}: `, message));
 
 /** Why something was refused, with what the node said about it. */
 export function problem(why) {

@@ -9,7 +9,7 @@ import { KEY, button, choices, field, form, numberField, select, submit } from '
 import { unsavedNotice } from '../ui/draft.js';
 import { badge, card, createLink, heading, hint, linkTo, notice, objectTable, refill, row, table } from '../ui/layout.js';
 import { intervalPlot, signed, timePlot } from '../ui/plots.js';
-import { act } from '../ui/review.js';
+import { act, proceed } from '../ui/review.js';
 /** @import { Json, Page } from '../store.js' */
 
 /** @param {Json} value */
@@ -54,7 +54,7 @@ async function creation(page) {
       unsavedNotice(page.env, body.flag),
     ];
     const where = `${path('environments', page.env, 'experiments', key)}:start`;
-    if (await act(page, page.env, where, { title: `Start ${key}?`, about, label: 'Start', body })) location.hash = page.link('experiments', key);
+    proceed(page, await act(page, page.env, where, { title: `Start ${key}?`, about, label: 'Start', body }), page.link('experiments', key));
   };
   const keys = sorted(flags).map(({ key }) => key);
   return form(

@@ -2,13 +2,13 @@
 // Pending changes: the approvals inbox, schedules, and rollouts with their timeline.
 
 import * as api from '../api.js';
-import { change, problem } from '../change.js';
+import { change, problem, warningList } from '../change.js';
 import { fill, h, moment } from '../dom.js';
 import { pretty } from '../json.js';
 import { withPlainNumbers } from '../store.js';
 import { button, field, form, numberField, select, submit } from '../ui/controls.js';
 import { unsavedNotice } from '../ui/draft.js';
-import { badge, card, heading, hint, live, notice, pagedTable, row, table } from '../ui/layout.js';
+import { badge, card, heading, hint, live, notice, pagedTable, row, table, watch } from '../ui/layout.js';
 import { act, diffView } from '../ui/review.js';
 /** @import { Item, Json, Page } from '../store.js' */
 
@@ -56,12 +56,19 @@ export async function releasesPage(page) {
   ])];
 }
 
+/** What a pending change does, and its warnings. @param {string} key */
+const reviewOf = (key) => api.read(api.path('pending-changes', key, 'review')).then(
+  ({ warnings, diffs }) => [warningList(warnings), diffs.map(diffView)], problem,
+);
+
 /** @param {Page} page @param {Item} item */
 function actions(page, { key, value, version }) {
   /** @type {(label: string, verb: string, more?: Json) => HTMLElement} */
   const action = (label, verb, more) => button(label, async () => {
     const request = { method: 'POST', where: `${api.path('pending-changes', key)}:${verb}`, at: verb === 'approve' ? version : undefined };
-    await change({ title: `${label}: ${summary(value)}?`, label, request, environments: [], danger: verb === 'cancel' });
+    const about = h('div');
+    if (['approve', 'resume'].includes(verb)) reviewOf(key).then((review) => fill(about, review));
+    await change({ title: `${label}: ${summary(value)}?`, about, label, request, environments: [], danger: verb === 'cancel' });
     await page.refresh();
   }, more);
   const isWaiting = value.state === 'awaiting_approval';
@@ -92,14 +99,11 @@ export async function releasePage(page, key) {
   const all = await page.store.list('pending');
   const first = all.get(key);
   if (!first) return [heading(key), hint('This pending change does not exist. Old ones are in the history.')];
-  const diffs = h('div');
-  const load = () => api.read(api.path('pending-changes', key, 'review')).then((review) => fill(diffs, review.diffs.map(diffView)), (why) => fill(diffs, problem(why)));
-  await load();
-  page.onChange(load);
+  const review = await watch(page, () => reviewOf(key));
   const now = () => all.get(key) ?? first;
   return [
     live(page, () => [heading(summary(first.value), actions(page, now())), hint(status(now().value)), progress(now().value)]),
-    card('Change', diffs, h('details', null, h('summary', null, 'JSON'), h('pre', null, pretty(first.value.writes)))),
+    card('Change', live(review, () => review.result), h('details', null, h('summary', null, 'JSON'), h('pre', null, pretty(first.value.writes)))),
     h('h2', null, 'Timeline'), live(page, () => timeline(now().value)),
   ];
 }

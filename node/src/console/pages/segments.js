@@ -6,7 +6,7 @@ import { h, moment } from '../dom.js';
 import { KEY, field, form, input, select, submit } from '../ui/controls.js';
 import { deleteButton, editor } from '../ui/draft.js';
 import { card, createLink, heading, hint, linkTo, live, objectTable, pagedTable, refill, row, tabs } from '../ui/layout.js';
-import { review } from '../ui/review.js';
+import { proceed, review } from '../ui/review.js';
 import { changeList } from './history.js';
 /** @import { Json, Page } from '../store.js' */
 
@@ -56,10 +56,11 @@ function membersForm(page, key) {
     if (file && edit.text) throw new Error('Paste subject keys or choose a file, not both.');
     const text = file ? await decode(file) : edit.text;
     const empty = { draft: { object: { kind: 'segment', environment: page.env, key: edit.segment }, value: {} } };
-    if (!await review(page, 'Review changes', key === '+' && text === undefined ? empty : { members: { ...edit, text } })) return;
+    const written = await review(page, 'Review changes', key === '+' && text === undefined ? empty : { members: { ...edit, text } });
+    if (!written) return;
     element.reset();
     Object.assign(edit, { text: undefined, column: undefined, action: 'add' });
-    if (key === '+') location.hash = page.link('segments', edit.segment);
+    if (key === '+') proceed(page, written, page.link('segments', edit.segment));
   }, row(key === '+' ? field('Key', edit, 'segment', KEY) : select('Action', 'add', actions, (action) => { edit.action = action; })),
   field('Subject keys', edit, 'text', { rows: 4, placeholder: 'Paste one per line' }),
   row(h('label', null, 'Or a text or CSV file', upload), field('CSV column', edit, 'column', { placeholder: 'Optional' }), submit('Review and save')));

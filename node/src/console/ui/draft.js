@@ -8,7 +8,7 @@ import { fill, h } from '../dom.js';
 import { parse, pretty } from '../json.js';
 import { KEY, button, checkbox, field, form, input, submit } from './controls.js';
 import { notice, refill, row } from './layout.js';
-import { review, reviewButton } from './review.js';
+import { proceed, review, reviewButton } from './review.js';
 /** @import { Json, Name, Page } from '../store.js' */
 
 /**
@@ -89,7 +89,9 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn } = 
     const { key, base, value } = draft;
     fill(conflict);
     try {
-      if (!await review(page, 'Review changes', { draft: { object: { ...name, key }, base, value } })) return;
+      const written = await review(page, 'Review changes', { draft: { object: { ...name, key }, base, value } });
+      if (written) reset();
+      if (isNew) proceed(page, written, page.link(`${name.kind}s`, key));
     } catch (why) {
       if (why.slug === 'version-conflict' && !isNew) {
         await page.refresh();
@@ -97,8 +99,6 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn } = 
       }
       throw why;
     }
-    reset();
-    if (isNew) location.hash = page.link(`${name.kind}s`, key);
   }
 
   /** @type {HTMLFormElement} */

@@ -2,10 +2,10 @@
 // The review before saving, from the node's dry run.
 
 import * as api from '../api.js';
-import { change } from '../change.js';
+import { change, warningList } from '../change.js';
 import { counted, fill, h } from '../dom.js';
 import { form } from './controls.js';
-import { notice, row, table } from './layout.js';
+import { row, table } from './layout.js';
 import { subjectFields, testSubject } from './subject.js';
 /** @import { Json, Name, Page } from '../store.js' */
 
@@ -38,8 +38,8 @@ function beforeAndAfter(edit) {
 }
 
 /**
- * Previews an edit and saves it once the user agrees. Throws if the node refuses the preview.
- * @type {(page: Page, title: string, edit: Json) => Promise<boolean>}
+ * Previews an edit and saves it once the user agrees. Returns the response, or null. Throws if the node refuses the preview.
+ * @type {(page: Page, title: string, edit: Json) => Promise<Json | null>}
  */
 export const review = async (page, title, edit) => {
   const { changes, diffs, warnings, effects, effects_total: total, protected: guarded } = await dryRun(edit);
@@ -49,7 +49,7 @@ export const review = async (page, title, edit) => {
     title,
     about: [
       diffs.map(diffView),
-      warnings.map((/** @type {Json} */ one) => notice(one.pointer && `${one.pointer}: `, one.message)),
+      warningList(warnings),
       total > 0 && [h('h3', null, `Effect on ${counted(total, 'flag')}`), h('ul', null, effects.map(effectView)), beforeAndAfter(edit)],
     ],
     label: 'Save',
@@ -58,18 +58,24 @@ export const review = async (page, title, edit) => {
     environments: total > 0 ? [...new Set(scopes)] : [],
   });
   await page.refresh();
-  return Boolean(written);
+  return written;
+};
+
+/** Opens the page that follows a write, or its pending change if it has to wait. @type {(page: Page, written: Json | null, next: string) => void} */
+export const proceed = (page, written, next) => {
+  if (written) location.hash = written.pending ? page.link('releases', written.pending) : next;
 };
 
 /** A button that reviews an edit. @type {(page: Page, title: string, edit: () => Json, next?: string) => HTMLElement} */
 export const reviewButton = (page, title, edit, next) => form(async () => {
-  if (await review(page, title, edit()) && next) location.hash = next;
+  const written = await review(page, title, edit());
+  if (next) proceed(page, written, next);
 }, h('button', null, title));
 
-/** Confirms and posts an action in an environment. @type {(page: Page, env: string, where: string, plan: Json) => Promise<boolean>} */
+/** Confirms and posts an action in an environment. @type {(page: Page, env: string, where: string, plan: Json) => Promise<Json | null>} */
 export const act = async (page, env, where, { body, ...plan }) => {
   const guarded = page.environments.get(env)?.value.protected ? [env] : [];
   const written = await change({ ...plan, guarded, environments: [env], request: { method: 'POST', where, text: JSON.stringify(body) } });
   await page.refresh();
-  return Boolean(written);
+  return written;
 };
