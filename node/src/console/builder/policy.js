@@ -78,7 +78,7 @@ const prerequisiteFields = (needed, flags, remove) => {
 const targetFields = (target, variants, remove) => {
   const known = new Set(target.subjects);
   return row(input('Subject keys', target.subjects.join('\n'), (text) => {
-    const keys = text.split('\n').flatMap((line) => (known.has(line) ? line : line.split(',').map((key) => key.trim())));
+    const keys = text.split('\n').map((line) => (known.has(line) ? line : line.trim()));
     target.subjects = [...new Set(keys.filter(Boolean))];
   }, { rows: 1, placeholder: 'One per line' }), select('Variant', target.variant, variants, (name) => { target.variant = name; }), remove);
 };
