@@ -59,7 +59,7 @@ export async function flagsPage(page) {
       const there = policies.get(env);
       return [there && flagSwitch(page, env, flag, there), summaries[at](flag.key)];
     }),
-    ...showsUsage() ? [usageCell(usage.get(flag.key)), archiveButton(page, flag)] : [],
+    ...showsUsage() ? [usageCell(usage.get(flag.key)), usage.get(flag.key)?.status !== 'unknown' && archiveButton(page, flag)] : [],
   ];
   const draw = () => {
     if (flags.size === 0) return [h('p', { class: 'nothing' }, 'No flags yet. Create one, or bring yours with pennon import.'), snippet(page)];
