@@ -53,11 +53,12 @@ export async function flagsPage(page) {
   const notes = h('div');
   const showsUsage = () => ['unused', 'single'].includes(filters.state);
   const summaries = environments.map((env) => describedCells(page, env, (description) => summaryCell(env, description)));
-  const cells = (/** @type {Item} */ flag) => [
+  /** @type {(flag: Item, index: number, shown: Item[]) => unknown[]} */
+  const cells = (flag, _, shown) => [
     [linkTo(page, 'flags', flag.key), ' ', [...flag.value.tags ?? []].map((tag) => badge(tag)), hint(flag.value.description)],
     ...environments.map((env, at) => {
       const there = policies.get(env);
-      return [there && flagSwitch(page, env, flag, there), summaries[at](flag.key)];
+      return [there && flagSwitch(page, env, flag, there), summaries[at](flag.key, shown.map(({ key }) => key))];
     }),
     ...showsUsage() ? [usageCell(usage.get(flag.key)), usage.get(flag.key)?.status !== 'unknown' && archiveButton(page, flag)] : [],
   ];

@@ -22,36 +22,22 @@ export const activityList = (env, { activity }) => activity.length > 0 && h(
 );
 
 /**
- * Makes elements that fill themselves with a flag's description. Those that are made together share one request, and
- * a flag is requested once per version.
- * @type {(page: Page, env: string, draw: (description: Json) => unknown) => (key: string) => HTMLElement}
+ * Makes cells that fill themselves with a flag's description. The cells of the `shown` flags share one request.
+ * @type {(page: Page, env: string, draw: (description: Json) => unknown) => (key: string, shown: string[]) => HTMLElement}
  */
 export const describedCells = (page, env, draw) => {
-  /** @type {Map<string, {version?: number, latest?: Json, request?: Promise<Json[]>}>} */
   const known = new Map();
-  /** @type {{keys: string[], request: Promise<Json[]>} | undefined} */
-  let batch;
-  const enqueue = (/** @type {string} */ key) => {
-    const keys = batch?.keys ?? [];
-    keys.push(key);
-    batch ??= { keys, request: Promise.resolve().then(() => {
-      batch = undefined;
-      return describe(page, env, keys);
-    }) };
-    return batch.request;
-  };
-  return (key) => {
-    const entry = known.get(key) ?? {};
-    known.set(key, entry);
-    if (entry.version !== page.store.version) Object.assign(entry, { version: page.store.version, request: enqueue(key) });
-    const element = h('div', null, entry.latest ? draw(entry.latest) : hint('…'));
-    entry.request?.then((items) => {
-      entry.latest = items.find((one) => one.key === key);
-      refill(element, entry.latest && draw(entry.latest));
-    }, (why) => {
-      entry.version = undefined;
-      refill(element, hint(why.message));
-    });
+  /** @type {{id: string, request: Promise<Json[]>} | undefined} */
+  let last;
+  return (key, shown) => {
+    const id = `${page.store.version} ${shown}`;
+    if (last?.id !== id) last = { id, request: describe(page, env, shown) };
+    const content = () => (known.get(key) ? draw(known.get(key)) : hint('…'));
+    const element = h('div', null, content());
+    last.request.then((items) => {
+      known.set(key, items.find((one) => one.key === key));
+      refill(element, content());
+    }, (why) => refill(element, hint(why.message)));
     return element;
   };
 };

@@ -88,7 +88,7 @@ export const table = (columns, rows) => h('div', { class: 'table', tabindex: 0 }
 
 /**
  * A table that shows one page of its items. `position` outlives the element.
- * @type {<T>(columns: string[], items: T[], cells: (item: T) => unknown[], position?: {at: number}) => HTMLElement}
+ * @type {<T>(columns: string[], items: T[], cells: (item: T, index: number, shown: T[]) => unknown[], position?: {at: number}) => HTMLElement}
  */
 export const pagedTable = (columns, items, cells, position = { at: 0 }) => {
   const element = h('div');
