@@ -21,17 +21,16 @@ export function fill(element, ...children) {
   return element;
 }
 
-/** By which an element is known when it was made anew. */
-const nameOf = (element) => element?.getAttribute('aria-label') ?? element?.getAttribute('href');
-
-/** Remembers where the keyboard is within an element. What this returns puts it back, if that was made anew since. */
+/** Remembers the focus within an element. What this returns moves it to the same control, which may have been replaced. */
 export function keeper(element) {
-  const before = document.activeElement;
-  const name = element.contains(before) && nameOf(before);
+  const active = document.activeElement;
+  const name = (one) => one.getAttribute('aria-label') ?? one.textContent;
+  const alike = () => [...element.querySelectorAll(active.tagName)].filter((one) => name(one) === name(active));
+  const at = active && element.contains(active) ? alike().indexOf(active) : -1;
   return () => {
-    if (!name || before === document.activeElement) return;
-    const now = [...element.querySelectorAll('a, button, input, select, textarea')].find((one) => nameOf(one) === name);
-    now?.focus({ preventScroll: true });
+    if (at < 0 || active === document.activeElement) return;
+    element.tabIndex = -1;
+    (alike()[at] ?? element).focus({ preventScroll: true });
   };
 }
 
@@ -50,9 +49,11 @@ export function ago(when) {
   const seconds = Math.max(0, (Date.now() - when) / 1000);
   const [unit, length] = [['day', 86400], ['hour', 3600], ['minute', 60]].find(([, length]) => seconds >= length) ?? [];
   if (!unit) return 'just now';
-  const number = Math.floor(seconds / length);
-  return `${number} ${unit}${number === 1 ? '' : 's'} ago`;
+  return `${counted(Math.floor(seconds / length), unit)} ago`;
 }
+
+/** The address of a page: environment, section, key and tab. */
+export const address = (...parts) => `#/${parts.map(encodeURIComponent).join('/')}`;
 
 /** `1 rule`, `3 rules`. */
 export const counted = (number, what) => `${number} ${what}${number === 1 ? '' : 's'}`;

@@ -5,10 +5,10 @@
 
 import * as api from './api.js';
 import { problem } from './change.js';
-import { cluster } from './cluster.js';
-import { ago, fill, h } from './dom.js';
+import { address, ago, fill, h } from './dom.js';
 import { isAble } from './json.js';
 import { clientsPage } from './pages/clients.js';
+import { clusterPage } from './pages/cluster.js';
 import { experimentPage, experimentsPage } from './pages/experiments.js';
 import { flagPage } from './pages/flag.js';
 import { flagsPage } from './pages/flags.js';
@@ -40,7 +40,7 @@ const SECTIONS = {
   Applications: [objectPage('application')],
   Tokens: [tokensPage],
   Webhooks: [webhooksPage],
-  Cluster: [(page) => [heading('Cluster'), cluster(page).element]],
+  Cluster: [clusterPage],
 };
 
 const [menu, main] = [h('div'), h('main')];
@@ -48,9 +48,6 @@ let store = new Store();
 /** Who is signed in. @type {string | undefined} */
 let person;
 let visit = new AbortController();
-
-/** @param {...string} parts */
-const address = (...parts) => `#/${parts.map(encodeURIComponent).join('/')}`;
 
 /** @param {string | null} error */
 function signOut(error) {

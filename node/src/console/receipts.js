@@ -2,6 +2,7 @@
 
 import * as api from './api.js';
 import { counted, fill, h, seconds } from './dom.js';
+import { table } from './ui/layout.js';
 
 /** Laggards that are named; the number of all is shown. */
 const NAMED_MAX = 20;
@@ -54,14 +55,12 @@ export function receipts(said) {
     ? `No clients are connected${where}.`
     : `${acknowledged} of ${counted(connected, 'client')} up to date.`;
   return h(
-    'div', { class: 'receipts' },
+    'div', null,
     h('p', null, 'Nodes: ', nodes),
     connected > 0 && h('progress', { max: connected, value: acknowledged, 'aria-label': 'Clients up to date' }),
-    h('p', { class: 'people' }, people, unnamed > 0 && ` ${counted(unnamed, 'stream')} without a name cannot send receipts.`),
+    h('p', null, people, unnamed > 0 && ` ${counted(unnamed, 'stream')} without a name cannot send receipts.`),
     behind > 0 && lagging(laggards, behind),
-    h('p', { class: settles === 0 ? 'yes settled' : 'settled' }, settles === 0
-      ? 'All clients are up to date or report STALE.'
-      : `In ${seconds(settles)}, all clients are up to date or report STALE.`),
+    h('p', { class: settles === 0 && 'yes' }, settles === 0 ? 'All' : `In ${seconds(settles)}, all`, ' clients are up to date or report STALE.'),
   );
 }
 
@@ -71,17 +70,12 @@ function nodeSays({ answers, applied }) {
 }
 
 function lagging(laggards, behind) {
-  const rows = laggards.slice(0, NAMED_MAX).map((one) => h(
-    'tr', null,
-    h('td', null, one.id),
-    h('td', null, `${{ connected: 'on', 'needs-upgrade': 'needs an upgrade, on' }[one.state] ?? 'was on'} ${one.node}`),
-    h('td', null, one.version === 0 ? 'no version yet' : `at version ${one.version}`),
-    h('td', null, one.fresh_for_ms > 0 ? `may report FRESH for ${seconds(one.fresh_for_ms)}` : 'reports STALE'),
-  ));
-  const more = behind - rows.length;
+  const rows = laggards.slice(0, NAMED_MAX).map((one) => [
+    one.id, `${{ connected: 'on', 'needs-upgrade': 'needs an upgrade, on' }[one.state] ?? 'was on'} ${one.node}`,
+    one.version || 'none yet', one.fresh_for_ms > 0 ? `may report FRESH for ${seconds(one.fresh_for_ms)}` : 'reports STALE',
+  ]);
   return [
-    h('p', { class: 'warn' }, `${counted(behind, 'client')} lagging:`),
-    h('table', { class: 'laggards' }, h('tbody', null, rows)),
-    more > 0 && h('p', null, `… and ${more} more`),
+    h('p', { class: 'warn' }, `${counted(behind, 'client')} lagging:`), table(['Client', 'Node', 'Version', 'Status'], rows),
+    behind > rows.length && h('p', null, `… and ${behind - rows.length} more`),
   ];
 }

@@ -2,7 +2,7 @@
 // Flags in the node's words.
 
 import { path, read } from '../api.js';
-import { h } from '../dom.js';
+import { address, h } from '../dom.js';
 import { hint, refill } from './layout.js';
 /** @import { Json, Page } from '../store.js' */
 
@@ -12,9 +12,7 @@ export const describe = async (page, env, flags, options) => (
 ).items;
 
 /** The address of the pending change or experiment that a description names. @type {(env: string, named: Json) => string} */
-export const addressOf = (env, { pending, rollout, experiment }) => (
-  `#/${[env, experiment ? 'experiments' : 'releases', experiment ?? pending ?? rollout].map(encodeURIComponent).join('/')}`
-);
+export const addressOf = (env, { pending, rollout, experiment }) => address(env, experiment ? 'experiments' : 'releases', experiment ?? pending ?? rollout);
 
 /** What is happening to a flag. @type {(env: string, description: Json) => unknown} */
 export const activityList = (env, { activity }) => activity.length > 0 && h(

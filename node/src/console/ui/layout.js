@@ -1,8 +1,9 @@
 // @ts-check
 // The parts that pages are made of.
 
-import { path } from '../api.js';
-import { fill, h } from '../dom.js';
+import { ask, path } from '../api.js';
+import { problem } from '../change.js';
+import { fill, h, keeper } from '../dom.js';
 import { sorted } from '../store.js';
 import { button, input } from './controls.js';
 /** @import { Item, Json, Page } from '../store.js' */
@@ -35,15 +36,9 @@ export const createLink = (page, kind) => h('a', { class: 'button primary', href
 
 /** Replaces the content of an element, and keeps the focus. @type {(element: HTMLElement, content: unknown) => HTMLElement} */
 export const refill = (element, content) => {
-  const active = document.activeElement;
-  const name = (/** @type {Element} */ one) => one.getAttribute('aria-label') ?? one.textContent;
-  const alike = () => (active ? [...element.querySelectorAll(active.tagName)].filter((one) => name(one) === name(active)) : []);
-  const at = alike().findIndex((one) => one === active);
+  const restore = keeper(element);
   fill(element, content);
-  if (at >= 0) {
-    element.tabIndex = -1;
-    /** @type {HTMLElement} */ (alike()[at] ?? element).focus({ preventScroll: true });
-  }
+  restore();
   return element;
 };
 
@@ -51,6 +46,21 @@ export const refill = (element, content) => {
 export const live = (page, draw) => {
   const element = h('div', null, draw());
   page.onChange(() => refill(element, draw()));
+  return element;
+};
+
+/** An element that shows a response, for what changes without a write. @type {(page: Page, where: string, everyMs: number, draw: (found: any) => unknown) => Promise<HTMLElement>} */
+export const polled = async (page, where, everyMs, draw) => {
+  const element = h('div');
+  let shown = '';
+  async function poll() {
+    const found = await ask(where, {}, page.signal).catch((why) => why);
+    if (page.signal.aborted) return;
+    if (JSON.stringify(found) !== shown) refill(element, found instanceof Error ? problem(found) : draw(found));
+    shown = JSON.stringify(found);
+    setTimeout(poll, document.hidden ? 30_000 : everyMs);
+  }
+  await poll();
   return element;
 };
 
