@@ -63,8 +63,8 @@ async function delivery(page, key) {
 const idleText = (env, off, { state, default: first }) => ({
   archived: 'This flag is archived. All subjects get the default in the code.',
   off: `This flag is off in ${env}. Targeting applies once you turn it on. All subjects get the variant "${off}".`,
-  unconfigured: `This flag has no targeting in ${env}, so all subjects get the default in the code. Turning it on now serves ${first} `
-    + `to all subjects. If you save targeting first, its default is ${off} unless you choose another.`,
+  unconfigured: `This flag has no targeting in ${env}, so all subjects get the default in the code. Turning it on now gives them all `
+    + `the variant ${first}. If you save targeting first, its default is ${off} unless you choose another.`,
 })[String(state)];
 
 /** @param {Page} page @param {string} key @param {string} [tab] */

@@ -15,7 +15,7 @@ import { act, reviewButton } from './review.js';
 const forecast = (page, env, key) => {
   const element = h('p', null, '…');
   describe(page, env, [key]).then(([found]) => (found.state === 'unconfigured'
-    ? `It will serve ${found.default} to all subjects, because it has no saved targeting.`
+    ? `All subjects will get the variant ${found.default}, because the flag has no saved targeting.`
     : `It will serve: ${found.summary}.`
   )).catch((why) => `Cannot show what it will serve: ${why.message}`).then((text) => fill(element, text));
   return element;
