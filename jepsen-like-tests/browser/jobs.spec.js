@@ -70,8 +70,9 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.save();
   expect(await ada()).toBe('off');
   await ui.click('Add individual targets');
-  await ui.fill('Subject keys', 'bob, eve');
+  await ui.fill('Subject keys', 'CN=Io,OU=Sales\n eve');
   await ui.save();
+  expect((await cluster.evaluate('CN=Io,OU=Sales')).reason).toBe('TARGET_MATCH');
 
   await ui.open('history');
   await page.locator('summary').nth(1).click();
@@ -86,6 +87,8 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.open('flags/checkout/test');
   await ui.click('Evaluate');
   await ui.sees('RULE_MATCH');
+  await expect(page.locator('.trace > .yes')).toContainText('rule 1: serves on');
+  await expect(page.locator('.trace > .yes li')).toContainText('ada@example.com');
   await ui.inspect('test');
   await ui.open('flags/checkout');
   await ui.click('Add prerequisite');
@@ -156,7 +159,8 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
   await expect(page.getByRole('img', { name: /Interval from|ending at \+100.0%/ })).toHaveCount(2);
   await ui.inspect('experiment');
   await ui.open('flags/checkout');
-  await ui.sees('for 60% of layer shop, except holdout holdout');
+  await ui.sees('in experiment one-page, except holdout holdout');
+  await expect(page.getByRole('group', { name: 'Rule 1' }).locator('a, input, select')).toHaveText(['experiment one-page']);
   await ui.open('experiments');
   await ui.inspect('experiments');
   await ui.open('experiments/one-page');
@@ -187,6 +191,8 @@ test('follow a change to clients, and archive a flag that none uses', async ({ p
   await ui.choose('Status', 'unused');
   await ui.sees('a client that does not report usage');
   await expect(page.locator('tbody tr')).toHaveText([/checkout.*unknown/]);
+  await expect(page.getByRole('button', { name: 'Archive' })).toHaveCount(0);
+  await ui.open('flags/checkout');
   await ui.click('Archive');
   await ui.confirm();
   expect((await cluster.evaluate('u')).detail).toBe('ARCHIVED');

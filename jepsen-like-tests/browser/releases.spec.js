@@ -69,7 +69,7 @@ test('one person requests a change, and only another approves it', async ({ page
   await signIn(other, cluster, 'bob');
   await other.getByRole('link', { name: 'Releases' }).click();
   await other.getByRole('link', { name: 'Turn on checkout in production' }).click();
-  await bob.sees('Enabled');
+  await bob.sees('+ State: on');
   await bob.inspect('approval');
   await bob.click('Approve');
   await bob.confirm('Approve');
@@ -159,7 +159,9 @@ test('schedule a change, run a rollout and add a webhook', async ({ page, ui, cl
   await ui.sees('running');
   await page.getByRole('switch').click();
   await ui.fill('Apply later', '2999-01-05T09:00');
-  await ui.confirm('Turn off');
+  await ui.click('Turn off');
+  await ui.sees('The change is not applied yet');
+  await ui.click('Close');
   await ui.sees('Jan 5, 2999');
   await ui.inspect('rollout');
   await ui.click('Abort');

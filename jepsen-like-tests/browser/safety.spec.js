@@ -62,7 +62,10 @@ test('10,000 flags arrive live, page, and stay text', async ({ page, ui, cluster
     const shownAt = await page.waitForFunction(() => document.querySelector('td') && performance.now());
     console.log(`10,000 flags: table after ${Math.round(await shownAt.jsonValue())} ms`);
   }
+  const described = page.waitForRequest((request) => request.url().includes('staging/describe') && !request.postData().includes('checkout'));
   await ui.click('Next');
+  expect((await described).postDataJSON().flags).toHaveLength(50);
+  await expect(page.getByText('Serves: on')).toHaveCount(50);
   await ui.sees('51–100 of 10000');
   await ui.fill('Search', 'flag-9998');
   await expect(page.locator('tbody tr')).toHaveCount(1);

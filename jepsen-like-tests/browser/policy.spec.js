@@ -1,0 +1,205 @@
+// What the console shows of a policy where rollouts, experiments, approvals and environments meet.
+
+import { expect } from '@playwright/test';
+import { BOOLEAN, put } from './cluster.js';
+import { test } from './fixtures.js';
+
+const KEYS = Array.from({ length: 40 }, (_, n) => `u${n}`);
+const rule = (attribute, values, variant = 'on') => ({ when: [{ attribute, op: 'in', values }], serve: { variant } });
+const policy = (rules, more) => ({ enabled: true, rules, default: { variant: 'off' }, ...more });
+const savedPolicy = async (cluster) => (await cluster.call('environments/staging/policies/checkout')).value;
+const variantsOf = async (cluster, attributes) => new Set(await Promise.all(KEYS.map((key) => cluster.variant(key, attributes))));
+const ruleBox = (page, position) => page.getByRole('group', { name: `Rule ${position}` });
+
+async function startRollout(cluster, steps, more = { metric: 'errors' }) {
+  await cluster.write(put('metric', 'errors', { kind: 'conversion', direction: 'decrease' }));
+  return (await cluster.call('environments/staging/flags/checkout:rollout', { steps, every_seconds: 3600, ...more })).pending;
+}
+
+async function addRule(page, ui, position, attribute, values, variant) {
+  await ui.click('Add rule');
+  await ruleBox(page, position).getByLabel('Attribute').fill(attribute);
+  await ruleBox(page, position).getByLabel('Values').fill(values);
+  await ruleBox(page, position).getByLabel('Serve').selectOption(variant);
+}
+
+test('the list and the flag page follow rollouts, schedules, approvals and experiments', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('flag', 'search', BOOLEAN), put('policy', 'search', policy([])));
+  await ui.open('flags');
+  const pending = await startRollout(cluster, [5, 100]);
+  await cluster.call('environments/staging/experiments/ranking:start', { flag: 'search', control: 'off', metrics: ['errors'] });
+  await cluster.call('environments/production/flags/search:enable?approval=request&reason=launch', {});
+  const link = (name) => page.getByRole('link', { name });
+  await expect(link('Rolling out on: 5%')).toHaveAttribute('href', `#/staging/releases/${pending}`);
+  await expect(link('Running experiment ranking')).toHaveAttribute('href', '#/staging/experiments/ranking');
+  await expect(page.locator('[data-label=production]').getByRole('link')).toHaveText([/^Awaiting approval/]);
+  await ui.inspect('flags-activity');
+  await ui.open('flags/checkout');
+  await cluster.call('environments/staging/flags/checkout:disable?at=2999-01-05T09:00:00Z', {});
+  for (const name of ['Rolling out on: 5%', /Scheduled: .* at 2999-01-05/]) await expect(link(name)).toBeVisible();
+  await ui.inspect('managed-rollout');
+  await cluster.call(`pending-changes/${pending}:cancel`, {});
+  await expect(page.locator('.activity a')).toHaveText([/Scheduled/]);
+  await expect(ui.field('Serve')).toHaveValue('off');
+});
+
+test('an archived flag is not shown as on', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('flag', 'checkout', { ...BOOLEAN, archived: true }));
+  await ui.open('flags');
+  await ui.choose('Status', 'archived');
+  await expect(page.locator('[data-label=staging]')).toHaveText('OffArchived');
+  await ui.open('flags/checkout');
+  await expect(page.getByRole('switch')).not.toBeChecked();
+});
+
+test('the rule and default of a rollout are read-only, and a new exclusion holds', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  const pending = await startRollout(cluster, [40, 100]);
+  await ui.open('flags/checkout');
+  await expect(ruleBox(page, 1)).toContainText('all subjects → 40% on');
+  await expect(ruleBox(page, 1).getByRole('link')).toHaveAttribute('href', `#/staging/releases/${pending}`);
+  await expect(page.locator('.card').locator('input, select, textarea, .icon')).toHaveCount(0);
+  await addRule(page, ui, 1, 'country', 'DE', 'off');
+  await ui.save();
+  expect(await variantsOf(cluster, { country: 'DE' })).toEqual(new Set(['off']));
+  expect(await variantsOf(cluster, { country: 'FR' })).toEqual(new Set(['off', 'on']));
+
+  await ui.field('Edit as JSON').check();
+  const saved = await savedPolicy(cluster);
+  await ui.fill('JSON', JSON.stringify({ ...saved, rules: saved.rules.slice(0, 1) }));
+  await ui.click('Review and save');
+  await expect(page.getByRole('dialog')).toContainText(`this removes the rule of rollout ${pending}`);
+});
+
+test('a new rule goes before a rule without conditions', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('policy', 'checkout', policy([rule('plan', ['pro']), { when: [], serve: { variant: 'on' } }])));
+  await ui.open('flags/checkout');
+  await addRule(page, ui, 2, 'country', 'DE', 'off');
+  await ui.save();
+  expect(await Promise.all([{ country: 'DE' }, { country: 'DE', plan: 'pro' }, {}].map((one) => cluster.variant('u', one)))).toEqual(['off', 'on', 'on']);
+});
+
+test('a draft outlives the start, a step and the end of a rollout', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('flags/checkout');
+  await addRule(page, ui, 1, 'country', 'DE', 'off');
+  const pending = await startRollout(cluster, [10, 60, 100], { every_seconds: 20 });
+  await expect(ruleBox(page, 2)).toContainText('10% on');
+  await ui.save();
+  await addRule(page, ui, 2, 'country', 'AT', 'off');
+  await expect(ruleBox(page, 3)).toContainText('60% on');
+  await cluster.call(`pending-changes/${pending}:pause`, {});
+  await ui.save();
+  expect((await savedPolicy(cluster)).rules[2].serve.rollout.weights[0]).toEqual({ variant: 'on', weight: 6000 });
+  await addRule(page, ui, 3, 'country', 'CH', 'off');
+  await cluster.call(`pending-changes/${pending}:cancel`, {});
+  await expect(ruleBox(page, 4)).toContainText('has ended');
+  await ui.save();
+  expect((await savedPolicy(cluster)).rules.map(({ when }) => when[0].values)).toEqual([['DE'], ['AT'], ['CH']]);
+});
+
+test('overwriting after a conflict spares a rollout', async ({ ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('policy', 'checkout', policy([rule('plan', ['pro']), rule('country', ['DE'], 'off')])));
+  await ui.open('flags/checkout');
+  await ui.click('Move up');
+  await startRollout(cluster, [5, 100]);
+  const [pro, germans, managed] = (await savedPolicy(cluster)).rules;
+  await ui.sees('Managed by');
+  await ui.click('Review and save');
+  await ui.click('Review overwriting their change');
+  await ui.confirm();
+  expect(await savedPolicy(cluster)).toEqual(policy([germans, pro, managed]));
+});
+
+test('a staff-only draft stays staff-only when the switch is pressed first', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('flag', 'search', BOOLEAN));
+  await ui.open('flags/search');
+  await ui.sees('Turning it on now gives them all the variant on. If you save targeting first, its default is off');
+  await addRule(page, ui, 1, 'role', 'staff', 'on');
+  await page.getByRole('switch').click();
+  await expect(page.getByRole('dialog')).toContainText('All subjects will get the variant on');
+  await expect(page.getByRole('dialog')).toContainText('You have unsaved changes to search');
+  await ui.inspect('switch-with-draft');
+  await ui.confirm('Turn on');
+  expect(await cluster.variant('outsider', {}, 'search')).toBe('on');
+  await ui.click('Review and save');
+  await expect(page.locator('dialog del')).toHaveText(['- Default: serve on']);
+  await ui.confirm();
+  expect(await cluster.evaluate('outsider', {}, 'search')).toMatchObject({ variant: 'off', reason: 'DEFAULT' });
+  expect(await cluster.variant('ada', { role: 'staff' }, 'search')).toBe('on');
+});
+
+test('the Compare tab highlights every difference', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  const countries = ['AT', 'BE', 'CH', 'DK', 'ES', 'FI', 'FR', 'GR'];
+  const weights = [{ variant: 'on', weight: 1 }, { variant: 'off', weight: 1 }];
+  const beta = { when: [{ op: 'in_segment', values: ['beta'] }], serve: { variant: 'on' } };
+  const [pro, ios] = [rule('plan', ['pro']), rule('os', ['ios'], 'off')];
+  const here = policy([beta, pro, ios, rule('country', [...countries, 'IT']), rule('team', ['<b>qa</b>'])], { default: { rollout: { weights, bucket_by: 'org' } } });
+  const there = policy([beta, ios, pro, rule('country', [...countries, 'PL'])], { default: { rollout: { weights } } });
+  const write = (...changes) => cluster.call('changes?reason=test', changes);
+  await write(
+    put('segment', 'beta', { included: ['ada'] }), put('policy', 'checkout', here),
+    put('segment', 'beta', { included: ['bob'] }, 'production'), put('policy', 'checkout', there, 'production'),
+  );
+  await ui.open('flags/checkout/compare');
+  await expect(page.locator('ins')).toHaveText([/plan|os/, /"IT"/, /<b>qa<\/b>/, /bucket_by org/, /Included \(1\): ada/]);
+  await expect(page.locator('del')).toHaveText([/plan|os/, /"PL"/, /Default/, /Included \(1\): bob/]);
+  await ui.inspect('compare-differences');
+  await write(put('segment', 'beta', { included: ['ada'] }, 'production'), put('policy', 'checkout', here, 'production'));
+  await ui.sees('No differences.');
+});
+
+for (const [title, defer] of [
+  ['Approval requested', async (ui, cluster) => {
+    await cluster.write(put('environment', 'staging', { require_approval: true }));
+    await ui.click('Save');
+    await ui.click('Request approval');
+  }],
+  ['Scheduled', async (ui) => {
+    await ui.fill('Apply later', '2999-01-05T09:00');
+    await ui.click('Save');
+  }],
+]) {
+  test(`a pending change shows its warnings and is not called saved: ${title}`, async ({ page, ui, cluster }) => {
+    await cluster.furnish();
+    await cluster.write(put('policy', 'checkout', policy([])));
+    await cluster.write(put('metric', 'errors', { kind: 'conversion' }));
+    await cluster.call('environments/staging/experiments/layout:start', { flag: 'checkout', control: 'off', metrics: ['errors'], traffic: 50 });
+    const warning = 'the subjects that it matches leave the experiment';
+    const dialog = page.getByRole('dialog');
+    await ui.open('flags/checkout');
+    await addRule(page, ui, 1, 'country', 'DE', 'off');
+    await ui.click('Review and save');
+    await ui.fill('Reason', 'legal');
+    await defer(ui, cluster);
+    await expect(dialog.getByRole('heading', { level: 2 })).toHaveText(title);
+    await expect(dialog).toContainText(warning);
+    await expect(dialog).not.toContainText('Saved');
+    await ui.inspect(title.toLowerCase().replace(' ', '-'));
+    await page.getByRole('link', { name: 'View the pending change' }).click();
+    await expect(page.locator('.card .notice')).toContainText(warning);
+    if (title === 'Scheduled') return;
+    await ui.click('Approve');
+    await expect(dialog).toContainText(warning);
+    await ui.inspect('approve');
+  });
+}
+
+test('starting an experiment shows the warnings of the node', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('metric', 'errors', { kind: 'conversion' }), put('policy', 'checkout', policy([], { enabled: false })));
+  await ui.open('experiments/+');
+  await ui.fill('Key', 'layout');
+  await ui.click('Start experiment');
+  const response = page.waitForResponse(/:start/);
+  await ui.click('Start');
+  const { warnings } = await (await response).json();
+  expect(warnings).not.toEqual([]);
+  await expect(page.locator('dialog .notice')).toContainText(warnings.map(({ message }) => message));
+});
