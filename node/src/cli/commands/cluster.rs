@@ -409,7 +409,8 @@ mod tests {
     fn the_feature_level_tells_the_first_two_releases_apart() {
         let mixed = |reported: &[(&str, u32)]| {
             let members = reported.iter().zip(1..).map(|((release, level), n)| {
-                json!({"name": format!("n{n}"), "release": release, "feature_level": level})
+                let name = format!("n{n}");
+                json!({"name": name, "release": release, "feature_level": level})
             });
             let members = members.chain([json!({"name": "unreachable"})]);
             mixed_releases(&typed(&json!({"members": Vec::from_iter(members)})))

@@ -156,7 +156,8 @@ fn parameters(route: &Route) -> Vec<Value> {
     parameters.extend(route.params().map(query_parameter));
     let mut header = |name: &str, required: bool, about: String| {
         let schema = json!({ "type": "string" });
-        parameters.push(json!({ "name": name, "in": "header", "required": required, "description": about, "schema": schema }));
+        parameters.push(json!({ "name": name, "in": "header", "required": required,
+            "description": about, "schema": schema }));
     };
     if route.min_version {
         header(
@@ -417,7 +418,9 @@ fn responses(route: &Route) -> Value {
         && route.params().any(|param| param.name == "at");
     if is_deferrable && route.tag != "pending-changes" {
         let content = json!({ "application/json": { "schema": reference("PendingWritten") } });
-        responses.insert("202".into(), json!({ "description": "With `at` or `approval=request`: it is a pending change.", "headers": stamps(), "content": content }));
+        let about = "With `at` or `approval=request`: it is a pending change.";
+        let response = json!({ "description": about, "headers": stamps(), "content": content });
+        responses.insert("202".into(), response);
     }
     if route.conditions == Conditions::Read {
         let mut headers = stamps();
