@@ -156,8 +156,9 @@ fn parameters(route: &Route) -> Vec<Value> {
     parameters.extend(route.params().map(query_parameter));
     let mut header = |name: &str, required: bool, about: String| {
         let schema = json!({ "type": "string" });
-        parameters.push(json!({ "name": name, "in": "header", "required": required,
-            "description": about, "schema": schema }));
+        let parameter = json!({ "name": name, "in": "header", "required": required,
+            "description": about, "schema": schema });
+        parameters.push(parameter);
     };
     if route.min_version {
         header(
