@@ -78,6 +78,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await page.locator('summary').nth(1).click();
   await cluster.write(put('flag', 'other', BOOLEAN));
   await ui.sees('Show newer changes');
+  await expect(page.locator('details[open] .diff')).toContainText('Default: serve');
   await ui.inspect('history');
   await ui.click('Undo');
   await ui.confirm();

@@ -91,6 +91,8 @@ api_types! {
         after: Option<Value>,
         /// True if `values=small` left out the values, so that `after` is null whatever the operation.
         values_omitted?: bool,
+        /// With `diff=lines`. Each starts with `+`, `-` or a space.
+        lines?: Vec<String>,
     }
 }
 

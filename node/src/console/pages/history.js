@@ -4,34 +4,22 @@
 import { path, read } from '../api.js';
 import { problem } from '../change.js';
 import { fill, h, moment } from '../dom.js';
-import { differences, pretty } from '../json.js';
 import { button, form } from '../ui/controls.js';
 import { heading, hint, pagedTable, refill } from '../ui/layout.js';
 import { diffLines, reviewButton } from '../ui/review.js';
 /** @import { Json, Page } from '../store.js' */
 
-/** Unchanged lines that are shown around a changed one. */
-const CONTEXT = 3;
-
-/** Compares the two values of an audit entry as JSON. @param {Json} line */
-function values({ before, after }) {
-  const lines = differences(before ? pretty(before) : '', after ? pretty(after) : '').map((line) => line.join(' '));
-  const isShown = (/** @type {number} */ at) => lines.slice(Math.max(0, at - CONTEXT), at + CONTEXT + 1).some((line) => line[0] !== ' ');
-  const shown = lines.map((line, at) => (isShown(at) ? line : '  …')).filter((_, at) => isShown(at) || isShown(at - 1));
-  return [
-    before === undefined && hint('The previous value is no longer retained.'),
-    shown.length > 0 ? h('div', { class: 'difference', tabindex: 0 }, diffLines(shown)) : hint('No difference.'),
-  ];
-}
-
-/** Large values are fetched on request. @param {Json} object @param {number} version */
-function largeValues(object, version) {
-  const place = h('div', null, form(async () => {
-    const { items } = await read(path('audit'), { ...object, before: Number(version) + 1, limit: 1 });
-    fill(place, values(items[0]));
-  }, h('button', null, 'Show the change')));
+/** The node's diff of one change. That of a large value is fetched on request. @type {(object: Json, version: number, isLarge: boolean) => HTMLElement} */
+const diffOf = (object, version, isLarge) => {
+  const place = h('div', { class: 'difference', tabindex: 0 });
+  const show = async () => {
+    const { items: [{ before, lines }] } = await read(path('audit'), { ...object, before: Number(version) + 1, limit: 1, diff: 'lines' });
+    fill(place, before === undefined && hint('The previous value is no longer retained.'), lines.length > 0 ? diffLines(lines) : hint('No difference.'));
+  };
+  if (isLarge) fill(place, form(show, h('button', null, 'Show the change')));
+  else show().catch((why) => fill(place, problem(why)));
   return place;
-}
+};
 
 /** @param {Json} line */
 function sentence({ kind, environment, key, op, before, after }) {
@@ -44,7 +32,7 @@ function sentence({ kind, environment, key, op, before, after }) {
 function entry(page, lines, isWhole) {
   const [{ version, updated_at: at, updated_by: by, reason }] = lines;
   const cells = (/** @type {Json} */ { key, environment, kind, ...line }) => [
-    [h('b', null, `${kind} ${key}`), line.values_omitted ? largeValues({ kind, key, environment }, version) : values(line)],
+    [h('b', null, `${kind} ${key}`), diffOf({ kind, key, environment }, version, line.values_omitted)],
     !['token', 'experiment', 'pending'].includes(kind) && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment } })),
   ];
   const details = h('details', null, h(

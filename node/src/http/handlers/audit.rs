@@ -22,6 +22,7 @@ use crate::http::framework::json;
 use crate::http::framework::parse;
 use crate::http::framework::problem::{Problem, named};
 use crate::http::framework::read::{self, Consistency};
+use crate::present::diff;
 
 /// Changes that one request looks at, and the rest of the last version among them.
 pub(crate) const SCAN_MAX: usize = 10_000;
@@ -48,6 +49,7 @@ struct Filter {
     object: Option<ObjectId>,
     caller: Caller,
     values: Values,
+    with_diffs: bool,
     since: Version,
     from_ms: u64,
     to_ms: Option<u64>,
@@ -114,6 +116,7 @@ impl Filter {
             object,
             caller: call.caller.clone(),
             values: Values::of(call),
+            with_diffs: call.param("diff").is_some(),
             since: call.version("since_version")?.unwrap_or(Version::ZERO),
             from_ms: moment("from")?.unwrap_or(0),
             to_ms: moment("to")?,
@@ -173,7 +176,7 @@ impl Filter {
                         Some(_) => changes.lines(Some(&change.object), reached, 1)?.pop(),
                         None => None,
                     };
-                    items.push(line(values.read(changes, one, older)?));
+                    items.push(line(values.read(changes, one, older)?, self.with_diffs));
                 }
             }
             if ended {
@@ -196,13 +199,20 @@ fn line(
         after,
         omitted,
     }: Shown,
+    with_diff: bool,
 ) -> api::AuditLine {
     let op = match (&change.value, change.previous) {
         (None, _) => "delete",
         (Some(_), None) => "create",
         (Some(_), Some(_)) => "change",
     };
+    let lines = (with_diff && omitted.is_none()).then(|| {
+        let [old, new] =
+            [before.value(), after.as_ref()].map(|one| one.unwrap_or(&serde_json::Value::Null));
+        diff::of(&change.object, old, new).lines
+    });
     build!(api::AuditLine {
+        lines,
         object: named(&change.object),
         version: change.version,
         previous_version: change.previous,

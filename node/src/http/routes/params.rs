@@ -81,6 +81,11 @@ pub(super) const HISTORY: &[Param] = &[
 pub(super) const AUDIT: &[Param] = &[
     VALUES,
     param(
+        "diff",
+        ParamKind::Word(&["lines"]),
+        "With `lines`, each change that has its values also has its diff in words.",
+    ),
+    param(
         "limit",
         ParamKind::Integer {
             min: 1,
