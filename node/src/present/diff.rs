@@ -133,17 +133,26 @@ impl Outline {
             true => ordered(&self.lines, &after.lines),
             false => unordered(&self.lines, &after.lines),
         };
-        shown.extend(self.subjects_missing_from(after, '-'));
-        shown.extend(after.subjects_missing_from(self, '+'));
+        shown.extend(self.subject_lines(after, '-'));
+        shown.extend(after.subject_lines(self, '+'));
         shown
     }
 
-    fn subjects_missing_from(&self, other: &Self, sign: char) -> Vec<String> {
+    /// Unchanged lines for the subject keys that both list.
+    pub(crate) fn subjects_shared_with(&self, other: &Self) -> Vec<String> {
+        self.subject_lines(other, ' ')
+    }
+
+    /// The keys that `other` lacks or, with a space as the sign, those that it has too.
+    fn subject_lines(&self, other: &Self, sign: char) -> Vec<String> {
         let lists = other.subjects.iter();
         let known = lists.flat_map(|(label, keys)| keys.iter().map(move |key| (label, key)));
         let known = HashSet::from_iter(known);
         let lines = self.subjects.iter().filter_map(|(label, keys)| {
-            let only = Vec::from_iter(keys.iter().filter(|key| !known.contains(&(label, key))));
+            let only = Vec::from_iter(
+                keys.iter()
+                    .filter(|key| known.contains(&(label, key)) == (sign == ' ')),
+            );
             let count = only.len();
             let more = if count > SHOWN_MAX { ", …" } else { "" };
             let keys = names(only.into_iter().take(SHOWN_MAX));

@@ -35,8 +35,11 @@ pub(crate) fn describe(
         None => "unconfigured",
     };
     let pending = view.pending_on(object).chain(view.pending_on(&definition));
+    let mut pending = Vec::from_iter(pending);
+    pending.sort_by_key(|(_, change)| (change.started_rollout().is_none(), change.due_ms));
     let mut seen = BTreeSet::new();
     let activity = pending
+        .into_iter()
         .filter(|(key, _)| seen.insert(*key) && caller.may_see(&ObjectId::pending(&***key))) // I12
         .map(|(key, change)| {
             build!(FlagActivity {
@@ -153,6 +156,7 @@ pub(crate) fn compare(
         let theirs = counterpart(id)?;
         let [old, new] = [&theirs, id].map(|id| Outline::of(id.kind(), &stored::value(view, id)));
         let mut lines = old.diff(&new);
+        lines.extend(old.subjects_shared_with(&new));
         match (view.object(&theirs), view.object(id)) {
             (None, Some(_)) => lines.insert(0, format!("- Does not exist in {other}")),
             (Some(_), None) => {
