@@ -80,10 +80,10 @@ impl<'a> Edit<'a> {
     }
 
     /// Refuses to serve variants beside a rollout: its guard would not watch them, and its rollback would leave them.
-    fn check_no_rollout(&self) -> Result<(), Fault> {
+    fn check_no_rollout(&self, pointer: &str) -> Result<(), Fault> {
         match managed::rollout(self.view, &self.object) {
             Some(owner) => Err(Fault::new(
-                "/flag",
+                pointer,
                 format!("the flag is managed by {owner}; abort it or wait for its end"),
             )),
             None => Ok(()),
@@ -92,7 +92,7 @@ impl<'a> Edit<'a> {
 
     /// Adds the experiment's rule after the targeted ones, unless the policy has it. Returns whether it was added.
     pub(crate) fn start(&mut self, flag: &Flag, request: &ExperimentStart) -> Result<bool, Fault> {
-        self.check_no_rollout()?;
+        self.check_no_rollout("/flag")?;
         let is_new = self.positions().is_empty();
         let others = self.other_experiments();
         if is_new {
@@ -305,6 +305,20 @@ impl<'a> Edit<'a> {
         Ok(removed)
     }
 
+    /// A stop writes the experiment and the policy at one version.
+    fn was_edited_since_stop(&self) -> bool {
+        let stored = Policy::from_json(&self.written)
+            .into_iter()
+            .flat_map(|one| one.rules);
+        let is_running = Vec::from_iter(stored)
+            .iter()
+            .any(|rule| rule.has_experiment(self.key));
+        let environment = self.object.environment().cloned();
+        let experiment = environment.map(|key| ObjectId::experiment(key, self.key));
+        let version = |id: &ObjectId| Some(self.view.object(id)?.version);
+        !is_running && version(&self.object) > experiment.as_ref().and_then(version)
+    }
+
     /// Serves a variant to everyone who reaches the removed rules, including the holdout.
     pub(crate) fn ship(
         &mut self,
@@ -313,12 +327,22 @@ impl<'a> Edit<'a> {
         variant: &str,
     ) -> Result<(), Fault> {
         self.check_variant(flag, variant, "/variant")?;
-        self.check_no_rollout()?;
+        self.check_no_rollout("")?;
+        // Rules that were added since the stop have served their subjects, and keep their precedence.
+        let was_edited = self.was_edited_since_stop();
+        if was_edited {
+            let message =
+                "the policy changed after the stop, so the variant comes after its targeted rules";
+            self.notes.push(Warning::new("note", message.into()));
+        }
         for RemovedRule { index, rule } in removed {
             let mut rule = Rule::from_json(&rule.clone().into())
                 .map_err(|mut faults| faults.swap_remove(0))?;
             rule.serve = Serve::Variant(variant.into());
-            let at = self.end().min(*index);
+            let at = match was_edited {
+                true => self.end(),
+                false => self.end().min(*index),
+            };
             match at == self.policy.rules.len() && rule.matches_everyone() {
                 true => self.policy.default = rule.serve,
                 false => self.policy.rules.insert(at, rule),

@@ -233,3 +233,17 @@ fn dates_and_versions_are_not_misread_in_silence() {
         .exits(0)
         .complains("version-as-number");
 }
+
+#[test]
+fn shipping_after_a_stop_respects_an_exclusion_added_in_between() {
+    let node = node();
+    node.run("experiment start x -e a --flag f --control off --metric m")
+        .exits(0);
+    node.run("experiment stop x -e a").exits(0);
+    rule(&node, "-e a --serve off", "country in US").exits(0);
+    node.run("experiment ship x on -e a")
+        .exits(0)
+        .complains("changed after the stop");
+    assert_eq!(served(&node, "-e a -a country=US"), 0);
+    assert_eq!(served(&node, "-e a"), 12);
+}
