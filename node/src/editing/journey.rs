@@ -7,7 +7,7 @@ mod world;
 use std::collections::BTreeMap;
 
 use pennon_evaluator::Op;
-use pennon_evaluator::document::{Clause, Rule};
+use pennon_evaluator::document::{Clause, Policy, Rule};
 use pennon_raft_store::values::Ramp;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -256,11 +256,18 @@ impl Taken<'_> {
 
     /// The first rule or target of a flag that was never on launches it to nobody else.
     fn check_first_targeting_is_no_launch(&self) {
-        let flag = self.before.flag();
-        let was_unlaunched = self
-            .before
-            .policy(self.environment)
-            .is_none_or(|old| !old.enabled && old.is_untargeted(&flag));
+        let only_excludes = |old: Policy| {
+            let mut rules = old.rules.iter().flat_map(|rule| rule.serve.variants());
+            let mut targets = old.targets.iter().map(|target| target.variant.as_str());
+            old.default.variant().is_some()
+                && rules.all(|one| one == "off")
+                && targets.all(|one| one == "off")
+        };
+        let was_unlaunched = self.before.is_unlaunched(self.environment)
+            && self
+                .before
+                .policy(self.environment)
+                .is_none_or(only_excludes);
         let targets_on = match self.step {
             Step::Edit(
                 Edit::AddRule {

@@ -54,6 +54,8 @@ pub(crate) struct Targeting {
     pub(crate) owners: Owners,
     /// Whether a segment has the flag's key, and so its default salt.
     pub(crate) shares_salt: bool,
+    /// Whether no version of the policy was ever enabled.
+    pub(crate) is_unlaunched: bool,
 }
 
 /// The policy from which editing starts: disabled, so that a flag is targeted before anyone gets it.
@@ -70,7 +72,7 @@ pub(super) fn insertion_point(rules: &[Rule], owners: &Owners) -> usize {
 impl Targeting {
     /// Applies an edit, and returns what the user should know beyond the review of the new policy.
     pub(crate) fn apply(&mut self, edit: Edit) -> Result<Vec<Warning>, EditError> {
-        let was_parked = !self.policy.enabled && self.policy.is_untargeted(&self.flag);
+        let was_parked = self.is_unlaunched && self.serves_on_by_default_only();
         match edit {
             Edit::AddRule {
                 id,
@@ -114,6 +116,12 @@ impl Targeting {
         ))
     }
 
+    /// Whether the default, and nothing else, serves what enabling a flag without a policy would.
+    pub(crate) fn serves_on_by_default_only(&self) -> bool {
+        let on = self.flag.on_variant();
+        self.policy.default.variant() == Some(on) && self.sources_of(on).is_empty()
+    }
+
     /// Disabling a flag without a policy stores a default that serves it to everyone. A first rule or target that
     /// serves the same variant can only mean that the other subjects must not get it.
     fn narrow_default(&mut self) -> Option<Warning> {
@@ -124,7 +132,8 @@ impl Targeting {
         }
         self.policy.default = Serve::Variant(off.clone());
         Some(note(format!(
-            "this is the flag's first targeting, so its default changes from {on} to {off}"
+            "the flag was never on here and this limits who gets {on}, so its default changes \
+             from {on} to {off}"
         )))
     }
 
@@ -192,7 +201,8 @@ impl Targeting {
         for (rule, position) in self.policy.rules.iter().zip(1..) {
             if rule.when.is_empty() {
                 notes.push(note(format!(
-                    "rule {position} has no conditions and comes before the default; it serves {}",
+                    "rule {position} has no conditions and comes before the default; it serves {}. \
+                     Change that rule to affect its subjects",
                     words::serve(&rule.serve)
                 )));
             }

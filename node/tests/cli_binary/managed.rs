@@ -247,3 +247,25 @@ fn shipping_after_a_stop_respects_an_exclusion_added_in_between() {
     assert_eq!(served(&node, "-e a -a country=US"), 0);
     assert_eq!(served(&node, "-e a"), 12);
 }
+
+#[test]
+fn only_a_flag_that_was_never_on_loses_its_default_to_a_rule() {
+    let node = node();
+    node.run("flag enable f -e b").exits(0);
+    for environment in ["a", "b"] {
+        node.run(&format!("flag disable f -e {environment}"))
+            .exits(0);
+        rule(
+            &node,
+            &format!("-e {environment} --serve off"),
+            "country in DE",
+        )
+        .exits(0);
+        node.run(&format!("flag target f staff --serve on -e {environment}"))
+            .exits(0);
+        node.run(&format!("flag enable f -e {environment}"))
+            .exits(0);
+    }
+    assert_eq!(served(&node, "-e a"), 0);
+    assert_eq!(served(&node, "-e b"), 12);
+}

@@ -5,8 +5,10 @@ pub(crate) mod rule;
 pub(crate) mod segment;
 
 use clap::Args;
-use pennon_client::api::{ChangesWritten, EvaluationRequest, Object, Preview};
-use pennon_evaluator::document::{Document, Flag};
+use pennon_client::api::{
+    ChangesWritten, EvaluationRequest, HistoryLine, HistoryPage, Object, Preview,
+};
+use pennon_evaluator::document::{Document, Flag, Policy};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
@@ -152,6 +154,9 @@ impl ReviewArgs {
             let namesake = Place::new(ObjectKind::Segment, Some(&policy.scope.env), &policy.flag);
             targeting.shares_salt = !read_or_null(asking, &namesake).await?.is_null();
         }
+        if !base.is_null() && !targeting.policy.enabled && targeting.serves_on_by_default_only() {
+            targeting.is_unlaunched = policy.was_never_enabled(asking).await?;
+        }
         notes.extend(targeting.apply(edit).map_err(|why| policy.failure(why))?);
         let value = targeting.policy.to_json_like(&base);
         let request = draft(&policy.place(), base, value);
@@ -213,8 +218,22 @@ impl PolicyArgs {
             flag,
             owners: describe::owners(&described),
             shares_salt: false,
+            is_unlaunched: false,
         };
         Ok((base, targeting))
+    }
+
+    /// A version that the history no longer has may have been enabled.
+    async fn was_never_enabled(&self, asking: &Asking) -> Result<bool, Failure> {
+        let history: HistoryPage = asking
+            .get(&format!("{}/history", self.place().path))
+            .await?;
+        let is_off = |line: &HistoryLine| {
+            let policy = line.value.as_ref().map(Policy::from_json);
+            policy.is_some_and(|policy| policy.is_ok_and(|policy| !policy.enabled))
+        };
+        let mut disabled = history.items.iter().take_while(|line| is_off(line));
+        Ok(disabled.any(|line| line.previous_version.is_none()))
     }
 
     fn failure(&self, error: EditError) -> Failure {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pennon_client::api;
-use pennon_evaluator::document::{Clause, Document, Flag, Policy, Rule, Serve};
+use pennon_evaluator::document::{Clause, Document, Flag, Policy, Rule, Serve, is_enabled};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Op, Snapshot, Subject};
 use pennon_raft_store::codec;
@@ -98,6 +98,15 @@ impl World {
 
     pub(super) fn policy(&self, environment: &str) -> Option<Policy> {
         stored::document(&self.machine, &policy_id(environment))
+    }
+
+    /// Whether the policy was never enabled since it was created.
+    pub(super) fn is_unlaunched(&self, environment: &str) -> bool {
+        let object = policy_id(environment);
+        let changes = self.history.iter().rev().flat_map(|entry| entry.iter());
+        let values = changes.filter(|(change, _)| change.object == object);
+        let mut values = values.map_while(|(change, _)| change.value.as_deref());
+        values.all(|value| is_enabled(value) == Some(false))
     }
 
     pub(super) fn rollout(&self, environment: &str) -> Option<Owner> {
@@ -198,6 +207,7 @@ impl World {
             owners: Owners::of(&self.machine, &object, &policy.rules),
             policy,
             shares_salt: false,
+            is_unlaunched: self.is_unlaunched(environment),
         };
         let notes = targeting.apply(edit).ok()?;
         let base = stored::value(&self.machine, &object);
