@@ -48,7 +48,7 @@ export class Cluster {
   }
 
   async call(path, body, more = {}) {
-    const headers = { 'content-type': 'application/json', 'pennon-record': 'false', ...this.token && { authorization: `Bearer ${this.token}` }, ...more };
+    const headers = { 'content-type': 'application/json', 'pennon-trial': 'true', ...this.token && { authorization: `Bearer ${this.token}` }, ...more };
     const response = await fetch(`${this.url}/v1/${path}`, { method: body ? 'POST' : 'GET', headers, body: JSON.stringify(body) });
     const text = await response.text();
     if (!response.ok) throw new Error(text);

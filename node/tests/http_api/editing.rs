@@ -107,3 +107,22 @@ async fn the_usage_period_is_not_cut_to_the_timeout_of_the_caller() {
     }
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn an_evaluation_without_an_exposure_is_a_use_and_a_trial_is_not() {
+    let (node, api) = furnished().await;
+    for (key, header) in [
+        ("quiet", ("pennon-record", "false")),
+        ("tried", ("pennon-trial", "true")),
+    ] {
+        api.create(&format!("/v1/flags/{key}"), flag()).await;
+        let path = format!("/v1/environments/prod/evaluate/{key}");
+        api.send("POST", &path, &[header], Some(json!({"subject_key": "u"})))
+            .await
+            .ok();
+    }
+    let usage = api.get("/v1/environments/prod/usage").await.ok().text;
+    assert!(usage.contains(r#""quiet","status":"used""#), "{usage}");
+    assert!(!usage.contains(r#""tried","status":"used""#), "{usage}");
+    node.shutdown().await;
+}

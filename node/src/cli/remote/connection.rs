@@ -153,9 +153,10 @@ impl Asking {
     /// Every answer of 400 and above, and no answer at all; never an unknown outcome.
     pub(crate) async fn question(&self, path: &str, body: &Value) -> Result<Answer, Failure> {
         let began = Instant::now();
-        // Trying out a flag is not an exposure.
+        // Trying out a flag is neither an exposure nor a use. Nodes before 0.3.0 know only the first header.
         let mut headers = HeaderMap::new();
         headers.insert("pennon-record", http::HeaderValue::from_static("false"));
+        headers.insert("pennon-trial", http::HeaderValue::from_static("true"));
         let sent = self.request(Method::POST, path, headers, Some(body));
         sent.await
             .map_err(|error| Failure::of_question(error, began.elapsed() >= self.timeout))

@@ -32,6 +32,8 @@ use crate::present::explanation;
 
 /// Set to `false`, it suppresses the exposure of an evaluation.
 pub(crate) const RECORD: &str = "Pennon-Record";
+/// Set to `true`, it marks an evaluation as a test, which does not count as use of the flag.
+pub(crate) const TRIAL: &str = "Pennon-Trial";
 
 /// Evaluates one flag.
 pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
@@ -167,17 +169,19 @@ pub(super) async fn decided<T: Send + 'static>(
     let read = read::environment(call, consistency, None).await?;
     let (decided, freshness) = (read.decided, freshness(call, &read)?);
     let core = call.core()?.clone();
-    let records = call
-        .header(RECORD)?
-        .map_or(Ok(true), str::parse)
-        .map_err(|_| Problem::in_header(RECORD, "must be true or false"))?;
+    let switch = |name, default| {
+        let value = call.header(name)?.map_or(Ok(default), str::parse);
+        value.map_err(|_| Problem::in_header(name, "must be true or false"))
+    };
+    let is_trial = switch(TRIAL, false)?;
+    let records = switch(RECORD, !is_trial)?;
     if subject.attribute(NOW).is_some() && !call.caller.may_see_rules() {
         return Err(Problem::forbidden(format!(
             "a browser token cannot set {NOW}"
         )));
     }
     let subject = subject.at(core.sharing.time_ms());
-    if records && call.route.permission == Permission::Evaluate {
+    if !is_trial && call.route.permission == Permission::Evaluate {
         match call.segment("flag") {
             Some(flag) => core.usage.note(&read.key, [flag]),
             None => drop(core.usage.note_unreported(&read.key)),

@@ -20,7 +20,7 @@ use crate::http::framework::read;
 use crate::http::framework::route::{
     Conditions, Gives, Param, ParamKind, Permission, Route, Verb, template_names,
 };
-use crate::http::handlers::evaluate::RECORD;
+use crate::http::handlers::evaluate::{RECORD, TRIAL};
 use crate::http::handlers::exposures::MEDIA_TYPE_LINES;
 use crate::http::handlers::ingest::TRIED_FOR;
 use crate::http::handlers::write;
@@ -185,6 +185,8 @@ fn parameters(route: &Route) -> Vec<Value> {
     }
     if route.permission == Permission::Evaluate && route.path.ends_with("flag}") {
         header(RECORD, false, "Set to false to record no exposure.".into());
+        let about = "Set to true to record no exposure, and not to count the flag as used.";
+        header(TRIAL, false, about.into());
     }
     if route.permission == Permission::Stream {
         header(
