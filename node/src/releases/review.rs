@@ -1,6 +1,7 @@
 //! What a pending change does, in the lines and warnings that an approver reads.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use pennon_client::api::ObjectDiff;
 use pennon_evaluator::document::{Document, Flag, Policy, Segment};
@@ -8,9 +9,12 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, FlagKey, MemberAction, MemberEdit, SegmentKey};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{PendingChange, PendingOp, PendingWrite, Ramp};
+use pennon_raft_store::values::{
+    PendingChange, PendingOp, PendingState, PendingWrite, Ramp, StoredValue,
+};
 use serde::Deserialize;
 
+use crate::auth::Caller;
 use crate::lint::{self, Objects};
 use crate::present::diff::{self, Outline};
 use crate::stored::document;
@@ -101,6 +105,76 @@ pub(crate) fn warnings(view: &Machine, change: &PendingChange) -> Vec<Warning> {
         .flat_map(|write| write.warnings(&after))
         .take(WARNINGS_MAX)
         .collect()
+}
+
+/// The other open changes of its objects that the caller may see, once each.
+fn rivals<'a>(
+    view: &'a Machine,
+    caller: &Caller,
+    key: &str,
+    change: &PendingChange,
+) -> BTreeMap<Arc<str>, &'a PendingChange> {
+    let objects = Vec::from_iter(change.objects());
+    let others = objects
+        .iter()
+        .flat_map(|object| Vec::from_iter(view.pending_on(object).map(|(key, _)| key.clone())));
+    let visible =
+        others.filter(|other| **other != *key && caller.may_see(&ObjectId::pending(other.clone()))); // I12
+    visible
+        .take(WARNINGS_MAX)
+        .filter_map(|other| Some((other.clone(), &**view.pending(&other)?)))
+        .collect()
+}
+
+/// Which other open changes cannot be applied together with the open change `key`.
+pub(crate) fn conflicts(
+    view: &Machine,
+    caller: &Caller,
+    key: &str,
+    change: &PendingChange,
+) -> Vec<Warning> {
+    // A started rollout survives edits of other parts of its policy.
+    let can_lapse =
+        |one: &PendingChange| one.step == 0 && one.writes.iter().any(PendingWrite::is_bound);
+    let rivals = rivals(view, caller, key, change)
+        .into_iter()
+        .filter(|_| change.state.is_open());
+    let warnings = rivals.filter_map(|(key, other)| {
+        let consequence = match (can_lapse(change), can_lapse(other)) {
+            (true, true) => "whichever is applied first makes the other lapse",
+            (true, false) => "this change lapses if that one writes it first",
+            (false, true) => "that change lapses if this one writes it first",
+            (false, false) => return None,
+        };
+        let message = format!(
+            "pending change {key} ({}) writes the same object; {consequence}",
+            other.summary()
+        );
+        Some(Warning::new("pending-conflict", message))
+    });
+    warnings.collect()
+}
+
+/// The other changes that an action on the change `key` has ended. `views` are the states before and after it.
+pub(crate) fn ended(
+    views: [&Machine; 2],
+    caller: &Caller,
+    key: &str,
+    change: &PendingChange,
+) -> Vec<Warning> {
+    let has_lapsed = |key: &Arc<str>| {
+        let found = views[1].object(&ObjectId::pending(key.clone()));
+        let now = found.and_then(|found| PendingChange::parse(&found.value).ok());
+        now.is_some_and(|now| now.state == PendingState::Lapsed)
+    };
+    let rivals = rivals(views[0], caller, key, change).into_iter();
+    let warnings = rivals
+        .filter(|(key, _)| has_lapsed(key))
+        .map(|(key, other)| {
+            let message = format!("this made pending change {key} ({}) lapse", other.summary());
+            Warning::new("pending-change", message)
+        });
+    warnings.collect()
 }
 
 /// A view with the values of a pending change.

@@ -110,6 +110,7 @@ async fn create(
 
 async fn commit(call: &Call, writes: Vec<RequestedWrite>) -> Result<Answer, Problem> {
     let core = call.core()?;
+    let before = core.view();
     let request = Request::new(writes, write::origin(call)?);
     let (decided, results) = write::decide(call, request, false).await?;
     let object = results
@@ -134,11 +135,15 @@ async fn commit(call: &Call, writes: Vec<RequestedWrite>) -> Result<Answer, Prob
     let view = core.view();
     let change = Some(stored::value(&view, &object))
         .filter(|value| view.version() >= decided.version && !value.is_null());
-    let open = view.pending(object.key()).filter(|one| one.state.is_open());
-    let warnings = match open.cloned() {
-        Some(open) => core.compute(move || review::warnings(&view, &open)).await,
-        None => Ok(Vec::new()),
-    };
+    let caller = call.caller.clone();
+    let id = object.clone();
+    let warnings = core.compute(move || {
+        let change = PendingChange::parse(&view.object(&id)?.value).ok()?;
+        let ended = review::ended([&before, &view], &caller, id.key(), &change);
+        let conflicts = review::conflicts(&view, &caller, id.key(), &change);
+        Some([review::warnings(&view, &change), conflicts, ended].concat())
+    });
+    let warnings = warnings.await.ok().flatten();
     Ok(Answer::json(
         decided,
         json::text(&build!(api::PendingWritten {
@@ -226,7 +231,8 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
 }
 
 pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
-    let (Read { view, decided }, _, _, change) = find::<PendingChange>(&call).await?;
+    let (Read { view, decided }, object, _, change) = find::<PendingChange>(&call).await?;
+    let caller = call.caller.clone();
     let text = call.core()?.compute(move || {
         let diffs = change
             .writes
@@ -235,7 +241,11 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
         json::text(&build!(api::PendingReview {
             summary: change.summary(),
             diffs: diffs.collect(),
-            warnings: review::warnings(&view, &change)
+            warnings: [
+                review::warnings(&view, &change),
+                review::conflicts(&view, &caller, object.key(), &change)
+            ]
+            .concat()
         }))
     });
     Ok(Answer::json(
