@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use pennon_evaluator::document::{Document, Policy, Segment};
+use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::lint::{self, Documents, Warning};
 use pennon_evaluator::{
     EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, StateKey, Version,
 };
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
+use pennon_raft_store::values::{ExperimentConfig, PendingOp, StoredValue};
 
 use crate::managed::{self, Owner, Owners};
 use crate::stored;
@@ -95,6 +96,57 @@ impl<'a> Write<'a> {
         ));
         Some(found)
     }
+}
+
+/// What archiving a flag, or deleting a policy or an experiment, leaves running. `previous` is the replaced value.
+pub(crate) fn left_running(after: &Machine, object: &ObjectId, previous: &str) -> Vec<Warning> {
+    let messages = match (object.kind(), after.object(object)) {
+        (ObjectKind::Flag, Some(now)) => {
+            let is_archived = |text| Flag::parse(text).is_ok_and(|flag| flag.archived);
+            let environments = after
+                .environments()
+                .filter(|_| is_archived(&now.value) && !is_archived(previous));
+            let policies = environments.map(|key| ObjectId::policy(key.clone(), object.key()));
+            let owners = policies.flat_map(|id| {
+                let rules = stored::document::<Policy>(after, &id).map(|policy| policy.rules);
+                Owners::of(after, &id, &rules.unwrap_or_default()).0
+            });
+            owners
+                .map(|owner| {
+                    format!(
+                        "{owner} gets no subjects while the flag is archived, and \
+                     continues if it is restored"
+                    )
+                })
+                .collect()
+        }
+        (ObjectKind::Policy, None) => {
+            let mut writes = after
+                .pending_on(object)
+                .flat_map(|(_, change)| &change.writes);
+            let is_enabled_later = writes
+                .any(|one| one.op == PendingOp::Enable && one.object().as_ref() == Some(object));
+            let message = "a pending change will enable the flag, which without a policy serves \
+                           it to all subjects; cancel that change";
+            Vec::from_iter(is_enabled_later.then(|| message.to_owned()))
+        }
+        (ObjectKind::Experiment, None) => Vec::from_iter(orphaned_rule(after, object, previous)),
+        _ => Vec::new(),
+    };
+    let warning = |message| Warning::new("left-running", message);
+    messages.into_iter().map(warning).collect()
+}
+
+fn orphaned_rule(after: &Machine, experiment: &ObjectId, previous: &str) -> Option<String> {
+    let flag = ExperimentConfig::parse(previous).ok()?.flag;
+    let id = ObjectId::policy(experiment.environment()?.clone(), flag.as_str());
+    let rules = stored::document::<Policy>(after, &id)?.rules;
+    let position = 1 + rules
+        .iter()
+        .position(|rule| rule.has_experiment(experiment.key()))?;
+    Some(format!(
+        "rule {position} of {flag} still splits subjects for this experiment; remove it"
+    ))
 }
 
 /// Names the flags changed since `version` that clients of state format 1 cannot evaluate.

@@ -273,6 +273,9 @@ impl Editor {
             preview
                 .diffs
                 .push(diff::of(&object, &stored::value(before, &object), &value));
+            let left =
+                found.map(|old| lint::left_running(planned.draft.machine(), &object, &old.value));
+            preview.warnings.extend(left.unwrap_or_default());
             let mut change = json!(named(&object));
             change["op"] = if value.is_null() { "delete" } else { "put" }.into();
             change["value"] = value;

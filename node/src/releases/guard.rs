@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{Request, Uri};
 use pennon_client::api::ExperimentResults;
+use pennon_evaluator::document::Flag;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::values::{
     Evidence, ExperimentConfig, MetricDirection, PendingChange, StoredValue,
@@ -18,6 +19,7 @@ use crate::editing::list;
 use crate::experiments::statistics::SUBJECTS_MIN;
 use crate::experiments::{report, sums::Query};
 use crate::outbound::{OutboundError, Sender, attempt};
+use crate::stored;
 
 const WAIT_MAX: Duration = Duration::from_secs(5);
 const RESPONSE_LEN_MAX: usize = 1 << 20;
@@ -47,7 +49,17 @@ pub(super) async fn judge(
         },
         _ => Ok(Verdict::Healthy(None)),
     };
-    verdict.unwrap_or_else(Verdict::Unknown)
+    let is_archived = |policy: ObjectId| {
+        let flag = stored::document::<Flag>(&core.view(), &ObjectId::flag(policy.key()));
+        flag.is_some_and(|flag| flag.archived)
+    };
+    match verdict.unwrap_or_else(Verdict::Unknown) {
+        // No subject gets the variant, so restoring the flag must not find it further along.
+        Verdict::Healthy(_) if change.objects().any(is_archived) => {
+            Verdict::Unknown("the flag is archived".into())
+        }
+        verdict => verdict,
+    }
 }
 
 async fn by_metric(

@@ -289,3 +289,49 @@ fn a_pending_change_does_not_lapse_in_silence() {
         .exits(0)
         .complains("this made pending change");
 }
+
+#[test]
+fn an_archived_flag_holds_its_rollout() {
+    let node = node();
+    node.run("rollout start f -e b --steps 40,100 --every 1h")
+        .exits(0);
+    crate::support::eventually("the first step", || {
+        (served(&node, "-e b") > 0).then_some(())
+    });
+    node.run("flag archive f")
+        .exits(0)
+        .complains("rollout b-")
+        .complains("left-running");
+
+    node.run("flag create g").exits(0);
+    node.run("flag archive g").exits(0);
+    node.run("rollout start g -e a --steps 40,100 --every 1s")
+        .exits(0);
+    let held = || {
+        node.run("rollout status g -e a")
+            .out
+            .contains("the flag is archived")
+            .then_some(())
+    };
+    crate::support::eventually("the hold", held);
+    node.run("rollout status g -e a").prints("at 40%");
+}
+
+#[test]
+fn a_deletion_names_what_it_leaves_running() {
+    let node = node();
+    node.run("experiment start x -e a --flag f --control off --metric m")
+        .exits(0);
+    node.run("experiment delete x -e a --force")
+        .exits(0)
+        .complains("rule 1 of f still splits");
+    let version = rule(&node, "-e b --serve on -o json", "plan in staff").json()["version"].take();
+    node.run("flag enable f -e b --at 2099-01-01T00:00:00Z")
+        .exits(0);
+    node.run(&format!("undo {version} --dry-run"))
+        .exits(0)
+        .complains("will enable the flag");
+    node.run("policy delete f -e b --force")
+        .exits(0)
+        .complains("will enable the flag");
+}

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Version, document};
 use pennon_raft_store::command::{ObjectId, ObjectKind, WriteResult};
@@ -23,7 +24,11 @@ const WARNINGS_MAX: usize = 100;
 const INLINE_BYTES_MAX: usize = 4096;
 
 /// The values that a change set writes.
-pub(super) struct Review(Vec<Put>);
+pub(super) struct Review {
+    puts: Vec<Put>,
+    /// The objects that it may archive or delete, with their values so far.
+    retired: Vec<(ObjectId, Arc<Object>)>,
+}
 
 struct Put {
     index: usize,
@@ -76,7 +81,19 @@ impl Review {
                 }),
                 _ => None,
             });
-        Review(puts.collect())
+        let retired = writes.iter().filter(|write| match &write.operation {
+            Operation::Put(value) => {
+                write.object.kind() == ObjectKind::Flag
+                    && Flag::parse(value).is_ok_and(|flag| flag.archived)
+            }
+            other => *other == Operation::Delete,
+        });
+        let retired = retired
+            .filter_map(|write| Some((write.object.clone(), view.object(&write.object)?.clone())));
+        Review {
+            puts: puts.collect(),
+            retired: retired.collect(),
+        }
     }
 
     /// Call after the commit. `in_list`: pointers lead into a change set.
@@ -87,12 +104,13 @@ impl Review {
         results: &[WriteResult],
         in_list: bool,
     ) -> Vec<Warning> {
-        let Review(puts) = self;
+        let Review { puts, retired } = self;
         let may_withhold = core.view().has_extended_states()
             || puts
                 .iter()
                 .any(|put| document::may_need_format_2(&put.value));
-        let needs_context = may_withhold || puts.iter().any(Put::needs_context);
+        let needs_context =
+            may_withhold || !retired.is_empty() || puts.iter().any(Put::needs_context);
         let scopes: BTreeSet<_> = results
             .iter()
             .map(|one| one.object.environment().cloned())
@@ -139,6 +157,11 @@ impl Review {
                     lint::withheld(&view, key, version)
                         .filter(|_| node.may_have_format_1_clients(key))
                 })
+                .chain(
+                    retired
+                        .iter()
+                        .flat_map(|(id, old)| lint::left_running(&view, id, &old.value)),
+                )
                 .chain(all)
                 .take(WARNINGS_MAX)
                 .collect()
