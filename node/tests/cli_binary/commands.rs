@@ -294,7 +294,7 @@ fn what_cannot_be_carried_out_is_2_and_sends_nothing() {
         ("flag create f --type number", "--variant"),
         ("flag create f --variant a=x", "--type string"),
         ("flag list -o xml", "xml"),
-        ("flag list --timeout 5", "500ms"),
+        ("flag list --timeout 5", "250ms"),
         (
             "flag list --token-file /nonexistent/token",
             "/nonexistent/token",

@@ -361,7 +361,8 @@ fn a_dev_cluster_has_flags_and_keeps_everything() {
     ask(&explain).exits(0).prints("✓ experiment similar-items");
     let id = |said: &Value| said["cluster_id"].as_str().unwrap().to_owned();
     let before = id(&ask(&["cluster", "status", "-o", "json"]).exits(0).json());
-    let long = r#"{"enabled":true,"rules":[{"when":[],"serve":{"variant":"bm25"}},{"when":[],"serve":{"variant":"bm25"}}],
+    let long = r#"{"enabled":true,
+        "rules":[{"when":[{"attribute":"a","op":"exists"}],"serve":{"variant":"bm25"}}],
         "default":{"rollout":{"weights":[{"variant":"bm25","weight":1},{"variant":"hybrid","weight":1},
             {"variant":"neural","weight":1}]}}}"#;
     ask(&["policy", "put", "search.ranking-v2", "--value", long]).exits(0);
