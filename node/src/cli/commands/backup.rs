@@ -385,10 +385,12 @@ fn report(asking: &Asking, body: &Value, word: &str) -> Result<(), Failure> {
     }
     terminal.line(match word {
         "would" => format!(
-            "this would create {created}, change {changed}, delete {deleted}; {unchanged} unchanged"
+            "this would create {created}, change {changed}, delete {deleted}; \
+             {unchanged} unchanged"
         ),
         _ => format!(
-            "restored as version {version}: {created} created, {changed} changed, {deleted} deleted; {unchanged} unchanged"
+            "restored as version {version}: {created} created, {changed} changed, \
+             {deleted} deleted; {unchanged} unchanged"
         ),
     })
 }

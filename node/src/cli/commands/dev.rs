@@ -148,14 +148,18 @@ impl Made {
             return Err(Failure::new(
                 Exit::Failure,
                 format!(
-                    "the cluster in {} was created with --nodes {} --port {} --peer-port {}, which cannot be changed",
+                    "the cluster in {} was created with --nodes {} --port {} --peer-port \
+                     {}, which cannot be changed",
                     command.data.display(),
                     made.nodes,
                     made.port,
                     made.peer_port
                 ),
             )
-            .hint("Omit these options to restart it, or use another --data directory for a new cluster."));
+            .hint(
+                "Omit these options to restart it, or use another --data \
+                 directory for a new cluster.",
+            ));
         }
         let (first, second) = (
             asked.port.min(asked.peer_port),

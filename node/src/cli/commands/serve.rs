@@ -343,10 +343,14 @@ pub(crate) async fn listen(
             .find(|resolved| !resolved.ip().is_loopback())
     {
         return Err(Failure::usage(format!(
-            "{option} {address} is reachable from other machines ({}) without authentication: anyone could read and change every flag",
+            "{option} {address} is reachable from other machines ({}) without \
+             authentication: anyone could read and change every flag",
             open.ip()
         ))
-        .hint("Create an admin token: openssl rand -hex 32 > FILE, then pass --admin-token-file FILE on every node.")
+        .hint(
+            "Create an admin token: openssl rand -hex 32 > FILE, then \
+             pass --admin-token-file FILE on every node.",
+        )
         .hint("Alternatively, listen on 127.0.0.1, or pass --insecure on a trusted network."));
     }
     net::listen(&resolved).map_err(|why| cannot_listen(option, address, &why))

@@ -107,7 +107,8 @@ pub(crate) struct ReasonArgs {
 
 fn time(text: &str) -> Result<String, &'static str> {
     let time = text.parse::<jiff::Timestamp>().map_err(|_| {
-        "expected a time with its time zone, such as 2027-01-05T09:00:00Z or 2027-01-05T10:00+01:00"
+        "expected a time with its time zone, such as 2027-01-05T09:00:00Z or \
+         2027-01-05T10:00+01:00"
     })?;
     Ok(time.to_string())
 }

@@ -108,14 +108,31 @@ fn transitions(line: &Change) -> Vec<Event> {
             _ if change.rollout.is_some() => "rollout",
             _ => "pending",
         };
-        let detail = if event.detail.is_empty() { String::new() } else { format!(": {}", event.detail) };
+        let detail = if event.detail.is_empty() {
+            String::new()
+        } else {
+            format!(": {}", event.detail)
+        };
         Event {
             kind: format!("{group}.{}", event.event),
             time_ms: line.time_ms,
             environments: change.environments.clone(),
-            text: format!("{key} ({summary}): {} by {}{detail}", event.event.replace('_', " "), event.by),
-            data: json!({"version": line.version, "actor": event.by, "pending": key, "summary": summary, "detail": event.detail, "state": change.state,
-                "environments": change.environments, "evidence": change.evidence, "receipt": change.receipt}),
+            text: format!(
+                "{key} ({summary}): {} by {}{detail}",
+                event.event.replace('_', " "),
+                event.by
+            ),
+            data: json!({
+                "version": line.version,
+                "actor": event.by,
+                "pending": key,
+                "summary": summary,
+                "detail": event.detail,
+                "state": change.state,
+                "environments": change.environments,
+                "evidence": change.evidence,
+                "receipt": change.receipt,
+            }),
         }
     })
     .collect()

@@ -113,7 +113,8 @@ fn whereabouts(member: &Member, place: &Place, cluster: &Cluster) -> Option<Find
                 // Nobody decides about members now.
                 ..0 => "Restart the node.".to_owned(),
                 _ => format!(
-                    "Restart the node. If it is permanently lost, start a new node with --learner, then: pennon cluster replace {} NEW",
+                    "Restart the node. If it is permanently lost, start a new node with \
+                     --learner, then: pennon cluster replace {} NEW",
                     member.name
                 ),
             };
@@ -135,7 +136,8 @@ fn whereabouts(member: &Member, place: &Place, cluster: &Cluster) -> Option<Find
             let text = format!("reachable from its peers, but not from this machine; {api}: {why}");
             // Whoever restarts it takes a vote away for nothing.
             Some(finding(State::Warning, text).todo(
-                "The node is running. Check its --advertise address and the network path that applications use.",
+                "The node is running. Check its --advertise address and the network \
+                 path that applications use.",
             ))
         }
         (Ok(_), true) => None,
