@@ -27,7 +27,7 @@ enum Step {
     /// In the console: drafts a first rule, turns the flag on, and then saves the draft.
     DraftAcrossSwitch,
     GuardedRollout,
-    NextStep,
+    Advance,
     RollBack,
     StartExperiment {
         traffic: f64,
@@ -84,7 +84,7 @@ fn random_step(random: &mut StdRng) -> Step {
         11 => Step::Edit(percentage(share, Some(position.to_string()))),
         12 => Step::DraftAcrossSwitch,
         13..16 => Step::GuardedRollout,
-        16 => Step::NextStep,
+        16 => Step::Advance,
         17 => Step::RollBack,
         18 => Step::StartExperiment {
             traffic: share.max(50.0),
@@ -361,7 +361,6 @@ fn every_step_of_a_random_journey_does_what_it_says() {
 struct Story(String);
 
 impl Drop for Story {
-    #[expect(clippy::print_stderr, reason = "the test harness shows it")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("{}", self.0);

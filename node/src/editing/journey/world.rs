@@ -168,7 +168,7 @@ impl World {
                 })
             }
             Step::GuardedRollout => self.start_rollout(&object),
-            Step::NextStep => self.act(environment, PendingAction::Apply(None)),
+            Step::Advance => self.act(environment, PendingAction::Apply(None)),
             Step::RollBack => self.act(environment, PendingAction::RollBack(Evidence::default())),
             Step::StartExperiment { traffic } => self.start_experiment(object, *traffic),
             Step::StopExperiment { ship } => self.stop_experiment(object, *ship),
