@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
 use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::identity::Identity;
@@ -21,6 +22,10 @@ use crate::auth::AdminTokens;
 use crate::cluster::bootstrap::{Decision, Hello, Invitation, decide};
 use crate::net::BoxFuture;
 use crate::peer::{Answering, Handler, PeerError};
+
+/// An invited node creates and syncs its log before it answers, and starts over if the request is abandoned. With a
+/// deadline shorter than that work, a cluster on a slow disk would never form.
+const INVITATION_MAX: Duration = Duration::from_secs(15);
 
 impl Shared {
     /// Says, once, that another node was given another admin token file: only a person can mend that.
@@ -210,7 +215,7 @@ impl Shared {
             if *id != self.identity().node
                 && let Err(why) = self
                     .greeter
-                    .invite(&member.peer, &invitation, FORMATION_MAX)
+                    .invite(&member.peer, &invitation, INVITATION_MAX)
                     .await
             {
                 let why = format!("{} did not join: {why}", member.name);
