@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use pennon_client::api::Cluster;
 use pennon_raft_store::level::{FEATURE_LEVEL, RELEASES};
+use serde_json::Value;
 
 /// What `pennon --version` prints after the program's name.
 pub(crate) static DESCRIPTION: LazyLock<String> = LazyLock::new(|| {
@@ -22,6 +23,20 @@ pub(crate) fn release(reported: &str, feature_level: Option<u32>) -> &str {
         ("0.1.0", None) => "0.1.0 or 0.2.0",
         _ => reported,
     }
+}
+
+/// Corrects the releases in a node's answer to `GET /v1/cluster`, and keeps every other field.
+pub(crate) fn with_true_releases(mut cluster: Value) -> Value {
+    let members = cluster.get_mut("members").and_then(Value::as_array_mut);
+    for member in members.into_iter().flatten() {
+        let level = member["feature_level"].as_u64();
+        if let (Some(reported), Some(Ok(level))) =
+            (member["release"].as_str(), level.map(u32::try_from))
+        {
+            member["release"] = release(reported, Some(level)).into();
+        }
+    }
+    cluster
 }
 
 /// Lists the members of each release, if the reachable members run more than one.
@@ -42,4 +57,24 @@ pub(crate) fn mixed_releases(cluster: &Cluster) -> Option<String> {
     });
     let groups = groups.collect::<Vec<_>>().join("; ");
     Some(format!("nodes run different releases: {groups}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn json_output_names_the_true_release_when_an_old_node_answers() {
+        let cluster = |second: &str| {
+            json!({"term": 3, "members": [
+                {"release": "0.1.0", "feature_level": 2},
+                {"release": second, "feature_level": 7},
+                {"release": "0.3.0", "feature_level": 7},
+                {"name": "unreachable"},
+            ]})
+        };
+        assert_eq!(with_true_releases(cluster("0.1.0")), cluster("0.2.0"));
+    }
 }

@@ -8,13 +8,14 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use http::{HeaderMap, Method};
 use pennon_client::api::{Cluster, Member, MemberChanged, Role};
+use serde_json::Value;
 
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, age, json_name, or_dash, shown};
 use crate::cli::remote::connection::{Asking, decode, parse_duration};
 use crate::cli::remote::place::encoded;
 use crate::cli::signals::Signals;
-use crate::version::{mixed_releases, release};
+use crate::version::{mixed_releases, release, with_true_releases};
 
 const PATH: &str = "/v1/cluster";
 
@@ -208,8 +209,12 @@ async fn caught_up(asking: &Asking, name: &str, within: Duration) -> Result<(), 
     }
 }
 
+async fn status(asking: &Asking) -> Result<Value, Failure> {
+    asking.read(PATH).await.map(with_true_releases)
+}
+
 async fn once(asking: &Asking) -> Result<(), Failure> {
-    let body = asking.read(PATH).await?;
+    let body = status(asking).await?;
     let cluster: Cluster = decode(&body)?;
     match asking.terminal.is_table() {
         true => asking.terminal.line(screen(asking, &cluster))?,
@@ -232,7 +237,7 @@ async fn watch(asking: &Asking, interval: Duration) -> Result<(), Failure> {
         }
         let answer = tokio::select! {
             _ = signals.next() => return Ok(()),
-            answer = asking.read(PATH) => answer,
+            answer = status(asking) => answer,
         };
         match answer {
             Ok(cluster) if !asking.terminal.is_table() => asking.terminal.item(&cluster)?,
@@ -354,7 +359,7 @@ fn member(member: &Member) -> Vec<Cell> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     /// Fills in the required fields that a test leaves out.
     fn typed(fields: &Value) -> Cluster {

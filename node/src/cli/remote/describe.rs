@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::connection::{Asking, decode};
 use super::place::encoded;
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Exit, Failure};
 use crate::managed::{Owner, Owners};
 
 pub(crate) async fn request(
@@ -17,7 +17,10 @@ pub(crate) async fn request(
     match asking.question(&path, &json!(request)).await {
         Ok(answer) => Ok(decode::<FlagDescriptions>(answer.body())?.items),
         Err(failure) if failure.text().contains("unknown path") => {
-            Err(failure.hint("This command needs a node of release 0.3.0 or later."))
+            // Not `Exit::NotFound`, which would tell a script that the flag does not exist.
+            let why = "this command needs a node of release 0.3.0 or later";
+            Err(Failure::new(Exit::Failure, why)
+                .hint("Put an upgraded node first in --url. To find one: pennon cluster status"))
         }
         Err(failure) => Err(failure),
     }

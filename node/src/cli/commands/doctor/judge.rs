@@ -270,7 +270,7 @@ fn changing(cluster: &Cluster) -> Option<Finding> {
 fn releases(cluster: &Cluster) -> Option<Finding> {
     let text = mixed_releases(cluster)?;
     let todo =
-        "Upgrade the remaining nodes one at a time. New features require all nodes to be upgraded.";
+        "Upgrade the remaining nodes one at a time. Some features need all nodes to be upgraded.";
     Some(Finding::new(State::Warning, "release", text).todo(todo))
 }
 
