@@ -30,5 +30,5 @@ pub mod plan;
 mod storage;
 
 pub use consensus::{dice, raft};
-pub use model::{command, level, values, window};
+pub use model::{command, level, merge, values, window};
 pub use storage::{codec, directory, disk, identity, log, snapshot_file, vote};

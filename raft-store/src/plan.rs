@@ -17,10 +17,13 @@ mod approvals;
 mod bounds;
 mod derive;
 mod experiments;
+mod forecast;
+mod guards;
 mod interruptions;
 mod members;
 mod pending;
 mod phases;
+mod roles;
 mod tokens;
 mod webhooks;
 
@@ -40,6 +43,7 @@ use crate::model::command::{
 };
 use crate::model::kind::{is_format_1, parse_flag};
 use crate::model::level::{EXPLICIT_FALLBACKS, LARGE_VALUES, STATE_FORMAT_2};
+use crate::model::values::PendingChange;
 use crate::model::window::Known;
 
 use self::approvals::Approved;
@@ -48,7 +52,8 @@ use self::derive::{
     users_left,
 };
 pub use self::derive::{compile_extended, compile_one};
-pub use crate::model::compat::{Ask, AskedWrite, ChangeRequest};
+pub use self::forecast::{Clash, clashes, expected_effect};
+pub use crate::model::compat::{Approval, Ask, AskedWrite, ChangeRequest};
 pub use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
 
 /// Bytes of one batch at most: values as written and compiled states. Half of the longest entry
@@ -119,6 +124,11 @@ impl Draft {
     /// [`Self::plan_request`] for the released form.
     pub fn plan(&mut self, request: &ChangeRequest) -> Planned {
         self.plan_request(&request.into())
+    }
+
+    /// Why the writes of an open pending change would be refused now, apart from its approval.
+    pub fn why_inapplicable(&self, key: &str) -> Option<String> {
+        pending::why_inapplicable(self, key)
     }
 
     /// Decides one change set.
@@ -344,6 +354,7 @@ impl Draft {
             }
             self.resolve(at as u32, asked, &mut decided)?;
         }
+        guards::check(self, &decided, authority, request.onto.is_some())?;
         if request.onto.is_none() {
             phases::update(self, &mut decided)?;
         }
@@ -716,8 +727,8 @@ impl Draft {
 #[derive(Clone, Copy)]
 struct Authority<'a> {
     approved: Approved<'a>,
-    /// The pending change whose action it is.
-    pending: Option<&'a ObjectId>,
+    /// The pending change whose action it is, as it is afterwards.
+    pending: Option<(&'a ObjectId, &'a PendingChange)>,
     /// Like a kill switch, a rollback works whatever the limits are by now.
     is_rollback: bool,
 }

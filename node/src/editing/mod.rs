@@ -5,10 +5,9 @@
 
 pub(crate) mod draft;
 mod effects;
-mod ids;
+pub(crate) mod ids;
 #[cfg(test)]
 mod journey;
-mod merge;
 mod notes;
 pub(crate) mod percentages;
 mod promote;

@@ -10,7 +10,7 @@ use super::Exposure;
 /// An exposure or an outcome. The layout is frozen as record format 2. Scans borrow the strings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event<S = SmolStr> {
-    /// Unique among the exposures, or the outcomes, of the environment.
+    /// Unique among the exposures, or the outcomes, of the environment. To show it, use [`Event::sent_id`].
     pub id: S,
     /// The environment.
     pub environment: S,
@@ -50,6 +50,9 @@ pub enum Body<S = SmolStr> {
     },
 }
 
+/// Starts the stored id of an event from a browser token. Senders cannot use a slash in an id.
+const BROWSER: &str = "browser/";
+
 /// 96 bits of an id's hash. The chance of any collision among a billion events is below 1e-11.
 pub(super) type IdHash = [u8; 12];
 
@@ -74,9 +77,28 @@ impl<S> Event<S> {
     }
 }
 
+impl<S: AsRef<str>> Event<S> {
+    /// Whether a browser token reported it, so that anyone could have. Known since feature level 8.
+    pub fn is_from_browser(&self) -> bool {
+        self.id.as_ref().starts_with(BROWSER)
+    }
+
+    /// The id that its sender gave it.
+    pub fn sent_id(&self) -> &str {
+        let id = self.id.as_ref();
+        id.strip_prefix(BROWSER).unwrap_or(id)
+    }
+}
+
 impl Event {
+    /// Records that a browser token reported it. Older nodes would take it for another event, so this needs feature level 8.
+    pub fn set_from_browser(&mut self) {
+        self.id = smol_str::format_smolstr!("{BROWSER}{}", self.sent_id());
+    }
+
     pub(super) fn id_hash(&self) -> IdHash {
-        let hash = xxh3_128_with_seed(self.id.as_bytes(), self.is_outcome().into()).to_le_bytes();
+        let hash =
+            xxh3_128_with_seed(self.sent_id().as_bytes(), self.is_outcome().into()).to_le_bytes();
         std::array::from_fn(|at| hash[at])
     }
 
@@ -135,7 +157,7 @@ impl Event {
             return None;
         };
         Some(Exposure {
-            id: self.id.as_str().into(),
+            id: self.sent_id().into(),
             environment: self.environment.as_str().into(),
             flag: flag.as_str().into(),
             variant: variant.as_str().into(),

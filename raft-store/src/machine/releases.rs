@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use pennon_evaluator::EnvironmentKey;
+use pennon_evaluator::{EnvironmentKey, Limits, Setting};
 use serde_json::Value;
 
 use super::Machine;
 use crate::model::command::{ObjectId, ObjectKind};
-use crate::model::values::{PendingChange, StoredValue};
+use crate::model::values::{Obstacle, PendingChange, PendingState, StoredValue};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Releases {
@@ -16,6 +16,7 @@ pub(super) struct Releases {
     gated: OrdSet<Arc<str>>,
     /// The pending changes that are open or await a receipt.
     unfinished: OrdMap<Arc<str>, Arc<PendingChange>>,
+    lapsed: OrdMap<Arc<str>, Arc<PendingChange>>,
     by_object: OrdSet<(ObjectId, Arc<str>)>,
     /// The length of their values.
     bytes: usize,
@@ -36,10 +37,13 @@ impl Releases {
                 self.by_object.remove(&(object, id.key_arc()));
             }
         }
-        let parsed = now.and_then(|text| PendingChange::parse(text).ok());
-        if let Some(change) =
-            parsed.filter(|change| change.state.is_open() || change.awaits_receipt())
-        {
+        self.lapsed.remove(id.key());
+        let Some(change) = now.and_then(|text| PendingChange::parse(text).ok()) else {
+            return;
+        };
+        if change.state == PendingState::Lapsed {
+            self.lapsed.insert(id.key_arc(), Arc::new(change));
+        } else if change.state.is_open() || change.awaits_receipt() {
             self.bytes += now.map_or(0, str::len);
             self.by_object
                 .extend(change.objects().map(|object| (object, id.key_arc())));
@@ -71,6 +75,31 @@ impl Machine {
             _ => false,
         };
         self.environments().filter(is_affected).cloned().collect()
+    }
+
+    /// As [`Self::served_by`], but also for a value that makes nodes refuse subjects that they evaluate now.
+    pub fn reached_by(&self, object: &ObjectId, value: Option<&str>) -> Vec<EnvironmentKey> {
+        if *object != ObjectId::setting(Setting::Limits.as_str()) {
+            return self.served_by(object);
+        }
+        let (old, new) = (self.limits(), value.map_or(Limits::DEFAULT, Limits::stored));
+        let is_lower =
+            new.attributes_max < old.attributes_max || new.context_len_max < old.context_len_max;
+        self.environments().filter(|_| is_lower).cloned().collect()
+    }
+
+    /// The pending changes that have lapsed and were not dismissed, by key.
+    pub fn lapsed(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<PendingChange>)> {
+        self.releases.lapsed.iter()
+    }
+
+    /// The keys of the pending changes that do not go ahead by themselves, each with its obstacle and the reason.
+    pub fn obstacles(&self, now_ms: u64) -> impl Iterator<Item = (&Arc<str>, Obstacle, &str)> {
+        let all = self.unfinished().chain(self.lapsed());
+        all.filter_map(move |(key, change)| {
+            let (obstacle, why) = change.obstacle(now_ms)?;
+            Some((key, obstacle, why))
+        })
     }
 
     /// The pending changes that are open or await a receipt, by key.

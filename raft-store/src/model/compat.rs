@@ -18,6 +18,39 @@ const MEMBER_EDIT: char = '\0';
 const ACTION: char = '\u{1}';
 const STOP: char = '\u{2}';
 
+/// Separates a reason from the approval after it. Nodes accept no control characters in a reason.
+const APPROVAL: char = '\u{3}';
+
+/// By whose approval a change was made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Approval {
+    /// The approver, named like an actor.
+    pub by: String,
+    /// Whether an admin overrode the requirement.
+    pub is_override: bool,
+}
+
+impl Origin {
+    /// The reason, without the approval that is stored with it.
+    pub fn stated_reason(&self) -> Option<&str> {
+        self.reason.as_deref()?.split(APPROVAL).next()
+    }
+
+    /// The approval, for changes since feature level 8.
+    pub fn approval(&self) -> Option<Approval> {
+        let (_, approval) = self.reason.as_deref()?.split_once(APPROVAL)?;
+        serde_json::from_str(approval).ok()
+    }
+
+    /// Records an approval. Older nodes would show it as part of the reason, so this needs feature level 8.
+    pub fn set_approval(&mut self, by: String, is_override: bool) {
+        let reason = self.stated_reason().unwrap_or_default();
+        let approval = json!(Approval { by, is_override });
+        self.reason = Some(format!("{reason}{APPROVAL}{approval}").into());
+    }
+}
+
 /// The released form of an [`Operation`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ask {

@@ -2,9 +2,11 @@
 
 pub mod command;
 pub(crate) mod compat;
+pub(crate) mod course;
 pub(crate) mod kind;
 pub mod level;
 pub(crate) mod line;
+pub mod merge;
 pub(crate) mod request;
 pub mod values;
 pub mod window;

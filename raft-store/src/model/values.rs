@@ -2,8 +2,10 @@
 
 mod autopilot;
 mod experiment;
+mod guard;
 mod metric;
 mod pending;
+mod pending_write;
 mod ramp;
 mod retention;
 mod webhook;
@@ -13,7 +15,8 @@ use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 
 pub use self::{
-    autopilot::*, experiment::*, metric::*, pending::*, ramp::*, retention::*, webhook::*,
+    autopilot::*, experiment::*, guard::*, metric::*, pending::*, pending_write::*, ramp::*,
+    retention::*, webhook::*,
 };
 
 /// The value of an object kind.

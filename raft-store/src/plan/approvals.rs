@@ -45,7 +45,7 @@ pub(super) fn check(
                 && value.and_then(document::is_enabled) == Some(false)
                 && is_kill_switch(before, object)
         };
-        if let Some(environment) = gated(before, object)
+        if let Some(environment) = gated(before, object, value)
             .into_iter()
             .find(|name| !approved.contains(name))
             && !is_disabled()
@@ -60,8 +60,8 @@ pub(super) fn check(
 }
 
 /// The environments that require approval for a write of this object.
-pub(super) fn gated(machine: &Machine, object: &ObjectId) -> Vec<String> {
-    let served = machine.served_by(object).into_iter();
+pub(super) fn gated(machine: &Machine, object: &ObjectId, value: Option<&str>) -> Vec<String> {
+    let served = machine.reached_by(object, value).into_iter();
     served
         .filter(|environment| machine.requires_approval(environment.as_str()))
         .map(|environment| environment.to_string())

@@ -1,23 +1,30 @@
-//! What other writes do to pending changes, in the same change set (I13): a kill switch or the revocation of the author
-//! suspends them, and a conflicting write makes them lapse.
+//! What a change set does to other pending changes, in the same entry (I13).
+//!
+//! A kill switch, a rollback or the revocation of the author suspends them. A conflicting write or a closed window makes
+//! them lapse. An approval is void once it does not cover what the change would do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pennon_evaluator::Fault;
 use pennon_evaluator::document::is_enabled;
 use serde_json::json;
 
+use super::approvals::parsed;
+use super::forecast::{Changes, Expecting, Forecast, is_earlier};
 use super::pending::Transition;
 use super::{Authority, Decided, Draft};
-use crate::model::command::{Expected, ObjectId, ObjectKind, Refusal, Write};
+use crate::model::command::{Expected, ObjectId, ObjectKind, Origin, Refusal, Write};
 use crate::model::level::Planted;
 use crate::model::request::{Operation, Request};
 use crate::model::values::{PendingChange, PendingState};
 
-enum Interruption<'a> {
-    Suspend(String),
-    Lapse(&'a ObjectId),
+/// The other open changes, as far as they were looked at.
+struct Others<'a> {
+    draft: &'a Draft,
+    origin: &'a Origin,
+    authority: Authority<'a>,
+    changes: BTreeMap<Arc<str>, Transition<'a>>,
 }
 
 pub(super) fn update(
@@ -26,110 +33,253 @@ pub(super) fn update(
     authority: Authority<'_>,
     decided: &mut Decided,
 ) -> Result<(), Refusal> {
-    let machine = &draft.machine;
-    let is_forged = |write: &&Write| {
-        write.object.kind() == ObjectKind::Pending
-            && Some(&write.object) != authority.pending
-            && (write.value.is_some() || machine.pending(write.object.key()).is_some())
-    };
-    if let Some(write) = decided.writes.iter().find(is_forged) {
-        let fault = Fault::new(
-            "",
-            "a pending change cannot be edited; approve, pause, resume or cancel it",
-        );
-        return Err(Refusal::Invalid {
-            write: decided.at(&write.object),
-            faults: vec![fault],
-        });
-    }
-    if machine.unfinished().next().is_none() {
+    check_not_forged(draft, authority, decided)?;
+    if draft.machine.unfinished().next().is_none() {
         return Ok(());
     }
-    let is_exposed = |key: &str, change: &PendingChange| {
-        change.state.is_open()
-            && change.state != PendingState::Suspended
-            && authority.pending.is_none_or(|own| own.key() != key)
+    let mut others = Others {
+        draft,
+        origin: &request.origin,
+        authority,
+        changes: BTreeMap::new(),
     };
-    let mut found: BTreeMap<Arc<str>, Interruption<'_>> = BTreeMap::new();
-    let mut killed = Vec::from_iter(
-        request
-            .writes
-            .iter()
-            .filter(|write| write.operation == Operation::Enable(false))
-            .map(|write| &write.object),
-    );
-    for Write { object, value, .. } in &decided.writes {
-        let mut waiting = machine
-            .pending_on(object)
-            .filter(|(key, change)| is_exposed(key, change))
-            .peekable();
-        let was_enabled = || {
-            machine
-                .object(object)
-                .and_then(|found| is_enabled(&found.value))
-                == Some(true)
-        };
-        if waiting.peek().is_some()
-            && object.kind() == ObjectKind::Policy
-            && was_enabled()
-            && value.as_deref().and_then(is_enabled) == Some(false)
-        {
-            killed.push(object);
-        }
-        let conflicting = waiting.filter(|(_, change)| !change.fits(object, value.as_deref()));
-        found.extend(conflicting.map(|(key, _)| (key.clone(), Interruption::Lapse(object))));
+    let values = decided
+        .writes
+        .iter()
+        .map(|write| (&write.object, write.value.as_deref()));
+    let values = BTreeMap::from_iter(values);
+    for (object, value) in &values {
+        others.lapse_conflicting(object, *value);
     }
-    if machine.features().has(Planted::IgnoresKillSwitch) {
-        killed.clear();
-    }
-    for policy in killed {
-        // A scheduled "off" is no emergency, and leaves the next scheduled "on" alone.
-        let stopped = machine.pending_on(policy).filter(|(key, change)| {
-            is_exposed(key, change) && (authority.pending.is_none() || change.step > 0)
-        });
-        found.extend(stopped.map(|(key, _)| {
-            (
-                key.clone(),
-                Interruption::Suspend(format!("{} was disabled", policy.key())),
-            )
-        }));
+    let own = authority.pending.map(|(_, change)| change);
+    let own_objects = Vec::from_iter(own.into_iter().flat_map(PendingChange::objects));
+    let mut stopped = others.disabled(request, &values);
+    stopped.extend(own_objects.iter().filter(|_| authority.is_rollback));
+    for policy in stopped {
+        others.stop(policy);
     }
     // The scheduler only deletes sign-ins that have ended.
-    let revoked = decided.writes.iter().filter(|write| {
-        write.object.kind() == ObjectKind::Token
-            && write.value.is_none()
-            && *request.origin.actor != *PendingChange::SCHEDULER
-    });
-    for id in revoked.filter_map(|write| Some(machine.token(write.object.key())?.holder())) {
-        let theirs = machine.unfinished().filter(|(key, change)| {
-            is_exposed(key, change) && change.authors.last().is_some_and(|author| author.id == id)
-        });
-        found.extend(theirs.map(|(key, _)| {
-            (
-                key.clone(),
-                Interruption::Suspend("its author was revoked".into()),
-            )
-        }));
-    }
-    let writes = found.into_iter().filter_map(|(key, interruption)| {
-        let change = PendingChange::clone(machine.pending(&key)?);
-        let mut next = Transition {
-            draft,
-            origin: &request.origin,
-            id: ObjectId::pending(key),
-            change,
-        };
-        match interruption {
-            Interruption::Suspend(why) => next.suspend(why),
-            Interruption::Lapse(object) => next.lapse(object),
+    if *request.origin.actor != *PendingChange::SCHEDULER {
+        let deleted = values
+            .iter()
+            .filter(|(id, value)| id.kind() == ObjectKind::Token && value.is_none());
+        for token in deleted.filter_map(|(id, _)| draft.machine.token(id.key())) {
+            others.revoke(&token.holder());
         }
-        Some(Write {
-            object: next.id,
-            value: Some(json!(next.change).to_string().into()),
-            expected: Expected::Any,
-        })
-    });
-    let writes = Vec::from_iter(writes);
+    }
+    for object in BTreeSet::from_iter(values.keys().copied().chain(&own_objects)) {
+        others.review_again(object, values.get(object).copied());
+    }
+    let writes = others.into_writes();
     decided.writes.extend(writes);
     Ok(())
+}
+
+fn check_not_forged(
+    draft: &Draft,
+    authority: Authority<'_>,
+    decided: &Decided,
+) -> Result<(), Refusal> {
+    let is_forged = |write: &&Write| {
+        write.object.kind() == ObjectKind::Pending
+            && authority
+                .pending
+                .is_none_or(|(own, _)| *own != write.object)
+            && (write.value.is_some() || draft.machine.pending(write.object.key()).is_some())
+    };
+    let Some(write) = decided.writes.iter().find(is_forged) else {
+        return Ok(());
+    };
+    let message = "a pending change cannot be edited; approve, pause, resume or cancel it";
+    Err(Refusal::Invalid {
+        write: decided.at(&write.object),
+        faults: vec![Fault::new("", message)],
+    })
+}
+
+impl<'a> Others<'a> {
+    /// The change with this key, unless it is finished or is the one that acts.
+    fn open(&mut self, key: &Arc<str>) -> Option<&mut Transition<'a>> {
+        let is_own = self
+            .authority
+            .pending
+            .is_some_and(|(own, _)| own.key() == &**key);
+        let stored = self.draft.machine.pending(key).filter(|_| !is_own)?;
+        let other = self
+            .changes
+            .entry(key.clone())
+            .or_insert_with(|| Transition {
+                draft: self.draft,
+                origin: self.origin,
+                id: ObjectId::pending(key.clone()),
+                change: PendingChange::clone(stored),
+            });
+        other.change.state.is_open().then_some(other)
+    }
+
+    fn each_on(&mut self, object: &ObjectId, mut visit: impl FnMut(&mut Transition<'a>)) {
+        for (key, _) in self.draft.machine.pending_on(object) {
+            self.open(key).map(&mut visit);
+        }
+    }
+
+    fn lapse_conflicting(&mut self, object: &ObjectId, value: Option<&str>) {
+        let machine = &self.draft.machine;
+        let own_ms = self.authority.pending.and_then(|(_, own)| own.at_ms);
+        let (forecast, mut now) = (Forecast { machine, object }, None);
+        self.each_on(object, |other| {
+            if forecast
+                .write(&other.change)
+                .is_none_or(|write| !write.is_bound())
+            {
+                return;
+            }
+            let now = now.get_or_insert_with(|| parsed(value));
+            if forecast.after(&other.change, now).is_some() {
+                return;
+            }
+            match forecast.following(&other.change, now) {
+                Some(next) if is_earlier(own_ms, next.at_ms) => other.change = next,
+                _ => other.lapse(format!(
+                    "another change wrote the same part of the {object}"
+                )),
+            }
+        });
+    }
+
+    /// The policies that are turned off, or are told to be although they are.
+    fn disabled<'r>(
+        &self,
+        request: &'r Request,
+        values: &BTreeMap<&'r ObjectId, Option<&str>>,
+    ) -> BTreeSet<&'r ObjectId> {
+        let machine = &self.draft.machine;
+        let switched = request
+            .writes
+            .iter()
+            .filter(|write| write.operation == Operation::Enable(false));
+        let written = values.iter().filter(|(object, value)| {
+            let before = machine.object(object).map(|found| &*found.value);
+            object.kind() == ObjectKind::Policy
+                && machine.pending_on(object).next().is_some()
+                && [before, **value].map(|text| is_enabled(text?)) == [Some(true), Some(false)]
+        });
+        let all = switched
+            .map(|write| &write.object)
+            .chain(written.map(|(object, _)| *object));
+        all.filter(|_| !machine.features().has(Planted::IgnoresKillSwitch))
+            .collect()
+    }
+
+    fn stop(&mut self, policy: &ObjectId) {
+        let Authority {
+            pending,
+            is_rollback,
+            ..
+        } = self.authority;
+        let why = match pending {
+            Some((own, _)) if is_rollback => format!("rollout {} was taken back", own.key()),
+            _ => format!("{} was disabled", policy.key()),
+        };
+        // A scheduled "off" is no emergency, and leaves the next scheduled "on" alone.
+        let scheduled = pending.filter(|(_, own)| own.at_ms.is_some() && !is_rollback);
+        self.each_on(policy, |other| {
+            let change = &mut other.change;
+            change.was_disabled |= change.step > 0;
+            let enables = change
+                .writes
+                .iter()
+                .any(|write| write.is_of(policy) && write.enables());
+            match scheduled {
+                None => other.interrupt(&why),
+                Some(_) if change.step > 0 || enables && change.at_ms.is_none() => {
+                    other.interrupt(&why)
+                }
+                Some((id, own)) if enables && change.at_ms <= own.at_ms => {
+                    other.close_window(id.key())
+                }
+                Some(_) => {}
+            }
+        });
+    }
+
+    fn revoke(&mut self, holder: &str) {
+        for (key, change) in self.draft.machine.unfinished() {
+            let is_author = change.authors.last().is_some_and(|one| one.id == holder);
+            let is_approver = change.approver.as_ref().is_some_and(|one| one.id == holder);
+            let needs_approver = is_approver && change.needs_approval && !change.only_disables();
+            match (is_author || needs_approver)
+                .then(|| self.open(key))
+                .flatten()
+            {
+                Some(other) if is_author => other.interrupt("its author was revoked"),
+                Some(other) => other.void_approval("its approver was revoked"),
+                None => {}
+            }
+        }
+    }
+
+    /// Voids the approvals that no longer cover their change, and updates what approvers are shown.
+    fn review_again(&mut self, object: &ObjectId, written: Option<Option<&str>>) {
+        let machine = &self.draft.machine;
+        let mut open = machine.pending_on(object);
+        if object.kind() != ObjectKind::Policy || !open.any(|(_, one)| one.needs_approval) {
+            return;
+        }
+        let forecast = Forecast { machine, object };
+        let current = written.map_or_else(|| forecast.stored(), parsed);
+        let uncovered = forecast.uncovered(&self.as_they_will_be(forecast), &current);
+        let uncovered = Vec::from_iter(uncovered.into_iter().map(String::from));
+        self.each_on(object, |other| {
+            if uncovered.iter().any(|key| key == other.id.key())
+                && !other.is(Planted::IgnoresReview)
+            {
+                other.void_approval(format!("the {object} has changed since the approval"));
+            }
+        });
+        let effects = forecast.effects(
+            &self.as_they_will_be(forecast),
+            current,
+            Expecting::AlsoRequested,
+        );
+        let effects = effects
+            .into_iter()
+            .map(|(key, effect)| (key.to_owned(), effect));
+        let mut effects = BTreeMap::from_iter(effects);
+        self.each_on(object, |other| {
+            if let (PendingState::AwaitingApproval, Some(effect)) =
+                (other.change.state, effects.remove(other.id.key()))
+            {
+                other.show(object, effect);
+            }
+        });
+    }
+
+    /// The open changes of an object after this change set.
+    fn as_they_will_be<'s>(&'s self, forecast: Forecast<'s>) -> Changes<'s> {
+        let mut changes = forecast.changes();
+        for (key, change) in &mut changes {
+            if let Some(other) = self.changes.get(*key) {
+                *change = &other.change;
+            }
+        }
+        changes.extend(self.authority.pending.map(|(id, own)| (id.key(), own)));
+        changes.retain(|_, change| change.state.is_open());
+        changes
+    }
+
+    fn into_writes(self) -> Vec<Write> {
+        let machine = &self.draft.machine;
+        let changed = self.changes.into_iter().filter(|(key, other)| {
+            machine
+                .pending(key)
+                .is_some_and(|stored| **stored != other.change)
+        });
+        let writes = changed.map(|(_, other)| Write {
+            value: Some(json!(other.change).to_string().into()),
+            object: other.id,
+            expected: Expected::Any,
+        });
+        writes.collect()
+    }
 }

@@ -3,26 +3,28 @@
 //! A step and the record that it was applied are one change set, and only an active change takes a step. So each step
 //! happens once, after its approval and before any cancellation or suspension, whichever node leads.
 
+mod creation;
+mod steps;
+
 use std::collections::BTreeSet;
 
 use pennon_evaluator::Fault;
-use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::document::is_enabled;
 use serde_json::{Value, json};
 
-use super::approvals::{self, Approved, parsed};
-use super::{Authority, Decided, Draft, Refused};
+pub(super) use self::steps::why_inapplicable;
+use super::approvals::{self, Approved};
+use super::{Authority, Decided, Draft, Refused, expected_effect};
 use crate::machine::Machine;
-use crate::model::command::{Expected, ObjectId, ObjectKind, Origin, Refusal};
+use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::level::Planted;
 use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
 use crate::model::values::{
-    PendingAction, PendingChange, PendingEvent, PendingOp, PendingScope, PendingState, Ramp,
-    StoredValue,
+    Approver, Author, PendingAction, PendingChange, PendingEffect, PendingEvent, PendingOp,
+    PendingState, StoredValue,
 };
 
 const TIMELINE_LEN_MAX: usize = 100;
-/// The open changes of one object at most, which bounds the work of a kill switch.
-const PER_OBJECT_MAX: usize = 100;
 /// All unfinished changes together. Suspending all of them fits into one entry.
 const BYTES_MAX: usize = 16 << 20;
 
@@ -103,33 +105,97 @@ impl Transition<'_> {
     }
 
     fn record_with_reason(&mut self, event: &str) {
-        self.record(event, self.origin.reason.as_deref().unwrap_or_default());
+        self.record(event, self.origin.stated_reason().unwrap_or_default());
+    }
+
+    fn forget_approval(&mut self) {
+        (self.change.approved_by, self.change.approver) = (None, None);
     }
 
     /// The circumstances have changed, so the approval no longer counts.
-    pub(super) fn suspend(&mut self, why: impl Into<String>) {
-        (self.change.state, self.change.approved_by, self.change.held) =
-            (PendingState::Suspended, None, None);
+    fn suspend(&mut self, why: impl Into<String>) {
+        (self.change.state, self.change.held) = (PendingState::Suspended, None);
+        self.forget_approval();
         self.record("suspended", why);
     }
 
-    pub(super) fn lapse(&mut self, object: &ObjectId) {
-        (self.change.state, self.change.held) = (PendingState::Lapsed, None);
-        self.record("lapsed", format!("another change wrote the {object}"));
+    /// Suspends it, unless it only disables flags.
+    pub(super) fn interrupt(&mut self, why: &str) {
+        let is_exempt = self.change.only_disables() && !self.is(Planted::SuspendsDisables);
+        if self.change.state != PendingState::Suspended && !is_exempt {
+            self.suspend(why);
+        }
     }
 
-    fn is(&self, planted: Planted) -> bool {
+    pub(super) fn lapse(&mut self, why: String) {
+        self.change.state = PendingState::Lapsed;
+        (self.change.held, self.change.blind) = (None, None);
+        self.record("lapsed", why);
+    }
+
+    /// Ends an enable that has not run by the time of the disable that was to follow it.
+    pub(super) fn close_window(&mut self, disable: &str) {
+        if !self.is(Planted::ReopensWindows) {
+            self.lapse(format!(
+                "it missed its time, and {disable} disables the flag since"
+            ));
+        }
+    }
+
+    /// A paused change asks for a new approval when it is resumed.
+    pub(super) fn void_approval(&mut self, why: impl Into<String>) {
+        self.forget_approval();
+        if self.change.state == PendingState::Active {
+            (self.change.state, self.change.held) = (PendingState::AwaitingApproval, None);
+        }
+        self.record("requested", why);
+    }
+
+    /// Updates what an approver is shown. The new version fails an approval that is conditional on the old one.
+    pub(super) fn show(&mut self, object: &ObjectId, effect: PendingEffect) {
+        let Some(write) = self
+            .change
+            .writes
+            .iter_mut()
+            .find(|write| write.is_of(object))
+        else {
+            return;
+        };
+        let is_new = write
+            .shown
+            .as_ref()
+            .is_some_and(|shown| shown.after != effect.after);
+        write.shown = Some(effect);
+        let last = self.change.timeline.last();
+        if is_new && last.is_some_and(|last| last.version != self.draft.version.get()) {
+            self.record("changed", format!("another change affects the {object}"));
+        }
+    }
+
+    /// Stores what it is expected to do to each policy.
+    fn show_expected(&mut self) {
+        let (machine, change) = (&self.draft.machine, &self.change);
+        let effects = Vec::from_iter(change.writes.iter().map(|write| {
+            let policy = write.object().filter(|_| write.is_of_policy())?;
+            // Alone, because looking a write up among thousands would be quadratic.
+            let alone = PendingChange {
+                state: change.state,
+                writes: vec![write.clone()],
+                rollout: change.rollout.clone(),
+                at_ms: change.at_ms,
+                step: change.step,
+                timeline: change.timeline[..1].to_vec(),
+                ..PendingChange::default()
+            };
+            expected_effect(machine, self.id.key(), &alone, &policy)
+        }));
+        for (write, effect) in self.change.writes.iter_mut().zip(effects) {
+            write.shown = effect.or(write.shown.take());
+        }
+    }
+
+    pub(super) fn is(&self, planted: Planted) -> bool {
         self.draft.machine.features().has(planted)
-    }
-
-    fn stored(&self, object: &ObjectId) -> Option<&str> {
-        self.draft.machine.object(object).map(|found| &*found.value)
-    }
-
-    fn conflicting(&self) -> Option<ObjectId> {
-        self.change
-            .objects()
-            .find(|object| !self.change.fits(object, self.stored(object)))
     }
 
     fn blocked(&self, why: String) -> Refused {
@@ -159,20 +225,18 @@ impl Transition<'_> {
         let machine = &self.draft.machine;
         let gated = self.change.writes.iter().filter_map(|write| {
             let object = write.object()?;
-            let is_harmless = match write.op {
-                PendingOp::Disable => approvals::is_kill_switch(machine, &object),
-                PendingOp::Put => {
-                    approvals::is_harmless(machine, &object, Some(&write.value.to_string()))
-                }
-                _ => false,
+            let value = (write.op == PendingOp::Put).then(|| write.value.to_string());
+            let is_harmless = match write.only_disables() {
+                true => approvals::is_kill_switch(machine, &object),
+                false => approvals::is_harmless(machine, &object, value.as_deref()),
             };
-            (!is_harmless).then(|| approvals::gated(machine, &object))
+            (!is_harmless).then(|| approvals::gated(machine, &object, value.as_deref()))
         });
         for environment in BTreeSet::from_iter(gated.flatten()) {
             self.change.needs_approval = true;
             if !self.change.environments.contains(&environment) {
                 self.change.environments.push(environment);
-                self.change.approved_by = None;
+                self.forget_approval();
             }
         }
     }
@@ -187,66 +251,8 @@ impl Transition<'_> {
         }
     }
 
-    fn create(mut self) -> Decision {
-        self.change.check().map_err(invalid)?;
-        let (machine, objects) = (&self.draft.machine, Vec::from_iter(self.change.objects()));
-        for (write, object) in self.change.writes.iter_mut().zip(&objects) {
-            if write.is_bound() {
-                write.before = parsed(machine.object(object).map(|found| &*found.value));
-            }
-            if machine.pending_on(object).count() >= PER_OBJECT_MAX {
-                return Err(Refusal::Quota {
-                    what: "open pending changes of one object".into(),
-                    max: PER_OBJECT_MAX as u64,
-                }
-                .into());
-            }
-        }
-        if let Some(ramp) = &mut self.change.rollout {
-            let policy = &objects[0];
-            if let Some((key, _)) = machine
-                .pending_on(policy)
-                .find(|(_, other)| other.rollout.is_some())
-            {
-                let why = format!("the {policy} already has the rollout {key}; abort it first");
-                return Err(Rejection::WrongState(policy.clone(), why).into());
-            }
-            let before = Policy::from_json(&self.change.writes[0].before).ok();
-            ramp.choose_variants(&super::flag_of(machine, policy)?, before.as_ref())
-                .map_err(invalid)?;
-        }
-        let named = |object: &ObjectId| match object.kind() {
-            ObjectKind::Environment => Some(object.key().to_owned()),
-            _ => object.environment().map(ToString::to_string),
-        };
-        let named = Vec::from_iter(BTreeSet::from_iter(objects.iter().filter_map(named)));
-        let scope = match &named[..] {
-            [] => PendingScope::Shared,
-            [only] => PendingScope::Environment(only),
-            _ => PendingScope::Several,
-        };
-        self.id = ObjectId::pending(scope.key(self.draft.version.get()));
-        let overridden_by = self.change.approved_by.take();
-        self.change.environments = named;
-        self.note_gates();
-        self.change.approved_by = overridden_by;
-        self.proceed();
-        self.record_with_reason(if self.change.state == PendingState::Active {
-            "scheduled"
-        } else {
-            "requested"
-        });
-        if self.change.approved_by.is_some() {
-            self.record_with_reason("overridden");
-        }
-        self.check_size(json!(self.change).to_string().len())?;
-        // What could not be applied now is refused now.
-        self.decide(self.step(), Approved::Everywhere, false)?;
-        self.save()
-    }
-
     fn take(mut self, action: PendingAction) -> Decision {
-        use PendingState::{Active, AwaitingApproval, Paused, Suspended};
+        use PendingState::{Active, AwaitingApproval, Lapsed, Paused, Suspended};
         let state = self.change.state;
         match (action, state) {
             (PendingAction::Approve { id, is_override }, AwaitingApproval) => {
@@ -254,6 +260,8 @@ impl Transition<'_> {
                     return Err(self.blocked("needs the approval of another person".into()));
                 }
                 self.change.approved_by = Some(self.origin.actor.to_string());
+                self.change.approver = Some(Approver { id, is_override });
+                self.show_expected();
                 self.proceed();
                 self.record_with_reason(if is_override {
                     "overridden"
@@ -261,38 +269,18 @@ impl Transition<'_> {
                     "approved"
                 });
             }
-            (PendingAction::Cancel, _) if state.is_open() => {
+            (PendingAction::Cancel, _) if state.is_open() || state == Lapsed => {
                 if !self.is(Planted::IgnoresCancel) {
                     self.change.state = PendingState::Cancelled;
                 }
                 self.record_with_reason("cancelled");
-                return self.take_back();
+                return self.take_back(state);
             }
             (PendingAction::Pause, Active) => {
                 (self.change.state, self.change.held) = (Paused, None);
                 self.record_with_reason("paused");
             }
-            (PendingAction::Resume(author), Paused | Suspended) => {
-                if let Some(object) = self.conflicting() {
-                    return Err(self.blocked(format!(
-                        "no longer fits the {object}; restore that first, for example by enabling \
-                         the flag, or cancel the change"
-                    )));
-                }
-                self.check_size(0)?;
-                if state == Suspended {
-                    self.change
-                        .authors
-                        .retain(|earlier| earlier.id != author.id);
-                    self.change.authors.push(author);
-                }
-                self.note_gates();
-                self.proceed();
-                self.record_with_reason("resumed");
-                if self.change.state == AwaitingApproval {
-                    self.record_with_reason("requested");
-                }
-            }
+            (PendingAction::Resume(author), Paused | Suspended) => self.resume(author)?,
             (PendingAction::Apply(evidence), Active) => {
                 self.change.evidence = evidence;
                 return self.apply();
@@ -303,6 +291,14 @@ impl Transition<'_> {
                 }
                 self.change.held = Some(why);
             }
+            (PendingAction::Blind(why), _) if state.is_open() => {
+                match (&self.change.blind, &why) {
+                    (None, Some(why)) => self.record("blind", why.as_str()),
+                    (Some(_), None) => self.record("recovered", "the guards can see again"),
+                    _ => {}
+                }
+                self.change.blind = why;
+            }
             (PendingAction::Miss, Active) => {
                 self.suspend("its time passed more than an hour ago; resume it to apply it now")
             }
@@ -310,7 +306,7 @@ impl Transition<'_> {
                 self.change.state = PendingState::RolledBack;
                 self.record("rolled_back", evidence.summary.as_str());
                 self.change.evidence = Some(evidence);
-                return self.take_back();
+                return self.take_back(state);
             }
             (PendingAction::Receipt(receipt), _) if self.change.awaits_receipt() => {
                 let rest = if receipt.complete {
@@ -332,105 +328,41 @@ impl Transition<'_> {
         self.save()
     }
 
-    /// The writes of the next step.
-    fn step(&self) -> Vec<RequestedWrite> {
-        let (change, name) = (&self.change, self.change.rule_name());
-        let (Some(ramp), Some(policy)) = (&change.rollout, change.objects().next()) else {
-            return change
-                .writes
-                .iter()
-                .filter_map(|write| write.asked())
-                .collect();
+    fn resume(&mut self, author: Author) -> Result<(), Refused> {
+        if let Err(object) = self.next_step() {
+            return Err(self.blocked(format!(
+                "no longer fits the {object}; restore that first, or cancel the change"
+            )));
+        }
+        let is_off = |policy: ObjectId| {
+            let found = self.draft.machine.object(&policy);
+            found.and_then(|found| is_enabled(&found.value)) != Some(true)
         };
-        let written = parsed(self.stored(&policy));
-        let mut next =
-            Policy::from_json(&written).unwrap_or_else(|_| Policy::serving(&ramp.control, true));
-        ramp.apply(&mut next, &name, change.step);
-        let mut writes = vec![put(policy.clone(), &next.to_json_like(&written))];
-        if let (Some(metric), Some(environment), 0) =
-            (&ramp.metric, policy.environment(), change.step)
-        {
-            let config = json!({"flag": policy.key(), "control": ramp.control, "metrics": [metric], "min_subjects": ramp.min_subjects,
-                "description": format!("The guard of rollout {}", self.id.key())});
-            writes.push(RequestedWrite {
-                expected: Expected::Absent,
-                ..put(ObjectId::experiment(environment.clone(), name), &config)
-            });
+        if self.change.step > 0 && self.change.objects().any(is_off) {
+            return Err(
+                self.blocked("cannot continue while its flag is off; enable that first".into())
+            );
         }
-        writes
-    }
-
-    fn apply(mut self) -> Decision {
-        if let Some(object) = self
-            .conflicting()
-            .filter(|_| !self.is(Planted::RepeatsSteps))
-        {
-            self.lapse(&object);
-            return self.save();
+        self.check_size(0)?;
+        if self.change.state == PendingState::Suspended {
+            self.change
+                .authors
+                .retain(|earlier| earlier.id != author.id);
+            self.change.authors.push(author);
         }
+        let due_ms = self.change.at_ms.unwrap_or(self.change.due_ms);
+        if self.change.is_missed(due_ms, self.draft.time_ms) {
+            self.forget_approval();
+        }
+        self.change.was_disabled = false;
         self.note_gates();
         self.proceed();
-        if self.change.state != PendingState::Active {
-            self.record("requested", "approval is required by now");
-            return self.save();
+        self.record_with_reason("resumed");
+        if self.change.state == PendingState::AwaitingApproval {
+            self.show_expected();
+            self.record_with_reason("requested");
         }
-        let (writes, unapplied) = (self.step(), self.change.clone());
-        if !self.is(Planted::RepeatsSteps) {
-            self.change.step += 1;
-        }
-        self.change.held = None;
-        let percent = self
-            .change
-            .started_rollout()
-            .map(|ramp| format!("{}%", ramp.steps[self.change.step - 1]));
-        if self.change.step
-            >= self
-                .change
-                .rollout
-                .as_ref()
-                .map_or(1, |ramp| ramp.steps.len())
-        {
-            self.change.state = PendingState::Applied;
-            self.record("applied", percent.unwrap_or_default());
-        } else {
-            self.proceed();
-            self.record("step", percent.unwrap_or_default());
-        }
-        let approved = match self.change.approved_by {
-            _ if self.is(Planted::SkipsApproval) => Approved::Everywhere,
-            Some(_) => Approved::In(&self.change.environments),
-            None => Approved::In(&[]),
-        };
-        match self.decide(writes, approved, false) {
-            Err(refused) => {
-                self.change = unapplied;
-                self.suspend(format!(
-                    "it cannot be applied: {}",
-                    explained(refused.rejection)
-                ));
-                self.save()
-            }
-            applied => applied,
-        }
-    }
-
-    /// Saves it, and removes what a rollout has put into the policy. That needs no approval.
-    fn take_back(&mut self) -> Decision {
-        self.change.held = None;
-        let policy = self
-            .change
-            .started_rollout()
-            .and(self.change.objects().next());
-        let writes = policy.and_then(|policy| {
-            let written = parsed(self.stored(&policy));
-            let mut next = Policy::from_json(&written).ok()?;
-            Ramp::remove_rule(&mut next, &self.change.rule_name());
-            // A flag that the rollout enabled is disabled again.
-            let before = Policy::from_json(&self.change.writes[0].before);
-            next.enabled &= before.is_ok_and(|before| before.enabled);
-            Some(put(policy, &next.to_json_like(&written)))
-        });
-        self.decide(Vec::from_iter(writes), Approved::Everywhere, true)
+        Ok(())
     }
 
     fn save(&self) -> Decision {
@@ -450,26 +382,9 @@ impl Transition<'_> {
             &request,
             Authority {
                 approved,
-                pending: Some(&self.id),
+                pending: Some((&self.id, &self.change)),
                 is_rollback,
             },
         )
-    }
-}
-
-fn explained(rejection: Rejection) -> String {
-    let refusal = match rejection {
-        Rejection::ApprovalRequired(_, why) | Rejection::WrongState(_, why) => return why,
-        Rejection::Other(refusal) => refusal,
-    };
-    match refusal {
-        Refusal::NotFound { object } => format!("there is no {object}"),
-        Refusal::Conflict { object, .. } => format!("the {object} has changed"),
-        Refusal::InUse { object, .. } => format!("the {object} is still in use"),
-        Refusal::Invalid { faults, .. } => {
-            faults.first().map(ToString::to_string).unwrap_or_default()
-        }
-        Refusal::Quota { what, max } => format!("at most {max} {what} are allowed"),
-        other => format!("{other:?}"),
     }
 }

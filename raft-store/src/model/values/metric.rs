@@ -19,12 +19,15 @@ pub struct Metric {
     /// Count only events within this time after the first exposure. Default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window_seconds: Option<u32>,
-    /// The maximum count or sum per subject, which limits the effect of outliers.
+    /// The maximum count or sum per subject, which limits the effect of outliers. Its negative is the minimum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cap: Option<f64>,
     /// What the metric means.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
+    /// Whether a rollout's guard also uses events from browser tokens, which anyone can forge. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub browser_events: bool,
 }
 
 /// How a metric combines the events of a subject.

@@ -1,14 +1,22 @@
 //! A pending change: a change set and the conditions for applying it. Approvals, schedules and rollouts are all this.
 
+use std::collections::BTreeMap;
+
 use pennon_evaluator::Fault;
 use pennon_evaluator::document::{Document, Policy};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Ramp, StoredValue, require};
+use super::{Metric, PendingOp, PendingWrite, Ramp, StoredValue, require};
 use crate::model::command::{Expected, ObjectId};
+use crate::model::course::Course;
 use crate::model::request::{Operation, RequestedWrite};
+
+/// A change that is later than this needs a new decision, unless it only disables flags.
+const LATE_MAX_MS: u64 = 3_600_000;
+/// How long a lapsed change is reported, unless it is cancelled.
+const LAPSED_REPORT_MS: u64 = 7 * 86_400_000;
 
 /// A change set that waits for an approval, a time or a guard. Only actions change it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -28,6 +36,9 @@ pub struct PendingChange {
     /// The steps, if it is a rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Ramp>,
+    /// The metrics of its guards, as they were defined when it was requested.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub definitions: BTreeMap<String, Metric>,
     /// The scheduled time, in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_ms: Option<u64>,
@@ -36,6 +47,9 @@ pub struct PendingChange {
     /// The actor who approved it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approved_by: Option<String>,
+    /// More about that approval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approver: Option<Approver>,
     /// The number of applied steps.
     pub step: usize,
     /// When the next step is due while it is active, in Unix milliseconds.
@@ -43,6 +57,12 @@ pub struct PendingChange {
     /// Why the guard holds a step that is due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<String>,
+    /// Why a guard cannot see, and so could not roll back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blind: Option<String>,
+    /// Whether the flag was disabled under its rollout, which was not resumed since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_disabled: bool,
     /// What the guard saw at the last step or at the rollback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence: Option<Evidence>,
@@ -82,50 +102,60 @@ pub struct Author {
     pub actor: String,
 }
 
-/// One write of a pending change.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+/// Who approved a pending change.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
-pub struct PendingWrite {
-    /// The object's kind.
-    pub kind: String,
-    /// Its environment.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub environment: Option<String>,
-    /// Its key.
-    pub key: String,
-    /// The operation.
-    pub op: PendingOp,
-    /// The new value, or the edit of a segment's members.
-    #[serde(default, skip_serializing_if = "Value::is_null")]
-    pub value: Value,
-    /// The value that a put, a deletion or a rollout was made against. The change lapses when the object differs from it.
-    #[serde(default, skip_serializing_if = "Value::is_null")]
-    pub before: Value,
+pub struct Approver {
+    /// As the id of an author.
+    pub id: String,
+    /// Whether an admin overrode the requirement.
+    pub is_override: bool,
 }
 
-/// The operation of a pending write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[allow(
-    missing_docs,
-    reason = "documented variants would make the schema a union"
-)]
+/// Why a pending change does not go ahead by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-pub enum PendingOp {
-    Put,
-    Delete,
-    Enable,
-    Disable,
-    Members,
-    Rollout,
+pub enum Obstacle {
+    /// A guard cannot see.
+    Blind,
+    /// A guard lacks evidence for a step that is due.
+    Held,
+    /// It waits to be resumed.
+    Suspended,
+    /// It will never be applied.
+    Lapsed,
+    /// Its time has passed while it waits for an approval or is paused.
+    Overdue,
+}
+
+impl Obstacle {
+    /// All of them.
+    pub const ALL: &[Self] = &[
+        Self::Blind,
+        Self::Held,
+        Self::Suspended,
+        Self::Lapsed,
+        Self::Overdue,
+    ];
+
+    /// Its name in logs and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Blind => "blind",
+            Self::Held => "held",
+            Self::Suspended => "suspended",
+            Self::Lapsed => "lapsed",
+            Self::Overdue => "overdue",
+        }
+    }
 }
 
 /// One entry of a timeline.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct PendingEvent {
-    /// requested, scheduled, approved, overridden, step, applied, held, paused, resumed, suspended, lapsed, cancelled,
-    /// rolled_back or receipt.
+    /// requested, scheduled, changed, approved, overridden, step, applied, held, blind, recovered, paused, resumed,
+    /// suspended, lapsed, cancelled, rolled_back or receipt.
     pub event: String,
     /// The leader's time, in Unix milliseconds.
     pub at_ms: u64,
@@ -177,7 +207,7 @@ pub enum PendingAction {
         /// Whether it is an override.
         is_override: bool,
     },
-    /// Also takes back the applied steps of a rollout.
+    /// Also takes back the applied steps of a rollout, and dismisses a lapsed change.
     Cancel,
     /// Holds back further steps.
     Pause,
@@ -193,6 +223,8 @@ pub enum PendingAction {
     RollBack(Evidence),
     /// Stores the receipt of a rollback.
     Receipt(RollbackReceipt),
+    /// A guard cannot see for this reason, or can again.
+    Blind(Option<String>),
 }
 
 impl PendingAction {
@@ -254,66 +286,6 @@ impl PendingState {
     }
 }
 
-impl PendingWrite {
-    /// The form in which a requested write is stored.
-    pub fn new(object: &ObjectId, op: PendingOp, value: Value) -> Self {
-        Self {
-            kind: object.kind().as_str().into(),
-            environment: object.environment().map(ToString::to_string),
-            key: object.key().into(),
-            op,
-            value,
-            before: Value::Null,
-        }
-    }
-
-    /// Defers a write.
-    pub fn deferred(write: &RequestedWrite) -> Self {
-        let parsed = |text: &str| serde_json::from_str(text).unwrap_or_default();
-        let (op, value) = match &write.operation {
-            Operation::Members(edit) => (PendingOp::Members, serde_json::json!(edit)),
-            // Null is no valid value, so the leader rejects it.
-            Operation::Pending(_) => (PendingOp::Put, Value::Null),
-            Operation::Put(text) => (PendingOp::Put, parsed(text)),
-            Operation::Delete => (PendingOp::Delete, Value::Null),
-            Operation::Enable(true) => (PendingOp::Enable, Value::Null),
-            Operation::Enable(false) | Operation::Rely => (PendingOp::Disable, Value::Null),
-        };
-        Self::new(&write.object, op, value)
-    }
-
-    /// The object. It is `None` only in a value that the leader did not write.
-    pub fn object(&self) -> Option<ObjectId> {
-        let environment = self.environment.as_deref().and_then(|key| key.parse().ok());
-        ObjectId::new(self.kind.parse().ok()?, environment, &self.key).ok()
-    }
-
-    /// Whether it replaces a whole value, and so depends on that value.
-    pub fn is_bound(&self) -> bool {
-        matches!(
-            self.op,
-            PendingOp::Put | PendingOp::Delete | PendingOp::Rollout
-        )
-    }
-
-    pub(crate) fn asked(&self) -> Option<RequestedWrite> {
-        let operation = match self.op {
-            PendingOp::Put => Operation::Put(self.value.to_string().into()),
-            PendingOp::Delete => Operation::Delete,
-            PendingOp::Enable | PendingOp::Disable => {
-                Operation::Enable(self.op == PendingOp::Enable)
-            }
-            PendingOp::Members => Operation::Members(Deserialize::deserialize(&self.value).ok()?),
-            PendingOp::Rollout => return None,
-        };
-        Some(RequestedWrite::new(
-            self.object()?,
-            operation,
-            Expected::Any,
-        ))
-    }
-}
-
 impl PendingChange {
     /// The actor of the leader's own writes.
     pub const SCHEDULER: &str = "scheduler";
@@ -328,6 +300,71 @@ impl PendingChange {
         self.rollout.as_ref().filter(|_| self.step > 0)
     }
 
+    /// Whether it is a rollout that has taken its last step and is still watched.
+    pub fn is_at_last_step(&self) -> bool {
+        let is_last = |ramp: &Ramp| self.step == ramp.steps.len();
+        self.state.is_open() && self.rollout.as_ref().is_some_and(is_last)
+    }
+
+    pub(crate) fn course(&self) -> Option<Course<'_>> {
+        Some(Course {
+            ramp: self.rollout.as_ref()?,
+            name: self.rule_name(),
+            before: Policy::from_json(&self.writes.first()?.before).ok(),
+        })
+    }
+
+    /// Whether it turns flags off and changes nothing else. Such a change is never suspended.
+    pub fn only_disables(&self) -> bool {
+        self.writes.iter().all(PendingWrite::only_disables)
+    }
+
+    /// Whether a step that was due at `due_ms` is too late to be applied without a new decision.
+    pub fn is_missed(&self, due_ms: u64, now_ms: u64) -> bool {
+        self.step == 0 && now_ms.saturating_sub(due_ms) > LATE_MAX_MS && !self.only_disables()
+    }
+
+    /// Whether its approval is an admin's override.
+    pub fn is_overridden(&self) -> bool {
+        let version = |event| self.latest(event).map(|event| event.version);
+        // Release 0.2.0 recorded this only in the timeline.
+        let by_timeline = self.approved_by.is_some() && version("overridden") > version("approved");
+        self.approver
+            .as_ref()
+            .map_or(by_timeline, |approver| approver.is_override)
+    }
+
+    /// The latest event with this name.
+    pub fn latest(&self, event: &str) -> Option<&PendingEvent> {
+        self.timeline.iter().rfind(|one| one.event == event)
+    }
+
+    /// What keeps it from going ahead, and why.
+    pub fn obstacle(&self, now_ms: u64) -> Option<(Obstacle, &str)> {
+        let is_due = self.step > 0 || self.at_ms.is_some_and(|at_ms| at_ms < now_ms);
+        match self.state {
+            state if let (true, Some(why)) = (state.is_open(), &self.blind) => {
+                Some((Obstacle::Blind, why))
+            }
+            PendingState::Active => Some((Obstacle::Held, self.held.as_ref()?)),
+            PendingState::Suspended => {
+                Some((Obstacle::Suspended, &self.latest("suspended")?.detail))
+            }
+            PendingState::Lapsed => {
+                let event = self.latest("lapsed")?;
+                let is_recent = now_ms.saturating_sub(event.at_ms) < LAPSED_REPORT_MS;
+                is_recent.then_some((Obstacle::Lapsed, &event.detail))
+            }
+            PendingState::AwaitingApproval if is_due => {
+                Some((Obstacle::Overdue, "it still awaits approval"))
+            }
+            PendingState::Paused if is_due && self.step == 0 => {
+                Some((Obstacle::Overdue, "it is still paused"))
+            }
+            _ => None,
+        }
+    }
+
     /// Whether applied steps were taken back, and the receipt is not stored yet.
     pub fn awaits_receipt(&self) -> bool {
         matches!(
@@ -335,6 +372,7 @@ impl PendingChange {
             PendingState::RolledBack | PendingState::Cancelled
         ) && self.step > 0
             && self.receipt.is_none()
+            && self.latest("lapsed").is_none()
     }
 
     /// The name of its rule and its experiment, if it is a rollout.
@@ -370,32 +408,6 @@ impl PendingChange {
         match self.writes.len() - 1 {
             0 => format!("{what}{place}"),
             more => format!("{what}{place}, and {more} more"),
-        }
-    }
-
-    /// Whether it can go on while `object` has this value.
-    pub(crate) fn fits(&self, object: &ObjectId, value: Option<&str>) -> bool {
-        let environment = object.environment().map(|key| key.as_str());
-        let is_it = |write: &&PendingWrite| {
-            write.key == object.key()
-                && write.kind == object.kind().as_str()
-                && write.environment.as_deref() == environment
-        };
-        let Some(write) = self
-            .writes
-            .iter()
-            .find(is_it)
-            .filter(|write| write.is_bound())
-        else {
-            return true;
-        };
-        let value: Value = value
-            .and_then(|text| serde_json::from_str(text).ok())
-            .unwrap_or_default();
-        match self.started_rollout() {
-            Some(ramp) => Policy::from_json(&value)
-                .is_ok_and(|policy| ramp.is_in(&policy, &self.rule_name(), self.step - 1)),
-            None => write.before == value,
         }
     }
 }

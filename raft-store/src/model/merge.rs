@@ -1,15 +1,14 @@
 //! Three-way merges of objects: by field, and within lists by item.
 
 use foldhash::HashSet;
+use pennon_evaluator::document::{Document, Flag, Policy};
 use serde_json::Value;
-
-use super::list;
 
 /// Longer ordered lists are not merged, because the cost is more than linear.
 const ITEMS_MAX: usize = 1_000;
 
 /// Applies the change from `base` to `edited` onto `current`. Null is an absent object. `None` on a conflict.
-pub(crate) fn merge(base: &Value, edited: &Value, current: &Value) -> Option<Value> {
+pub fn merge(base: &Value, edited: &Value, current: &Value) -> Option<Value> {
     one_sided(base, edited, current).or_else(|| {
         let mut merged = current.as_object()?.clone();
         for name in base.as_object()?.keys().chain(
@@ -26,6 +25,20 @@ pub(crate) fn merge(base: &Value, edited: &Value, current: &Value) -> Option<Val
         }
         Some(merged.into())
     })
+}
+
+/// The base of a policy whose author saw none: the disabled policy from which editing starts.
+pub fn absent_policy(flag: &Flag, current: &Policy) -> Value {
+    // If only the switch has made one since, the author's default replaces its default.
+    let variant = match current.is_untargeted(flag) {
+        true => flag.on_variant(),
+        false => &flag.off_variant,
+    };
+    Policy::serving(variant, false).to_json()
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn one_sided(base: &Value, edited: &Value, current: &Value) -> Option<Value> {

@@ -1,0 +1,404 @@
+//! The policy at each step of a rollout, and after it is taken back. Pure.
+//!
+//! A rollout owns one rule and, unless that rule has clauses, the default. The rule is new, or replaces the split that the
+//! rollout continues. Individual targets and other rules stay editable.
+
+use pennon_evaluator::document::{Flag, Policy, Rollout, Rule, Serve};
+use pennon_evaluator::ranges::{Ranges, gcd, rebalanced};
+use pennon_evaluator::{Experiment, Fault, Layer, SUBJECT_KEY, WEIGHT_SUM_MAX};
+
+use super::values::{Ramp, require};
+
+/// Percentages are exact to two decimals.
+const PARTS: u32 = pennon_evaluator::LAYER_SLOTS;
+
+/// A rollout with the policy that it started from.
+pub(crate) struct Course<'a> {
+    pub(crate) ramp: &'a Ramp,
+    /// Of its rule and its experiment.
+    pub(crate) name: String,
+    pub(crate) before: Option<Policy>,
+}
+
+/// Sets the fields of a rollout that follow from the flag and its policy.
+pub(crate) fn prepare(ramp: &mut Ramp, flag: &Flag, policy: Option<&Policy>) -> Result<(), Fault> {
+    ramp.from_percent = None;
+    let enabled = policy.filter(|policy| policy.enabled);
+    let place = match (enabled, &ramp.rule) {
+        (Some(policy), Some(name)) => Some(
+            position(policy, name)
+                .ok_or_else(|| Fault::new("/rule", format!("the policy has no rule {name:?}")))?,
+        ),
+        (Some(policy), None) => policy.rules.iter().position(is_general_split),
+        (None, Some(_)) => return Err(Fault::new("/rule", "the flag is off; enable it first")),
+        (None, None) => None,
+    };
+    let earlier = policy.iter().flat_map(|policy| &policy.rules);
+    earlier
+        .take(place.unwrap_or(usize::MAX))
+        .enumerate()
+        .try_for_each(check_reachable)?;
+    let served = match (enabled, place) {
+        (Some(policy), Some(at)) => {
+            ramp.rule = Some(policy.rules[at].name(at));
+            return continue_split(ramp, flag, policy, place);
+        }
+        (Some(policy), None) => match policy.default.variant() {
+            Some(variant) => variant,
+            None => return continue_split(ramp, flag, policy, None),
+        },
+        (None, _) => &flag.off_variant,
+    };
+    ramp.control = served.into();
+    let variants = flag.variants.keys().map(String::as_str);
+    let others = Vec::from_iter(variants.filter(|name| *name != served));
+    if let ("", [only]) = (ramp.variant.as_str(), &others[..])
+        && flag.off_variant != *only
+    {
+        ramp.variant = (*only).into();
+    }
+    require(
+        others.contains(&ramp.variant.as_str()),
+        "/variant",
+        format!(
+            "subjects get {served} now; choose one of: {}",
+            others.join(", ")
+        ),
+    )
+}
+
+fn position(policy: &Policy, name: &str) -> Option<usize> {
+    let mut rules = policy.rules.iter().enumerate();
+    rules.position(|(at, rule)| rule.name(at) == name || (at + 1).to_string() == name)
+}
+
+/// Whether it splits subjects outside any experiment but that of an earlier rollout.
+fn is_split(rule: &Rule) -> bool {
+    let is_guard = |one: &Experiment| Ramp::is_name(one.key.as_str()) && one.holdout.is_none();
+    rule.serve.rollout().is_some() && rule.experiment().is_none_or(is_guard)
+}
+
+fn is_general_split(rule: &Rule) -> bool {
+    rule.when.is_empty() && is_split(rule)
+}
+
+fn layer_of(split: &Rollout) -> Option<&Layer> {
+    split.experiment.as_ref()?.layer.as_ref()
+}
+
+/// `place` is the index of the rule with the split; `None` for the default.
+fn continue_split(
+    ramp: &mut Ramp,
+    flag: &Flag,
+    policy: &Policy,
+    place: Option<usize>,
+) -> Result<(), Fault> {
+    let rule = place.map(|at| &policy.rules[at]);
+    let serve = rule.map_or(&policy.default, |rule| &rule.serve);
+    let split = serve.rollout().filter(|_| rule.is_none_or(is_split));
+    let split = split.ok_or_else(|| Fault::new("/rule", "must be a percentage split"))?;
+    require(
+        rule.is_none_or(|rule| !rule.when.is_empty()) || place == Some(policy.rules.len() - 1),
+        "",
+        "other rules follow the split for all subjects; remove them, or move them before it",
+    )?;
+    let shares = serve.percentages();
+    if ramp.variant.is_empty() && flag.on_variant() != flag.off_variant {
+        ramp.variant = flag.on_variant().into();
+    }
+    let others = Vec::from_iter(shares.keys().filter(|name| **name != ramp.variant));
+    let [control] = others[..] else {
+        let served = Vec::from_iter(shares.keys().copied()).join(", ");
+        let why = format!(
+            "the flag serves {served}; a rollout moves subjects from one variant to one other"
+        );
+        return Err(Fault::new("/variant", why));
+    };
+    ramp.control = (*control).into();
+    let known = flag.variants.contains_key(&ramp.variant);
+    require(known, "/variant", "must be a variant of the flag")?;
+    let mut percent = shares.get(ramp.variant.as_str()).copied().unwrap_or(0.0);
+    if let Some(layer) = layer_of(split) {
+        percent *= f64::from(layer.end) / f64::from(PARTS);
+        let mut same = split.clone();
+        grow_in_layer(&mut same, ramp, layer.clone(), parts(percent));
+        require(
+            same == *split && policy.default.variant() == Some(control),
+            "",
+            "the rule or the default of an earlier rollout was edited; remove that rule first",
+        )?;
+    }
+    ramp.from_percent = Some(f64::from(parts(percent)) / 100.0);
+    check_continuation(ramp, split, percent)
+}
+
+fn check_continuation(ramp: &Ramp, split: &Rollout, percent: f64) -> Result<(), Fault> {
+    require(
+        parts(ramp.steps[0]) >= parts(percent),
+        "/steps",
+        format!(
+            "{}% already get {}; the first step cannot be lower",
+            f64::from(parts(percent)) / 100.0,
+            ramp.variant
+        ),
+    )?;
+    let attribute = split.bucketing.attribute();
+    require(
+        ramp.bucket_by.as_ref().is_none_or(|by| by == attribute),
+        "/bucket_by",
+        format!("the split buckets by {attribute}, and another attribute would move subjects"),
+    )?;
+    let buckets = total(&split.ranges());
+    let is_whole = |step: &f64| (u64::from(parts(*step)) * buckets).is_multiple_of(PARTS.into());
+    require(
+        !split.bucketing.has_fixed_total() || ramp.steps.iter().all(is_whole),
+        "/steps",
+        format!(
+            "the split uses Unleash's bucketing, so steps must be multiples of {}",
+            100.0 / buckets as f64
+        ),
+    )
+}
+
+/// Refuses a rule that leaves a rollout no subjects, or only a holdout.
+fn check_reachable((at, rule): (usize, &Rule)) -> Result<(), Fault> {
+    let why = match rule.experiment() {
+        None if rule.matches_everyone() => {
+            format!(
+                "rule {} already matches all subjects; remove it first",
+                at + 1
+            )
+        }
+        Some(Experiment { key, .. }) if rule.matches_everyone() => {
+            format!("experiment {key} already has all subjects; stop it first")
+        }
+        Some(Experiment {
+            key,
+            layer: None,
+            holdout: Some(holdout),
+        }) if rule.when.is_empty() => {
+            format!("experiment {key} has all subjects except its holdout {holdout}; stop it first")
+        }
+        _ => return Ok(()),
+    };
+    Err(Fault::new("", why))
+}
+
+fn parts(percent: f64) -> u32 {
+    (percent * 100.0).round() as u32
+}
+
+fn total(ranges: &Ranges<'_>) -> u64 {
+    ranges.iter().map(|(_, length)| length).sum()
+}
+
+/// Up to 50%, a control group of the same size runs beside the variant. The split then stays the same while the audience
+/// grows, so these steps are one phase.
+fn grow_in_layer(split: &mut Rollout, ramp: &Ramp, mut layer: Layer, parts: u32) {
+    let weight = parts.max(PARTS / 2);
+    split.weights =
+        Rollout::new([(&*ramp.variant, weight), (&*ramp.control, PARTS - weight)]).weights;
+    (layer.start, layer.end) = (0, PARTS.min(2 * parts));
+    if let Some(experiment) = &mut split.experiment {
+        experiment.layer = Some(layer);
+    }
+}
+
+/// Gives the variant buckets of the control, and takes none from it.
+fn grow_in_place(split: &mut Rollout, ramp: &Ramp, parts: u32) {
+    let (all, old) = (u64::from(PARTS), split.ranges());
+    // A multiple of the total keeps every boundary.
+    let factor = match split.bucketing.has_fixed_total() {
+        true => 1,
+        false => (all / gcd(all, total(&old))).min(u64::from(WEIGHT_SUM_MAX) / total(&old)),
+    };
+    let old = Vec::from_iter(old.iter().map(|(name, length)| (*name, length * factor)));
+    let had = old.iter().filter(|(name, _)| *name == ramp.variant);
+    let had: u64 = had.map(|(_, length)| length).sum();
+    let wanted = (total(&old) * u64::from(parts) / all).max(had);
+    let shares = vec![
+        (&*ramp.variant, wanted),
+        (&*ramp.control, total(&old) - wanted),
+    ];
+    let rest = Some(&*ramp.control).filter(|name| old.last().is_some_and(|last| last.0 == *name));
+    let new = rebalanced(&old, &shares, rest).into_iter();
+    split.weights = Rollout::new(new.map(|(name, length)| (name, length as u32))).weights;
+}
+
+impl Course<'_> {
+    /// The rule that it replaces.
+    fn replaced(&self) -> Option<&Rule> {
+        let before = self.before.as_ref()?;
+        before
+            .rules
+            .get(position(before, self.ramp.rule.as_ref()?)?)
+    }
+
+    /// The split that it continues.
+    fn continued(&self) -> Option<&Rollout> {
+        let before = self
+            .before
+            .as_ref()
+            .filter(|_| self.ramp.from_percent.is_some())?;
+        let serve = self.replaced().map_or(&before.default, |rule| &rule.serve);
+        serve.rollout()
+    }
+
+    /// Whether both begin with the same subjects in the same variants.
+    pub(crate) fn starts_like(&self, other: &Self) -> bool {
+        self.ramp == other.ramp
+            && self.replaced() == other.replaced()
+            && self.continued() == other.continued()
+    }
+
+    fn split(&self, step: usize) -> Rollout {
+        let (ramp, parts) = (self.ramp, parts(self.ramp.steps[step]));
+        let mut split = self.continued().cloned().unwrap_or_else(|| {
+            let mut new = Rollout::new([(&*ramp.variant, parts), (&*ramp.control, PARTS - parts)]);
+            new.bucketing.salt = Some(format!("experiment={}", self.name));
+            let attribute = ramp.bucket_by.iter().filter(|by| *by != SUBJECT_KEY);
+            new.bucketing.bucket_by = attribute.cloned().collect();
+            new
+        });
+        let mut layer = layer_of(&split).cloned();
+        if let (false, Ok(key), Ok(own)) = (
+            ramp.metrics().is_empty(),
+            self.name.parse(),
+            self.name.parse(),
+        ) {
+            split.experiment = Some(Experiment {
+                key,
+                layer: None,
+                holdout: None,
+            });
+            let own = Layer {
+                key: own,
+                start: 0,
+                end: PARTS,
+            };
+            layer = layer.or(self.continued().is_none().then_some(own));
+        }
+        match layer {
+            Some(layer) => grow_in_layer(&mut split, ramp, layer, parts),
+            None if self.continued().is_some() => grow_in_place(&mut split, ramp, parts),
+            None => {}
+        }
+        split
+    }
+
+    /// The rule and the default that it owns at a step, counted from 0.
+    fn owned(&self, step: usize) -> (Option<Rule>, Option<Serve>) {
+        let targeted = self.replaced().filter(|rule| !rule.when.is_empty());
+        if self.ramp.steps[step] >= 100.0 {
+            let variant = Serve::Variant(self.ramp.variant.clone());
+            let Some(mut rule) = targeted.cloned() else {
+                return (None, Some(variant));
+            };
+            rule.serve = variant;
+            return (Some(rule), None);
+        }
+        let when = targeted.map(|rule| rule.when.clone()).unwrap_or_default();
+        let mut rule = Rule::new(when, self.split(step).into());
+        rule.id = Some(self.name.clone());
+        let control = Serve::Variant(self.ramp.control.clone());
+        (Some(rule), targeted.is_none().then_some(control))
+    }
+
+    /// Changes the policy from the previous step to this one.
+    pub(crate) fn apply(&self, policy: &mut Policy, step: usize) {
+        let previous = match step {
+            0 => self.replaced().cloned(),
+            _ => self.owned(step - 1).0,
+        };
+        let (rule, default) = self.owned(step);
+        replace_rule(policy, previous.as_ref(), rule);
+        policy.enabled = true;
+        if let Some(default) = default {
+            policy.default = default;
+        }
+    }
+
+    /// Whether the policy, if it is enabled, still serves this step.
+    pub(crate) fn is_in(&self, policy: &Policy, step: usize) -> bool {
+        let (rule, default) = self.owned(step);
+        rule.is_none_or(|rule| policy.rules.contains(&rule))
+            && default.is_none_or(|default| policy.default == default)
+    }
+
+    /// Removes its rule, if that is unchanged. It is all that is left of a rollout whose policy was replaced.
+    pub(crate) fn remove_rule(&self, policy: &mut Policy, step: usize) {
+        if let Some(rule) = self
+            .owned(step)
+            .0
+            .filter(|rule| policy.rules.contains(rule))
+        {
+            replace_rule(policy, Some(&rule), self.replaced().cloned());
+        }
+    }
+
+    /// Undoes the steps of a policy that [is in](Self::is_in) this one. `owns_switch` is false if someone else disabled
+    /// the flag since.
+    pub(crate) fn take_back(
+        &self,
+        policy: &mut Policy,
+        step: usize,
+        flag: &Flag,
+        owns_switch: bool,
+    ) {
+        let absent = Policy::serving(flag.on_variant(), false);
+        let before = self.before.as_ref().unwrap_or(&absent);
+        let (rule, default) = self.owned(step);
+        replace_rule(policy, rule.as_ref(), self.replaced().cloned());
+        let is_retargeted = serves_more(policy, before, &flag.off_variant);
+        if !before.enabled && owns_switch && !is_retargeted {
+            policy.enabled = false;
+        }
+        if default.is_some() {
+            // The default of a disabled flag was not served, and must not be now.
+            let would_launch = !before.enabled && (policy.enabled || is_retargeted);
+            policy.default = match would_launch {
+                true => Serve::Variant(self.ramp.control.clone()),
+                false => before.default.clone(),
+            };
+        }
+    }
+
+    /// Serves the control wherever the rollout served anything, for when the earlier policy is no longer valid.
+    pub(crate) fn fall_back(&self, policy: &mut Policy) {
+        let control = Serve::Variant(self.ramp.control.clone());
+        let restored = self.replaced();
+        for rule in policy
+            .rules
+            .iter_mut()
+            .filter(|rule| Some(&**rule) == restored)
+        {
+            rule.serve = control.clone();
+        }
+        if restored.is_none_or(|rule| rule.when.is_empty()) {
+            policy.default = control;
+        }
+    }
+}
+
+/// Puts `new` where `old` is, or else last.
+fn replace_rule(policy: &mut Policy, old: Option<&Rule>, new: Option<Rule>) {
+    let rules = &mut policy.rules;
+    match rules.iter().position(|rule| Some(rule) == old) {
+        Some(at) => drop(rules.splice(at..=at, new)),
+        None => rules.extend(new),
+    }
+}
+
+/// Whether someone has added a rule or a target that serves a feature, and so relies on the flag being enabled.
+fn serves_more(policy: &Policy, before: &Policy, off: &str) -> bool {
+    let mut rules = policy
+        .rules
+        .iter()
+        .filter(|one| !before.rules.contains(one));
+    let mut targets = policy
+        .targets
+        .iter()
+        .filter(|one| !before.targets.contains(one));
+    rules.any(|rule| rule.serve.variants().any(|name| name != off))
+        || targets.any(|target| target.variant != off)
+}

@@ -1,0 +1,158 @@
+//! One write of a pending change.
+
+use pennon_evaluator::document::{Document, Policy};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::model::command::{Expected, ObjectId, ObjectKind};
+use crate::model::request::{Operation, RequestedWrite};
+
+/// One write of a pending change.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PendingWrite {
+    /// The object's kind.
+    pub kind: String,
+    /// Its environment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub environment: Option<String>,
+    /// Its key.
+    pub key: String,
+    /// The operation.
+    pub op: PendingOp,
+    /// The new value, or the edit of a segment's members.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub value: Value,
+    /// The value that a put, a deletion or a rollout was made against. A put changes only the parts that differ from it.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub before: Value,
+    /// Of a policy: what its approver was shown or, without an approval, what it did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shown: Option<PendingEffect>,
+}
+
+/// An object just before and after a pending write.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct PendingEffect {
+    /// Null if it does not exist.
+    pub before: Value,
+    /// Null if it is deleted.
+    pub after: Value,
+}
+
+/// The operation of a pending write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[allow(
+    missing_docs,
+    reason = "documented variants would make the schema a union"
+)]
+#[non_exhaustive]
+pub enum PendingOp {
+    Put,
+    Delete,
+    Enable,
+    Disable,
+    Members,
+    Rollout,
+}
+
+impl PendingWrite {
+    /// The form in which a requested write is stored.
+    pub fn new(object: &ObjectId, op: PendingOp, value: Value) -> Self {
+        Self {
+            kind: object.kind().as_str().into(),
+            environment: object.environment().map(ToString::to_string),
+            key: object.key().into(),
+            op,
+            value,
+            before: Value::Null,
+            shown: None,
+        }
+    }
+
+    /// Defers a write.
+    pub fn deferred(write: &RequestedWrite) -> Self {
+        let parsed = |text: &str| serde_json::from_str(text).unwrap_or_default();
+        let (op, value) = match &write.operation {
+            Operation::Members(edit) => (PendingOp::Members, serde_json::json!(edit)),
+            // Null is no valid value, so the leader rejects it.
+            Operation::Pending(_) => (PendingOp::Put, Value::Null),
+            Operation::Put(text) => (PendingOp::Put, parsed(text)),
+            Operation::Delete => (PendingOp::Delete, Value::Null),
+            Operation::Enable(true) => (PendingOp::Enable, Value::Null),
+            Operation::Enable(false) | Operation::Rely => (PendingOp::Disable, Value::Null),
+        };
+        Self::new(&write.object, op, value)
+    }
+
+    /// The object. It is `None` only in a value that the leader did not write.
+    pub fn object(&self) -> Option<ObjectId> {
+        let environment = self.environment.as_deref().and_then(|key| key.parse().ok());
+        ObjectId::new(self.kind.parse().ok()?, environment, &self.key).ok()
+    }
+
+    /// Whether it depends on the value that it was made against.
+    pub fn is_bound(&self) -> bool {
+        matches!(
+            self.op,
+            PendingOp::Put | PendingOp::Delete | PendingOp::Rollout
+        )
+    }
+
+    pub(crate) fn is_of(&self, object: &ObjectId) -> bool {
+        self.key == object.key()
+            && self.kind == object.kind().as_str()
+            && self.environment.as_deref() == object.environment().map(|key| key.as_str())
+    }
+
+    pub(crate) fn is_of_policy(&self) -> bool {
+        self.kind == ObjectKind::Policy.as_str()
+    }
+
+    fn policies(&self) -> [Option<Policy>; 2] {
+        let read = |value| self.is_of_policy().then(|| Policy::from_json(value).ok());
+        [&self.before, &self.value].map(|value| read(value).flatten())
+    }
+
+    /// Whether it turns a flag off and changes nothing else.
+    pub fn only_disables(&self) -> bool {
+        match (self.op, self.policies()) {
+            (PendingOp::Put, [Some(mut before), Some(after)]) => {
+                before.enabled = false;
+                before == after
+            }
+            (op, _) => op == PendingOp::Disable,
+        }
+    }
+
+    /// Whether it can turn a flag on.
+    pub fn enables(&self) -> bool {
+        match (self.op, self.policies()) {
+            (PendingOp::Put, [before, Some(after)]) => {
+                after.enabled && before.is_none_or(|before| !before.enabled)
+            }
+            (op, _) => matches!(op, PendingOp::Enable | PendingOp::Rollout),
+        }
+    }
+
+    /// The write to decide. `after` is the value of a put or of a rollout's step.
+    pub(crate) fn asked(&self, after: &Value) -> Option<RequestedWrite> {
+        let operation = match self.op {
+            _ if self.only_disables() => Operation::Enable(false),
+            PendingOp::Put | PendingOp::Rollout => Operation::Put(after.to_string().into()),
+            PendingOp::Delete => Operation::Delete,
+            PendingOp::Enable | PendingOp::Disable => {
+                Operation::Enable(self.op == PendingOp::Enable)
+            }
+            PendingOp::Members => Operation::Members(Deserialize::deserialize(&self.value).ok()?),
+        };
+        Some(RequestedWrite::new(
+            self.object()?,
+            operation,
+            Expected::Any,
+        ))
+    }
+}

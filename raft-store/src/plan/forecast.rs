@@ -1,0 +1,334 @@
+//! What the pending changes of an object will do to it, one after the other. Pure.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pennon_evaluator::document::{Document, Policy};
+use serde_json::{Value, json};
+
+use super::approvals::parsed;
+use super::flag_of;
+use crate::machine::Machine;
+use crate::model::command::{ObjectId, ObjectKind};
+use crate::model::course::{self, Course};
+use crate::model::merge::{absent_policy, merge};
+use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite};
+
+/// One object, with the rest of the configuration.
+#[derive(Clone, Copy)]
+pub(super) struct Forecast<'a> {
+    pub(super) machine: &'a Machine,
+    pub(super) object: &'a ObjectId,
+}
+
+/// Open changes by key.
+pub(super) type Changes<'a> = BTreeMap<&'a str, &'a PendingChange>;
+
+/// Which changes are expected to run.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Expecting {
+    Approved,
+    AlsoRequested,
+}
+
+/// What one of two changes of an object does to the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Clash {
+    /// The other change makes this one lapse.
+    Lapses,
+    /// This change makes the other one lapse.
+    Ends,
+    /// Whichever is applied first makes the other lapse.
+    Excludes,
+    /// This change replaces the default that the other one sets earlier.
+    Replaces,
+    /// The other change later replaces the default that this one sets.
+    IsReplaced,
+    /// The other change will need a new approval.
+    VoidsApproval,
+}
+
+impl<'a> Forecast<'a> {
+    pub(super) fn stored(self) -> Value {
+        parsed(self.machine.object(self.object).map(|found| &*found.value))
+    }
+
+    pub(super) fn changes(self) -> Changes<'a> {
+        let open = self.machine.pending_on(self.object);
+        open.map(|(key, change)| (&**key, &**change)).collect()
+    }
+
+    pub(super) fn write(self, change: &PendingChange) -> Option<&PendingWrite> {
+        change.writes.iter().find(|write| write.is_of(self.object))
+    }
+
+    /// The value after the next step of a change, if that runs on `current`. `None` on a conflict.
+    pub(super) fn after(self, change: &PendingChange, current: &Value) -> Option<Value> {
+        self.after_write(change, self.write(change)?, current)
+    }
+
+    pub(super) fn after_write(
+        self,
+        change: &PendingChange,
+        write: &PendingWrite,
+        current: &Value,
+    ) -> Option<Value> {
+        match write.op {
+            _ if write.only_disables() => Some(self.switched(current, false)),
+            PendingOp::Enable | PendingOp::Disable => Some(self.switched(current, true)),
+            PendingOp::Members => Some(current.clone()),
+            PendingOp::Delete => (write.before == *current).then_some(Value::Null),
+            PendingOp::Put => merge(&self.base(write, current), &write.value, current),
+            PendingOp::Rollout => self.stepped(change, current),
+        }
+    }
+
+    fn switched(self, current: &Value, on: bool) -> Value {
+        let created = || {
+            let flag = flag_of(self.machine, self.object).ok()?;
+            Some(Policy::serving(flag.on_variant(), on))
+        };
+        let policy = Policy::from_json(current).ok().or_else(created);
+        policy.map_or(Value::Null, |mut policy| {
+            policy.enabled = on;
+            policy.to_json_like(current)
+        })
+    }
+
+    /// What a put was made against. Two changes that each create a policy or a segment both started from an empty one.
+    fn base(self, write: &PendingWrite, current: &Value) -> Value {
+        match self.object.kind() {
+            _ if !write.before.is_null() || current.is_null() => write.before.clone(),
+            ObjectKind::Segment => json!({}),
+            ObjectKind::Policy => {
+                let flag = flag_of(self.machine, self.object).ok();
+                let known = flag.zip(Policy::from_json(current).ok());
+                known.map_or(Value::Null, |(flag, policy)| absent_policy(&flag, &policy))
+            }
+            _ => Value::Null,
+        }
+    }
+
+    fn stepped(self, change: &PendingChange, current: &Value) -> Option<Value> {
+        let mut course = change.course()?;
+        let policy = Policy::from_json(current).ok();
+        if change.step == 0 {
+            let mut ramp = course.ramp.clone();
+            let flag = flag_of(self.machine, self.object).ok()?;
+            course::prepare(&mut ramp, &flag, policy.as_ref()).ok()?;
+            let now = Course {
+                ramp: &ramp,
+                name: course.name.clone(),
+                before: policy.clone(),
+            };
+            if !now.starts_like(&course) {
+                return None;
+            }
+            course.before.clone_from(&policy);
+        } else if !course.is_in(policy.as_ref()?, change.step - 1) {
+            return None;
+        }
+        let mut policy = policy.unwrap_or_else(|| Policy::serving(&course.ramp.control, true));
+        if change.step < course.ramp.steps.len() {
+            course.apply(&mut policy, change.step);
+        }
+        Some(policy.to_json_like(current))
+    }
+
+    /// The change, made against the default that an earlier scheduled change has set, if that resolves their conflict.
+    /// So "10% on Monday, 50% on Wednesday" is a sequence.
+    pub(super) fn following(
+        self,
+        change: &PendingChange,
+        current: &Value,
+    ) -> Option<PendingChange> {
+        let mut change = change.clone();
+        let write = change
+            .writes
+            .iter_mut()
+            .find(|write| write.is_of(self.object));
+        let write = write.filter(|write| write.op == PendingOp::Put && write.is_of_policy())?;
+        let mut base = Policy::from_json(&self.base(write, current)).ok()?;
+        base.default = Policy::from_json(current).ok()?.default;
+        write.before = base.to_json_like(current);
+        self.after(&change, current).map(|_| change)
+    }
+
+    /// The effect of each change that has not started, at its turn. Those without a time would run now.
+    pub(super) fn effects<'c>(
+        self,
+        changes: &Changes<'c>,
+        mut current: Value,
+        expecting: Expecting,
+    ) -> BTreeMap<&'c str, PendingEffect> {
+        let mut order = Vec::from_iter(changes.iter().filter(|(_, change)| change.step == 0));
+        order.sort_by_key(|(_, change)| {
+            (
+                change.at_ms,
+                change.timeline.first().map(|created| created.version),
+            )
+        });
+        let (mut effects, mut last_ms) = (BTreeMap::new(), None);
+        for (key, change) in order {
+            let followed = || {
+                let next = self.following(change, &current);
+                self.after(
+                    &next.filter(|_| is_earlier(last_ms, change.at_ms))?,
+                    &current,
+                )
+            };
+            let Some(after) = self.after(change, &current).or_else(followed) else {
+                continue;
+            };
+            let before = current.clone();
+            let will_run = match change.state {
+                PendingState::Active => true,
+                PendingState::AwaitingApproval => {
+                    expecting == Expecting::AlsoRequested && change.at_ms.is_some()
+                }
+                _ => false,
+            };
+            if will_run {
+                (current, last_ms) = (after.clone(), change.at_ms);
+            }
+            effects.insert(*key, PendingEffect { before, after });
+        }
+        effects
+    }
+
+    /// Whether the approval of a change covers this result: it is what was shown, or the flag is off. The steps of a
+    /// running rollout have their own approval.
+    pub(super) fn is_covered(self, shown: &PendingEffect, after: &Value) -> bool {
+        let [Ok(mut shown), Ok(mut after)] = [&shown.after, after].map(Policy::from_json) else {
+            return true;
+        };
+        for rollout in self.changes().values().filter(|change| change.step > 0) {
+            let id = Some(rollout.rule_name());
+            shown.rules.retain(|rule| rule.id != id);
+            after.rules.retain(|rule| rule.id != id);
+        }
+        !after.enabled || shown == after
+    }
+
+    /// The approved changes whose approval does not cover what they will do, whether or not requested ones run first.
+    pub(super) fn uncovered<'c>(self, changes: &Changes<'c>, current: &Value) -> Vec<&'c str> {
+        let approved = changes
+            .iter()
+            .filter(|(_, change)| is_bound_by_approval(change));
+        let mut approved = Vec::from_iter(approved);
+        for expecting in [Expecting::AlsoRequested, Expecting::Approved] {
+            if approved.is_empty() {
+                break;
+            }
+            let effects = self.effects(changes, current.clone(), expecting);
+            approved.retain(|(key, change)| {
+                // Release 0.2.0 stored no effect; its approver saw the policy as it was until now.
+                let until_now = || {
+                    let before = self.stored();
+                    let after = self.after(change, &before)?;
+                    Some(PendingEffect { before, after })
+                };
+                let shown = self.write(change).and_then(|write| write.shown.clone());
+                let both = shown.or_else(until_now).zip(effects.get(**key));
+                both.is_some_and(|(shown, effect)| !self.is_covered(&shown, &effect.after))
+            });
+        }
+        approved.into_iter().map(|(key, _)| *key).collect()
+    }
+
+    /// What `first` does to `second` by running before it.
+    fn clash(
+        self,
+        first: &PendingChange,
+        second: &PendingChange,
+        current: &Value,
+    ) -> Option<Clash> {
+        let after = self.after(first, current).filter(|_| first.step == 0)?;
+        if self.after(second, &after).is_some() {
+            return None;
+        }
+        let follows =
+            is_earlier(first.at_ms, second.at_ms) && self.following(second, &after).is_some();
+        Some(if follows {
+            Clash::IsReplaced
+        } else {
+            Clash::Ends
+        })
+    }
+
+    fn clashes(self, key: &'a str, change: &'a PendingChange) -> Vec<(&'a str, Clash)> {
+        let (mut changes, mut found) = (self.changes(), Vec::new());
+        changes.remove(key);
+        if changes.is_empty() {
+            return found;
+        }
+        let current = self.stored();
+        for (other_key, other) in &changes {
+            let can_precede =
+                |a: &PendingChange, b: &PendingChange| b.step > 0 || !is_earlier(b.at_ms, a.at_ms);
+            let [ours, theirs] = [(change, *other), (*other, change)]
+                .map(|(a, b)| self.clash(a, b, &current).filter(|_| can_precede(a, b)));
+            let clash = match (ours, theirs) {
+                (Some(_), Some(_)) => Some(Clash::Excludes),
+                (None, Some(Clash::Ends)) => Some(Clash::Lapses),
+                (None, Some(_)) => Some(Clash::Replaces),
+                (ours, None) => ours,
+            };
+            found.extend(clash.map(|clash| (*other_key, clash)));
+        }
+        if self.object.kind() == ObjectKind::Policy && change.state != PendingState::Active {
+            let mut approved = change.clone();
+            (approved.state, approved.approved_by) = (PendingState::Active, None);
+            let mut with_it = changes.clone();
+            with_it.insert(key, &approved);
+            let voided = self.uncovered(&with_it, &current);
+            let voided = changes.keys().filter(|key| voided.contains(key));
+            found.extend(voided.map(|key| (*key, Clash::VoidsApproval)));
+        }
+        found
+    }
+}
+
+/// Whether both are scheduled, and the first for an earlier time.
+pub(super) fn is_earlier(first_ms: Option<u64>, second_ms: Option<u64>) -> bool {
+    first_ms.is_some() && first_ms < second_ms
+}
+
+/// Whether it may do only what its approver was shown.
+pub(super) fn is_bound_by_approval(change: &PendingChange) -> bool {
+    change.needs_approval && change.approved_by.is_some() && change.step == 0
+}
+
+/// How the open change `key` and each other open change of its objects interfere.
+pub fn clashes(machine: &Machine, key: &str) -> Vec<(Arc<str>, Clash)> {
+    let mut found = Vec::new();
+    if let Some(change) = machine.pending(key).filter(|change| change.state.is_open()) {
+        for object in &Vec::from_iter(change.objects()) {
+            let clashes = Forecast { machine, object }.clashes(key, change);
+            found.extend(clashes.into_iter().map(|(key, clash)| (key.into(), clash)));
+        }
+    }
+    found.sort();
+    found.dedup();
+    found
+}
+
+/// What a change that has not started will do to one of its objects, after the changes that are scheduled before it.
+pub fn expected_effect(
+    machine: &Machine,
+    key: &str,
+    change: &PendingChange,
+    object: &ObjectId,
+) -> Option<PendingEffect> {
+    let forecast = Forecast { machine, object };
+    let mut changes = forecast.changes();
+    changes.insert(key, change);
+    let mut effects = forecast.effects(&changes, forecast.stored(), Expecting::AlsoRequested);
+    // If an earlier change would make it lapse, it can only run without that one.
+    effects.remove(key).or_else(|| {
+        let before = forecast.stored();
+        let after = forecast.after(change, &before)?;
+        Some(PendingEffect { before, after })
+    })
+}

@@ -1,0 +1,61 @@
+//! Protects what the guard of an open rollout reads.
+
+use serde_json::Value;
+
+use super::approvals::parsed;
+use super::{Authority, Decided, Draft, Refused, Rejection};
+use crate::model::command::{ObjectId, ObjectKind, Write};
+use crate::model::level::GUARDS;
+use crate::model::values::PendingChange;
+
+pub(super) fn check(
+    draft: &Draft,
+    decided: &Decided,
+    authority: Authority<'_>,
+    restores: bool,
+) -> Result<(), Refused> {
+    for Write { object, value, .. } in &decided.writes {
+        if !matches!(object.kind(), ObjectKind::Metric | ObjectKind::Experiment) {
+            continue;
+        }
+        // Even as false, the field would make the metric unreadable to an older node.
+        let has_field = |metric: Value| metric.get("browser_events").is_some();
+        if object.kind() == ObjectKind::Metric && has_field(parsed(value.as_deref())) {
+            draft.check_level(GUARDS)?;
+        }
+        let stored = draft.machine.object(object).map(|found| &found.value);
+        // A restore that removes a rollout's experiment also removes its rule.
+        if stored == value.as_ref() || restores && object.kind() == ObjectKind::Experiment {
+            continue;
+        }
+        let mut open = draft.machine.unfinished().filter(|(key, change)| {
+            change.state.is_open()
+                && authority
+                    .pending
+                    .is_none_or(|(own, _)| own.key() != &***key)
+        });
+        if let Some((key, _)) = open.find(|(_, change)| reads(change, object)) {
+            let why = format!("the {object} guards rollout {key}; abort that, or wait for its end");
+            return Err(Rejection::WrongState(object.clone(), why).into());
+        }
+    }
+    Ok(())
+}
+
+fn reads(change: &PendingChange, object: &ObjectId) -> bool {
+    let Some(ramp) = &change.rollout else {
+        return false;
+    };
+    match object.kind() {
+        // A rollout from before level 8 has no copy of its metric.
+        ObjectKind::Metric => {
+            change.definitions.is_empty() && ramp.metric.as_deref() == Some(object.key())
+        }
+        _ => {
+            object.key() == change.rule_name()
+                && change
+                    .objects()
+                    .any(|policy| policy.environment() == object.environment())
+        }
+    }
+}

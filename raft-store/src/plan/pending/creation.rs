@@ -1,0 +1,124 @@
+//! Creates a pending change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pennon_evaluator::Fault;
+use pennon_evaluator::document::{Document, Policy};
+use serde_json::json;
+
+use super::{Decision, Transition, invalid};
+use crate::model::command::{ObjectId, ObjectKind, Refusal};
+use crate::model::course;
+use crate::model::level::GUARDS;
+use crate::model::request::Rejection;
+use crate::model::values::{
+    Approver, Metric, MetricKind, PendingScope, PendingState, Ramp, StoredValue,
+};
+use crate::plan::approvals::{Approved, parsed};
+use crate::plan::{Draft, Refused, flag_of};
+
+/// The open changes of one object at most, which bounds the work of a kill switch.
+const PER_OBJECT_MAX: usize = 100;
+
+impl Transition<'_> {
+    pub(super) fn create(mut self) -> Decision {
+        self.change.check().map_err(invalid)?;
+        let (machine, objects) = (&self.draft.machine, Vec::from_iter(self.change.objects()));
+        for (write, object) in self.change.writes.iter_mut().zip(&objects) {
+            if write.is_bound() {
+                write.before = parsed(machine.object(object).map(|found| &*found.value));
+            }
+            if machine.pending_on(object).count() >= PER_OBJECT_MAX {
+                return Err(Refusal::Quota {
+                    what: "open pending changes of one object".into(),
+                    max: PER_OBJECT_MAX as u64,
+                }
+                .into());
+            }
+        }
+        if let Some(ramp) = &mut self.change.rollout {
+            self.change.definitions = prepare_rollout(self.draft, ramp, &objects[0])?;
+        }
+        let named = |object: &ObjectId| match object.kind() {
+            ObjectKind::Environment => Some(object.key().to_owned()),
+            _ => object.environment().map(ToString::to_string),
+        };
+        let named = Vec::from_iter(BTreeSet::from_iter(objects.iter().filter_map(named)));
+        let scope = match &named[..] {
+            [] => PendingScope::Shared,
+            [only] => PendingScope::Environment(only),
+            _ => PendingScope::Several,
+        };
+        self.id = ObjectId::pending(scope.key(self.draft.version.get()));
+        let overridden_by = self.change.approved_by.take();
+        self.change.environments = named;
+        self.note_gates();
+        let admin = self
+            .change
+            .authors
+            .last()
+            .filter(|_| overridden_by.is_some());
+        self.change.approver = admin.map(|admin| Approver {
+            id: admin.id.clone(),
+            is_override: true,
+        });
+        self.change.approved_by = overridden_by;
+        self.proceed();
+        self.record_with_reason(if self.change.state == PendingState::Active {
+            "scheduled"
+        } else {
+            "requested"
+        });
+        if self.change.approved_by.is_some() {
+            self.record_with_reason("overridden");
+        }
+        self.show_expected();
+        self.check_size(json!(self.change).to_string().len())?;
+        // What could not be applied now is refused now.
+        self.decide(
+            self.next_step().unwrap_or_default(),
+            Approved::Everywhere,
+            false,
+        )?;
+        self.save()
+    }
+}
+
+/// Completes a rollout, and returns the definitions of its metrics.
+fn prepare_rollout(
+    draft: &Draft,
+    ramp: &mut Ramp,
+    policy: &ObjectId,
+) -> Result<BTreeMap<String, Metric>, Refused> {
+    let machine = &draft.machine;
+    let mut others = machine.pending_on(policy);
+    if let Some((key, _)) = others.find(|(_, other)| other.rollout.is_some()) {
+        let why = format!("the {policy} already has the rollout {key}; abort it first");
+        return Err(Rejection::WrongState(policy.clone(), why).into());
+    }
+    let before = machine
+        .object(policy)
+        .and_then(|found| Policy::parse(&found.value).ok());
+    course::prepare(ramp, &flag_of(machine, policy)?, before.as_ref()).map_err(invalid)?;
+    draft.check_level(ramp.level())?;
+    let mut definitions = BTreeMap::new();
+    for guard in ramp.all_guards() {
+        let Some(key) = guard.metric.filter(|_| machine.level() >= GUARDS) else {
+            continue;
+        };
+        let object = ObjectId::metric(key.as_str());
+        let metric = machine
+            .object(&object)
+            .and_then(|found| Metric::parse(&found.value).ok());
+        let metric = metric.ok_or(Refusal::NotFound { object })?;
+        if metric.kind == MetricKind::Conversion && guard.tolerate_absolute >= Some(1.0) {
+            let why = format!(
+                "{key} is a rate from 0 to 1, so its absolute tolerance must be below 1; \
+                 a relative one is a percentage"
+            );
+            return Err(invalid(Fault::new("/guards", why)).into());
+        }
+        definitions.insert(key, metric);
+    }
+    Ok(definitions)
+}

@@ -1,0 +1,285 @@
+//! Applies the next step of a pending change, or takes the steps of a rollout back.
+
+use pennon_evaluator::document::{Document, Policy};
+use serde_json::{Value, json};
+
+use super::{Decision, Transition, put};
+use crate::model::command::{Expected, ObjectId, Origin, Refusal};
+use crate::model::level::{GUARDS, Planted};
+use crate::model::request::{Rejection, RequestedWrite};
+use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite};
+use crate::plan::approvals::Approved;
+use crate::plan::forecast::{Forecast, is_bound_by_approval};
+use crate::plan::{Draft, flag_of, roles};
+
+impl Transition<'_> {
+    /// What each write would do now, or else the object of a conflict.
+    fn effects(&self) -> Result<Vec<PendingEffect>, ObjectId> {
+        let machine = &self.draft.machine;
+        let effect = |(write, object): (&PendingWrite, ObjectId)| {
+            if write.op == PendingOp::Members {
+                return Ok(PendingEffect::default());
+            }
+            let forecast = Forecast {
+                machine,
+                object: &object,
+            };
+            let before = forecast.stored();
+            let after = forecast.after_write(&self.change, write, &before);
+            after
+                .map(|after| PendingEffect { before, after })
+                .ok_or(object)
+        };
+        self.change
+            .writes
+            .iter()
+            .zip(self.change.objects())
+            .map(effect)
+            .collect()
+    }
+
+    /// The writes of the next step, or else the object of a conflict.
+    pub(super) fn next_step(&self) -> Result<Vec<RequestedWrite>, ObjectId> {
+        self.effects().map(|effects| self.writes(&effects))
+    }
+
+    fn writes(&self, effects: &[PendingEffect]) -> Vec<RequestedWrite> {
+        let change = &self.change;
+        let all = change
+            .writes
+            .iter()
+            .zip(effects)
+            .filter(|_| !change.is_at_last_step());
+        let mut writes =
+            Vec::from_iter(all.filter_map(|(write, effect)| write.asked(&effect.after)));
+        if let (Some(ramp), Some(policy), 0) =
+            (&change.rollout, change.objects().next(), change.step)
+            && let Some(environment) = policy.environment().filter(|_| !ramp.metrics().is_empty())
+        {
+            let config = json!({
+                "flag": policy.key(),
+                "control": ramp.control,
+                "metrics": ramp.metrics(),
+                "min_subjects": ramp.min_subjects,
+                "description": format!("The guard of rollout {}", self.id.key()),
+            });
+            let object = ObjectId::experiment(environment.clone(), change.rule_name());
+            writes.push(RequestedWrite {
+                expected: Expected::Absent,
+                ..put(object, &config)
+            });
+        }
+        writes
+    }
+
+    /// A scheduled disable that is due too, and comes after this change's enable.
+    fn closing_disable(&self) -> Option<String> {
+        let from_ms = self.change.at_ms.filter(|_| self.change.step == 0)?;
+        let enabled = self.change.writes.iter().filter(|write| write.enables());
+        enabled.filter_map(PendingWrite::object).find_map(|policy| {
+            let (key, _) = self.draft.machine.pending_on(&policy).find(|(_, other)| {
+                let is_due = |at_ms| (from_ms..=self.draft.time_ms).contains(&at_ms);
+                other.state == PendingState::Active
+                    && other.only_disables()
+                    && other.at_ms.is_some_and(is_due)
+            })?;
+            Some(key.to_string())
+        })
+    }
+
+    /// An object to which it would do something else than its approver was shown.
+    fn unreviewed(&self, effects: &[PendingEffect]) -> Option<ObjectId> {
+        if !is_bound_by_approval(&self.change) || self.is(Planted::IgnoresReview) {
+            return None;
+        }
+        self.change
+            .writes
+            .iter()
+            .zip(effects)
+            .find_map(|(write, effect)| {
+                let (machine, object) = (&self.draft.machine, &write.object()?);
+                let is_covered =
+                    Forecast { machine, object }.is_covered(write.shown.as_ref()?, &effect.after);
+                (!is_covered).then(|| object.clone())
+            })
+    }
+
+    /// Changes its state if it may not run after all.
+    fn check_permission(&mut self, effects: &[PendingEffect]) {
+        let machine = &self.draft.machine;
+        self.note_gates();
+        if self.change.needs_approval
+            && self.change.approved_by.is_none()
+            && !self.is(Planted::SkipsApproval)
+        {
+            return self.void_approval("approval is required by now");
+        }
+        if self.change.only_disables() {
+            return;
+        }
+        if let Some(key) = self.closing_disable() {
+            self.close_window(&key);
+        } else if let Some(environment) = roles::author_lacks(machine, &self.change) {
+            self.suspend(format!("its author lacks the editor role in {environment}"));
+        } else if self.change.needs_approval && roles::approver_lacks(machine, &self.change) {
+            self.void_approval("its approver no longer has the approver role");
+        } else if let Some(object) = self.unreviewed(effects) {
+            self.void_approval(format!("the {object} has changed since the approval"));
+        }
+    }
+
+    pub(super) fn apply(mut self) -> Decision {
+        let effects = match self.effects() {
+            Ok(effects) => effects,
+            Err(object) => {
+                self.lapse(format!(
+                    "another change wrote the same part of the {object}"
+                ));
+                return self.save();
+            }
+        };
+        self.check_permission(&effects);
+        if self.change.state != PendingState::Active {
+            self.show_expected();
+            return self.save();
+        }
+        let (mut writes, unapplied) = (self.writes(&effects), self.change.clone());
+        if self.change.only_disables() {
+            // A flag that was deleted meanwhile must not keep the others on.
+            writes.retain(|write| flag_of(&self.draft.machine, &write.object).is_ok());
+        }
+        self.advance(effects);
+        let approved = match self.change.approved_by {
+            _ if self.is(Planted::SkipsApproval) => Approved::Everywhere,
+            Some(_) => Approved::In(&self.change.environments),
+            None => Approved::In(&[]),
+        };
+        match self.decide(writes, approved, false) {
+            Err(refused) => {
+                self.change = unapplied;
+                self.suspend(format!(
+                    "it cannot be applied: {}",
+                    explained(refused.rejection)
+                ));
+                self.save()
+            }
+            applied => applied,
+        }
+    }
+
+    /// Records the step.
+    fn advance(&mut self, effects: Vec<PendingEffect>) {
+        let is_approved = self.change.approved_by.is_some();
+        let first = self
+            .change
+            .writes
+            .iter_mut()
+            .zip(effects)
+            .filter(|_| self.change.step == 0);
+        for (write, effect) in first.filter(|(write, _)| write.is_of_policy()) {
+            if write.op == PendingOp::Rollout {
+                write.before = effect.before.clone();
+            }
+            if !is_approved || write.shown.is_none() {
+                write.shown = Some(effect);
+            }
+        }
+        let was_watched = self.change.is_at_last_step();
+        if !was_watched && !self.is(Planted::RepeatsSteps) {
+            self.change.step += 1;
+        }
+        (self.change.held, self.change.blind) = (None, None);
+        let (step, ramp) = (self.change.step, self.change.rollout.as_ref());
+        let percent = ramp.and_then(|ramp| ramp.steps.get(step.checked_sub(1)?));
+        let percent = percent
+            .map(|percent| format!("{percent}%"))
+            .unwrap_or_default();
+        // An older leader would take a step beyond the last.
+        let watches =
+            ramp.is_some_and(|ramp| ramp.is_guarded()) && self.draft.machine.level() >= GUARDS;
+        if step < ramp.map_or(1, |ramp| ramp.steps.len()) || watches && !was_watched {
+            self.proceed();
+            self.record("step", percent);
+        } else {
+            self.change.state = PendingState::Applied;
+            self.record("applied", percent);
+        }
+    }
+
+    /// Saves it, and removes from the policy what is still its rollout's own. That needs no approval.
+    pub(super) fn take_back(&mut self, was: PendingState) -> Decision {
+        (self.change.held, self.change.blind) = (None, None);
+        let (machine, change) = (&self.draft.machine, &self.change);
+        let (Some(course), Some(object), 1..) =
+            (change.course(), change.objects().next(), change.step)
+        else {
+            return self.save();
+        };
+        let written = Forecast {
+            machine,
+            object: &object,
+        }
+        .stored();
+        let (Ok(current), Ok(flag)) = (Policy::from_json(&written), flag_of(machine, &object))
+        else {
+            return self.save();
+        };
+        // Release 0.2.0 did not record why it suspended a rollout.
+        let is_unknown = was == PendingState::Suspended && change.writes[0].shown.is_none();
+        let (mut next, step) = (current.clone(), change.step - 1);
+        match was.is_open() && course.is_in(&current, step) {
+            true => course.take_back(&mut next, step, &flag, !change.was_disabled && !is_unknown),
+            false => course.remove_rule(&mut next, step),
+        }
+        let decide = |next: &Policy, written: &Value| {
+            let write = put(object.clone(), &next.to_json_like(written));
+            self.decide(vec![write], Approved::Everywhere, true)
+        };
+        if next == current {
+            return self.save();
+        }
+        decide(&next, &written).or_else(|_| {
+            course.fall_back(&mut next);
+            decide(&next, &written)
+        })
+    }
+}
+
+pub(in crate::plan) fn why_inapplicable(draft: &Draft, key: &str) -> Option<String> {
+    let change = draft
+        .machine
+        .pending(key)
+        .filter(|change| change.state.is_open())?;
+    let origin = Origin {
+        actor: PendingChange::SCHEDULER.into(),
+        request: None,
+        reason: None,
+    };
+    let trial = Transition {
+        draft,
+        origin: &origin,
+        id: ObjectId::pending(key),
+        change: PendingChange::clone(change),
+    };
+    let refused = trial
+        .decide(trial.next_step().ok()?, Approved::Everywhere, false)
+        .err()?;
+    Some(explained(refused.rejection))
+}
+
+fn explained(rejection: Rejection) -> String {
+    let refusal = match rejection {
+        Rejection::ApprovalRequired(_, why) | Rejection::WrongState(_, why) => return why,
+        Rejection::Other(refusal) => refusal,
+    };
+    match refusal {
+        Refusal::NotFound { object } => format!("there is no {object}"),
+        Refusal::Conflict { object, .. } => format!("the {object} has changed"),
+        Refusal::InUse { object, .. } => format!("the {object} is still in use"),
+        Refusal::Invalid { faults, .. } => {
+            faults.first().map(ToString::to_string).unwrap_or_default()
+        }
+        Refusal::Quota { what, max } => format!("at most {max} {what} are allowed"),
+        other => format!("{other:?}"),
+    }
+}
