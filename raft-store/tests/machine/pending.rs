@@ -1,8 +1,12 @@
 //! Approvals, schedules and rollouts, as the leader decides them (I13).
 
+mod approvals;
+mod rollouts;
+mod schedules;
+
 use pennon_evaluator::{MemberAction, MemberEdit};
 use pennon_raft_store::command::{Command, Expected, ObjectId, Outcome, Refusal};
-use pennon_raft_store::level::RELEASES;
+use pennon_raft_store::level::{FEATURE_LEVEL, RELEASES};
 use pennon_raft_store::plan::{Ask, AskedWrite, Draft, Planned};
 use pennon_raft_store::values::{
     Author, Evidence, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp,
@@ -18,9 +22,18 @@ const GATED: &str = r#"{"require_approval":true}"#;
 const OFF: &str = r#"{"enabled":true,"default":{"variant":"off"}}"#;
 const ON: &str = r#"{"enabled":true,"default":{"variant":"on"}}"#;
 
+const DISABLED: &str = r#"{"enabled":false,"default":{"variant":"on"}}"#;
+const STAFF_ONLY: &str = r#"{"enabled":false,"default":{"variant":"off"},
+    "targets":[{"variant":"on","subjects":["staff"]}]}"#;
+const DAY_MS: u64 = 86_400_000;
+
 fn cluster(environment: &str) -> Cluster {
+    cluster_at(FEATURE_LEVEL, environment)
+}
+
+fn cluster_at(level: u32, environment: &str) -> Cluster {
     let mut cluster = Cluster::with_flag();
-    cluster.apply(Command::Raise(RELEASES));
+    cluster.apply(Command::Raise(level));
     cluster.written(vec![
         put(policy("f"), OFF),
         put(segment("s"), "{}"),
@@ -69,6 +82,44 @@ fn ramp(ramp: Value) -> Vec<AskedWrite> {
 impl Cluster {
     fn propose(&mut self, write: AskedWrite) -> String {
         self.created(creation("ann", vec![PendingWrite::of(&write)], None))
+    }
+
+    fn schedule(&mut self, day: u64, write: AskedWrite) -> String {
+        self.schedule_as("ann", day, write)
+    }
+
+    fn schedule_as(&mut self, id: &str, day: u64, write: AskedWrite) -> String {
+        let mut change = PendingChange::default();
+        change.authors.push(author(id));
+        change.writes.push(PendingWrite::of(&write));
+        change.at_ms = Some(day * DAY_MS);
+        self.created(vec![
+            PendingAction::Create(change.into()).on("new", Expected::Any),
+        ])
+    }
+
+    /// Sets the policy of `f`, whatever approval that needs.
+    fn set(&mut self, value: &str) {
+        self.written(vec![
+            put(policy("f"), value),
+            AskedWrite::approval_override(),
+        ]);
+    }
+
+    fn change(&self, key: &str) -> Value {
+        let found = self.machine.object(&ObjectId::pending(key)).unwrap();
+        serde_json::from_str(&found.value).unwrap()
+    }
+
+    /// Creates a writer token with these roles, and returns its holder.
+    fn issue(&mut self, id: &str, roles: Value) -> String {
+        let admin = json!({"kind": "admin", "sha256": "0".repeat(64)});
+        let token = json!({"kind": "writer", "sha256": "1".repeat(64), "environments": ["*"], "roles": roles});
+        self.written(vec![
+            put(ObjectId::token("adminabc"), &admin.to_string()),
+            put(ObjectId::token(id), &token.to_string()),
+        ]);
+        format!("token/{id}")
     }
 
     fn created(&mut self, writes: Vec<AskedWrite>) -> String {
@@ -292,7 +343,7 @@ fn a_kill_switch_suspends_and_voids_the_approval_even_if_the_flag_is_off() {
 #[test]
 fn a_scheduled_disable_leaves_a_later_enable_alone() {
     let mut cluster = cluster("{}");
-    let [off, on] = [false, true].map(|on| cluster.propose(switch("f", on)));
+    let [off, on] = [(1, false), (2, true)].map(|(day, on)| cluster.schedule(day, switch("f", on)));
     assert_eq!(
         [cluster.step(&off), cluster.step(&on)],
         [PendingState::Applied; 2]
