@@ -59,6 +59,32 @@ impl Sample {
         (self.subjects > 0).then(|| self.sum / self.n())
     }
 
+    /// Both as one sample, of this one's kind.
+    pub(crate) fn merged(self, other: Self) -> Self {
+        Self {
+            subjects: self.subjects + other.subjects,
+            sum: self.sum + other.sum,
+            sum_squares: self.sum_squares + other.sum_squares,
+            ..self
+        }
+    }
+
+    /// A sample of another size with the same distribution.
+    pub(crate) fn resized(self, subjects: u64) -> Self {
+        let scaled = |sum: f64| sum * subjects as f64 / self.n().max(1.0);
+        Self {
+            subjects,
+            sum: scaled(self.sum),
+            sum_squares: scaled(self.sum_squares),
+            ..self
+        }
+    }
+
+    /// The variance of one subject's value.
+    pub(crate) fn variance(self) -> f64 {
+        self.uncertainty() * self.n()
+    }
+
     /// The variance of the mean.
     fn uncertainty(self) -> f64 {
         let deviations = self.sum_squares - self.sum * self.sum / self.n();
@@ -114,17 +140,6 @@ impl Difference {
         (self.estimate.is_finite() && self.error.is_normal()).then_some(self)
     }
 
-    /// The sample size times the variance of the mixing distribution.
-    fn mixture(self) -> f64 {
-        let log = -2.0 * ALPHA.ln();
-        self.subjects * (log + log.ln_1p()) / TUNING
-    }
-
-    fn sequential_p(self) -> f64 {
-        let (k, z) = (self.mixture(), self.estimate / self.error);
-        ((k + 1.0).sqrt() * (-z * z * k / (2.0 * (k + 1.0))).exp()).min(1.0)
-    }
-
     /// The two-sided critical value. Bisection is precise and bounded at any number of degrees of freedom.
     fn critical_t(self) -> f64 {
         let (mut low, mut high) = (1.9, 13.0);
@@ -141,7 +156,6 @@ impl Difference {
 
     /// The intervals and p-values, without a correction for multiple comparisons.
     pub fn summary(self) -> Estimate {
-        let k = self.mixture();
         let around = |errors: f64| {
             [
                 self.estimate - errors * self.error,
@@ -152,10 +166,27 @@ impl Difference {
             estimate: self.estimate,
             ci: around(self.critical_t()),
             p: 2.0 * self.distribution.sf((self.estimate / self.error).abs()),
-            sequential_ci: around((2.0 * (k + 1.0) / k * ((k + 1.0).sqrt() / ALPHA).ln()).sqrt()),
-            sequential_p: self.sequential_p()
+            sequential_ci: around(sequential_errors(self.subjects, TUNING)),
+            sequential_p: sequential_p(self.subjects, self.estimate / self.error)
         })
     }
+}
+
+/// The sample size times the variance of the mixing distribution. `tuning` is as [`TUNING`].
+fn mixture(subjects: f64, tuning: f64) -> f64 {
+    let log = -2.0 * ALPHA.ln();
+    subjects * (log + log.ln_1p()) / tuning
+}
+
+fn sequential_p(subjects: f64, z: f64) -> f64 {
+    let k = mixture(subjects, TUNING);
+    ((k + 1.0).sqrt() * (-z * z * k / (2.0 * (k + 1.0))).exp()).min(1.0)
+}
+
+/// Half the width of a sequential interval, in standard errors.
+pub(crate) fn sequential_errors(subjects: f64, tuning: f64) -> f64 {
+    let k = mixture(subjects, tuning);
+    (2.0 * (k + 1.0) / k * ((k + 1.0).sqrt() / ALPHA).ln()).sqrt()
 }
 
 /// Decides whether a variant's mean is above or below the control's; `Equal` means that the data does not tell.
@@ -175,29 +206,26 @@ pub fn decide(
             "each variant needs {subjects_min} subjects, and one has {fewest}"
         ));
     }
-    let difference = Difference::absolute(control, variant).ok_or("the values do not vary")?;
-    let (n, sum) = (control.n() + variant.n(), control.sum + variant.sum);
+    let pooled = control.merged(variant);
+    let (n, sum) = (pooled.n(), pooled.sum);
+    if fewest < 2 || !pooled.variance().is_normal() {
+        return Err("the values do not vary".into());
+    }
     if control.is_proportion && sum.min(n - sum) / n * (fewest as f64) < CONVERSIONS_MIN {
         return Err(format!(
             "each variant needs about {CONVERSIONS_MIN} subjects that convert and {CONVERSIONS_MIN} that do not"
         ));
     }
     // With rare events, a variant that has had few of them underestimates its variance and would look certain.
-    // So the difference must also hold with the pooled variance.
-    let pooled = Sample {
-        subjects: control.subjects + variant.subjects,
-        sum,
-        sum_squares: control.sum_squares + variant.sum_squares,
-        ..control
-    };
-    let pooled_error = (pooled.uncertainty() * n * (1.0 / control.n() + 1.0 / variant.n())).sqrt();
-    let difference = Difference {
-        error: difference.error.max(pooled_error),
-        ..difference
-    };
+    // So the difference must also hold with the pooled variance, which exists even if neither group varies.
+    let own = control.uncertainty() + variant.uncertainty();
+    let error = own
+        .max(pooled.variance() * (1.0 / control.n() + 1.0 / variant.n()))
+        .sqrt();
+    let estimate = variant.sum / variant.n() - control.sum / control.n();
     Ok(
-        match difference.sequential_p() * (comparisons as f64) < ALPHA {
-            true => difference.estimate.total_cmp(&0.0),
+        match sequential_p(n, estimate / error) * (comparisons as f64) < ALPHA {
+            true => estimate.total_cmp(&0.0),
             false => Ordering::Equal,
         },
     )

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Body, Counted, Event, Exposures, Select};
 use pennon_raft_store::machine::Machine;
@@ -37,6 +37,11 @@ pub(crate) struct Query {
     pub(crate) until_ms: u64,
     pub(crate) variants: Vec<String>,
     pub(crate) metrics: Vec<(String, Metric)>,
+    /// Exposures up to this time are ignored. Only [`local`] applies this and the next two.
+    pub(crate) after_ms: u64,
+    pub(crate) skips_browsers: bool,
+    /// Whether to leave out the subjects of earlier phases.
+    pub(crate) skips_earlier_subjects: bool,
 }
 
 /// A sum with Neumaier's compensation, so that its rounding does not depend on the order of the subjects.
@@ -125,9 +130,15 @@ struct Exposed {
 pub(crate) fn local(store: &Exposures, query: &Query) -> io::Result<PhaseSums> {
     let (end, width) = (store.end(), query.metrics.len());
     let key = |event: &Event<&str>| xxh3_128(event.subject_key.as_bytes());
-    let mut subjects = HashMap::<u128, Exposed>::default();
+    let (mut subjects, mut earlier) = (HashMap::<u128, Exposed>::default(), HashSet::default());
     store.scan(&query.environment, Select::Exposures, end, |event| {
-        if let Some(variant) = query.variant_of(event) {
+        let Some((variant, version)) = query.exposure(event) else {
+            return;
+        };
+        if version < query.versions.start && query.skips_earlier_subjects {
+            earlier.insert(key(event));
+        }
+        if query.versions.contains(&version) {
             let row = subjects.len() as u32;
             let subject = subjects.entry(key(event)).or_insert(Exposed {
                 first_ms: event.time_ms,
@@ -141,8 +152,12 @@ pub(crate) fn local(store: &Exposures, query: &Query) -> io::Result<PhaseSums> {
         }
     })?;
     let mut values = vec![0.0; subjects.len() * width];
+    for key in &earlier {
+        subjects.remove(key);
+    }
     store.scan(&query.environment, Select::Outcomes, end, |event| {
         if let Body::Outcome { metric, value } = event.body
+            && !(query.skips_browsers && event.is_from_browser())
             && let Some(column) = query.metrics.iter().position(|(key, _)| key == metric)
             && let Some(subject) = subjects.get(&key(event))
         {
@@ -165,8 +180,11 @@ pub(crate) fn local(store: &Exposures, query: &Query) -> io::Result<PhaseSums> {
         let row = values[subject.row as usize * width..]
             .iter()
             .zip(&query.metrics);
-        let row = row
-            .map(|(value, (_, metric))| metric.limit().map_or(*value, |limit| limit.min(*value)));
+        let row = row.map(|(value, (_, metric))| {
+            metric
+                .limit()
+                .map_or(*value, |limit| value.clamp(-limit, limit))
+        });
         cohorts.add(
             (subject.first_ms / DAY_MS) as u32,
             subject.variant,
@@ -175,7 +193,8 @@ pub(crate) fn local(store: &Exposures, query: &Query) -> io::Result<PhaseSums> {
         );
     }
     let mut sums = cohorts.finish(query);
-    if query.lacks_events(store, &sums, u64::MAX) {
+    let first_ms = subjects.values().map(|subject| subject.first_ms).min();
+    if query.lacks_events(store, first_ms, u64::MAX) {
         sums.incomplete
             .push("events of this experiment were evicted; see pennon events status".into());
     }
@@ -230,10 +249,14 @@ impl Query {
             until_ms: phase.ended_ms.unwrap_or(u64::MAX),
             variants: phase.variants.clone(),
             metrics: metrics.collect::<Result<_, ObjectId>>()?,
+            after_ms: 0,
+            skips_browsers: false,
+            skips_earlier_subjects: false,
         })
     }
 
-    fn variant_of(&self, event: &Event<&str>) -> Option<i32> {
+    /// The variant and the snapshot version of an exposure of the experiment.
+    fn exposure(&self, event: &Event<&str>) -> Option<(i32, u64)> {
         let Body::Exposure {
             flag,
             variant,
@@ -246,24 +269,24 @@ impl Query {
         };
         let belongs = experiment == self.experiment
             && flag == self.flag
-            && self.versions.contains(&version)
-            && (1..=self.until_ms).contains(&event.time_ms);
+            && !(self.skips_browsers && event.is_from_browser())
+            && (self.after_ms + 1..=self.until_ms).contains(&event.time_ms);
         belongs.then(|| {
-            self.variants
-                .iter()
-                .position(|one| one == variant)
-                .map_or(UNKNOWN, |at| at as i32)
+            let at = self.variants.iter().position(|one| one == variant);
+            (at.map_or(UNKNOWN, |at| at as i32), version)
         })
     }
 
-    /// Whether evicted events with times up to `until_ms` may belong to the phase.
-    pub(crate) fn lacks_events(&self, store: &Exposures, sums: &PhaseSums, until_ms: u64) -> bool {
+    /// Whether evicted events with times up to `until_ms` may belong to the phase, whose first exposure was at `first_ms`.
+    pub(crate) fn lacks_events(
+        &self,
+        store: &Exposures,
+        first_ms: Option<u64>,
+        until_ms: u64,
+    ) -> bool {
         let evicted = store.evicted(&self.environment);
         let until_ms = until_ms.min(evicted.until_ms);
-        let follows_exposure = sums
-            .cohorts
-            .first()
-            .is_some_and(|first| until_ms / DAY_MS >= first.day.into());
+        let follows_exposure = first_ms.is_some_and(|first_ms| until_ms >= first_ms);
         let belongs = |counted: &Counted| match &*counted.flag {
             "" => {
                 follows_exposure

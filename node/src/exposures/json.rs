@@ -234,7 +234,7 @@ pub(crate) fn shown(event: &Event) -> api::Event {
         }),
     };
     (shown.id, shown.subject_key, shown.at) = (
-        event.id.to_string(),
+        event.sent_id().to_owned(),
         event.subject_key.to_string(),
         event.time(),
     );

@@ -8,6 +8,7 @@ use foldhash::HashSet;
 use pennon_client::EXPOSURE_WINDOW;
 use pennon_evaluator::{Decision, Snapshot, Subject};
 use pennon_raft_store::exposures::{Body, Event};
+use pennon_raft_store::level::GUARDS;
 use smol_str::format_smolstr;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -117,7 +118,7 @@ impl Recorder {
         state.seen.insert(hash);
         state.recorded += 1;
         let id = format_smolstr!("{:x}-{:x}-{}", self.sharing.node, self.run, state.recorded);
-        state.queue.push_back(Event {
+        let mut event = Event {
             id,
             environment: environment.into(),
             subject_key: subject.key().into(),
@@ -130,7 +131,11 @@ impl Recorder {
                 experiment: answer.experiment.map(Into::into),
                 at: None,
             },
-        });
+        };
+        if from_browser && self.sharing.raft.view().level() >= GUARDS {
+            event.set_from_browser();
+        }
+        state.queue.push_back(event);
         self.queued.notify_one();
     }
 

@@ -167,7 +167,7 @@ fn list<'a>(texts: impl Iterator<Item = &'a str>) -> String {
 }
 
 fn row(event: &Event) -> String {
-    let head = list([&*event.environment, &event.id, &event.subject_key].into_iter());
+    let head = list([&*event.environment, event.sent_id(), &event.subject_key].into_iter());
     let body = match &event.body {
         Body::Exposure {
             flag,
@@ -208,7 +208,7 @@ fn select(table: &str, query: &Query) -> String {
             "toFloat64({combine}(arrayFilter((v, t) -> t >= first_ms AND t <= first_ms + {window}, v{n}, t{n})))"
         );
         values += &match metric.limit() {
-            Some(limit) => format!(", least({value}, {limit:?}) AS y{n}"),
+            Some(limit) => format!(", greatest(least({value}, {limit:?}), -{limit:?}) AS y{n}"),
             None => format!(", {value} AS y{n}"),
         };
         sums += &format!(", sumKahan(y{n}), sumKahan(y{n} * y{n})");

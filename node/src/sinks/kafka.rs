@@ -125,7 +125,7 @@ impl Kafka {
         let timestamp = DateTime::from_timestamp_millis(now_ms as i64).unwrap_or_default();
         let mut batches = vec![Vec::new(); partitions.len()];
         for event in events {
-            let key = event.id.as_bytes();
+            let key = event.sent_id().as_bytes();
             let record = Record {
                 key: Some(key.into()),
                 value: Some(super::line(event).into()),

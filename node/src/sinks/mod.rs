@@ -21,7 +21,7 @@ use pennon_raft_store::values::PhaseSums;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::experiments::sums::Query;
+use crate::experiments::sums::{DAY_MS, Query};
 use crate::exposures::json;
 use crate::exposures::sharing::Sharing;
 use crate::outbound::{OutboundError as SinkError, attempt};
@@ -253,10 +253,14 @@ impl Sinks {
                             "up to {lag} events have not reached ClickHouse yet"
                         ));
                     }
+                    let first_ms = sums
+                        .cohorts
+                        .first()
+                        .map(|first| u64::from(first.day) * DAY_MS);
                     if store
                         .checkpoint(&consumer)
                         .lost_until_ms
-                        .is_some_and(|until_ms| query.lacks_events(store, &sums, until_ms))
+                        .is_some_and(|until_ms| query.lacks_events(store, first_ms, until_ms))
                     {
                         sums.incomplete
                             .push("events were evicted before ClickHouse received them".into());

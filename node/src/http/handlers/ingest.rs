@@ -12,6 +12,7 @@ use pennon_evaluator::state::FlagState;
 use pennon_evaluator::{EnvironmentKey, EvaluationState, Fault, StateKey, json_kind};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Body, Event, Stored};
+use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::values::{Metric, MetricKind, StoredValue};
 use serde_json::Value;
@@ -77,6 +78,7 @@ pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Pro
         view,
         environment: &environment,
         from_browser,
+        application: call.caller.application(),
         metrics: BTreeMap::new(),
         flags: BTreeMap::new(),
     };
@@ -125,13 +127,17 @@ struct Catalog<'a> {
     view: View,
     environment: &'a EnvironmentKey,
     from_browser: bool,
+    application: Option<&'a str>,
     metrics: BTreeMap<SmolStr, Option<Metric>>,
     flags: BTreeMap<SmolStr, Option<FlagState>>,
 }
 
 impl Catalog<'_> {
-    /// Also gives an outcome its default value.
+    /// Also gives an outcome its default value, and records that an event is from a browser.
     fn check(&mut self, event: &mut Event) -> Result<(), String> {
+        if self.from_browser && self.view.level() >= GUARDS {
+            event.set_from_browser();
+        }
         match &mut event.body {
             Body::Outcome { metric: key, value } => {
                 let read = || {
@@ -153,9 +159,12 @@ impl Catalog<'_> {
                 experiment,
                 ..
             } if self.from_browser => {
+                // Other flags look like missing ones.
+                let is_own = |app| self.view.tagged_for(app)(flag);
                 let read = || match self
                     .view
-                    .compiled(self.environment)?
+                    .compiled(self.environment)
+                    .filter(|_| self.application.is_none_or(is_own))?
                     .state(&StateKey::flag(&flag.parse().ok()?))?
                     .encoded
                     .decode_extended()
