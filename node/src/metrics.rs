@@ -11,6 +11,7 @@ use http::StatusCode;
 use pennon_client::api::EventStatus;
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::raft::{MemberStatus, Role};
+use pennon_raft_store::values::Obstacle;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -72,6 +73,8 @@ pub(crate) struct MemberSample {
     /// By environment.
     pub(crate) events: Vec<(String, EventStatus)>,
     pub(crate) dropped_exposures: u64,
+    /// One for each pending change that has one.
+    pub(crate) obstacles: Vec<Obstacle>,
 }
 
 /// What a node counts.
@@ -189,6 +192,7 @@ impl Metrics {
             page.member(member);
             page.peers(member);
             page.events(member);
+            page.obstacles(&member.obstacles);
         }
         page.process();
         let mut text = String::new();
@@ -312,6 +316,18 @@ impl Page {
             "pennon_sink_gap",
             "Whether events were evicted before delivery",
             gap,
+        );
+    }
+
+    fn obstacles(&mut self, found: &[Obstacle]) {
+        let counts = Obstacle::ALL.iter().map(|obstacle| {
+            let count = found.iter().filter(|one| *one == obstacle).count();
+            ("state", obstacle.as_str(), whole(count as u64))
+        });
+        self.several(
+            "pennon_pending_changes_stuck",
+            "Pending changes that do not go ahead by themselves",
+            counts,
         );
     }
 

@@ -200,6 +200,10 @@ pub(crate) struct Additional {
     #[arg(long, env = "PENNON_PROMETHEUS_URL", value_name = "URL")]
     pub(crate) prometheus_url: Option<String>,
 
+    /// TOML file with the url, credentials, headers and CA of that server, instead of --prometheus-url
+    #[arg(long, env = "PENNON_PROMETHEUS_FILE", value_name = "FILE")]
+    pub(crate) prometheus_file: Option<PathBuf>,
+
     /// URL prefixes that webhooks may be sent to [default: none]
     #[arg(
         long,
@@ -291,6 +295,7 @@ impl Additional {
             autopilot: self.autopilot.or(below.autopilot),
             oidc_file: self.oidc_file.or(below.oidc_file),
             prometheus_url: self.prometheus_url.or(below.prometheus_url),
+            prometheus_file: self.prometheus_file.or(below.prometheus_file),
             webhook_allow: self.webhook_allow.or(below.webhook_allow),
             ofrep_disabled_reason: self.ofrep_disabled_reason.or(below.ofrep_disabled_reason),
             log_format: self.log_format.or(below.log_format),

@@ -44,6 +44,10 @@ api_types! {
         text: String,
         /// The key of the pending change.
         pending?: String,
+        /// What keeps that change from going ahead.
+        obstacle?: String [extend("enum" = ["blind", "held", "suspended", "lapsed", "overdue"])],
+        /// With `obstacle`: why.
+        reason?: String,
         /// The key of the experiment.
         experiment?: String,
     }

@@ -113,6 +113,9 @@ api_types! {
         objects: Vec<RestoredObject>,
         /// The result of waiting for `ack`.
         delivery?: super::WriteDelivery,
+        /// What it did to pending changes.
+        #[serde(default)]
+        warnings: Vec<Warning> as "Vec<schema::Warning>",
     }
 
     /// An object that a restore changes.

@@ -32,6 +32,22 @@ api_types! {
         warnings: Vec<Warning> as "Vec<schema::Warning>",
     }
 
+    /// What the guards of a rollout see now.
+    struct GuardStatuses {
+        /// Metrics, then queries. Empty unless it is an open rollout.
+        items: Vec<GuardStatus>,
+    }
+
+    /// What one guard sees.
+    struct GuardStatus {
+        /// Its metric or its query.
+        guard: String,
+        /// Whether it allows the next step.
+        verdict: String [extend("enum" = ["safe", "skipped", "waiting", "no_data", "blind", "regression"])],
+        /// What is known, and what is missing.
+        text: String,
+    }
+
     /// How far a webhook has come.
     struct WebhookStatus {
         /// Everything up to this version was delivered.

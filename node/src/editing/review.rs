@@ -11,15 +11,16 @@ use pennon_raft_store::command::{
 };
 use pennon_raft_store::level::{LARGE_VALUES, RELEASES};
 use pennon_raft_store::machine::{Machine, View};
+use pennon_raft_store::merge::{absent_policy, merge};
 use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 use serde_json::{Value, json};
 
-use super::merge::merge;
-use super::targeting::{initial_policy, refuse};
+use super::targeting::refuse;
 use super::{EditError, Edited, draft, effects, ids, invalid, note, notes, promote};
 use crate::auth::Caller;
 use crate::present::diff::{self, Outline};
 use crate::present::named;
+use crate::releases::consequences;
 use crate::stored::{self, document};
 use crate::{lint, managed};
 
@@ -100,11 +101,7 @@ impl Editor {
         draft::expand_percentages(&mut value, object.key(), &flag, namesake.is_some())?;
         let current: Option<Policy> = document(&self.view, &object);
         if let (Value::Null, Some(current)) = (&base, &current) {
-            // The author saw no policy. If only the switch has made one since, the draft's default replaces its default.
-            base = match current.is_untargeted(&flag) {
-                true => Policy::serving(flag.on_variant(), false).to_json(),
-                false => initial_policy(&flag).to_json(),
-            };
+            base = absent_policy(&flag, current);
         }
         let value = self.merged(&object, &base, &value)?;
         if let Ok(after) = Policy::from_json(&value) {
@@ -186,7 +183,12 @@ impl Editor {
     /// Copies a policy to another environment.
     pub(crate) fn promote(&self, edit: &api::PromoteEdit) -> Result<api::Preview, EditError> {
         let target = self.object(ObjectKind::Policy, Some(&edit.to), &edit.flag)?;
-        let source = self.object(ObjectKind::Policy, Some(&edit.from), &edit.flag)?;
+        let from = EnvironmentKey::try_from(edit.from.as_str()).map_err(invalid)?;
+        let source = ObjectId::policy(from.clone(), edit.flag.as_str());
+        if !self.caller.may_see(&source) {
+            return Err(EditError::Forbidden(source)); // I12
+        }
+        self.check_exists(&ObjectId::environment_object(from.shared()))?;
         self.review(promote::promote(&self.view, &source, &target, edit)?)
     }
 
@@ -321,13 +323,21 @@ impl Editor {
         let before: &Machine = &self.view;
         let after = run.draft.machine();
         let implied = run.writes.iter().skip(preview.changes.len());
-        for Write { object, .. } in implied.filter(|write| self.caller.may_see(&write.object)) {
-            preview.warnings.push(note(match object.kind() {
-                ObjectKind::Pending => {
-                    format!("this suspends or ends the pending change {}", object.key())
-                }
-                _ => format!("this ends {object} or begins a new phase of it"),
-            }));
+        let implied = Vec::from_iter(implied.map(|write| &write.object));
+        let version = before.next_version();
+        preview.warnings.extend(consequences::interrupted(
+            after,
+            &self.caller,
+            version,
+            implied.clone(),
+        ));
+        for object in implied
+            .iter()
+            .filter(|id| id.kind() != ObjectKind::Pending && self.caller.may_see(id))
+        {
+            preview.warnings.push(note(format!(
+                "this ends {object} or begins a new phase of it"
+            )));
         }
         for environment in before.environments() {
             let object = ObjectId::environment_object(environment.shared());

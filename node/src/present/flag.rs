@@ -7,7 +7,7 @@ use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::{Flag, Policy, Rule};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{PendingChange, PendingState};
+use pennon_raft_store::values::{PendingChange, PendingState, PendingWrite, Ramp};
 
 use super::diff::{self, Outline};
 use super::words::{self, name};
@@ -21,6 +21,7 @@ pub(crate) fn describe(
     caller: &Caller,
     object: &ObjectId,
     detailed: bool,
+    now_ms: u64,
 ) -> Option<FlagDescription> {
     let definition = ObjectId::flag(object.key());
     let flag: Flag = document(view, &definition)?;
@@ -35,7 +36,16 @@ pub(crate) fn describe(
         None => "unconfigured",
     };
     let pending = view.pending_on(object).chain(view.pending_on(&definition));
-    let mut pending = Vec::from_iter(pending);
+    let lapsed = view.lapsed().filter(|(_, change)| {
+        let is_here = |write: &PendingWrite| {
+            write.key == object.key()
+                && write
+                    .object()
+                    .is_some_and(|id| id == *object || id == definition)
+        };
+        change.obstacle(now_ms).is_some() && change.writes.iter().any(is_here)
+    });
+    let mut pending = Vec::from_iter(pending.chain(lapsed));
     pending.sort_by_key(|(_, change)| (change.started_rollout().is_none(), change.due_ms));
     let mut seen = BTreeSet::new();
     let activity = pending
@@ -44,6 +54,10 @@ pub(crate) fn describe(
         .map(|(key, change)| {
             build!(FlagActivity {
                 text: progress(change),
+                obstacle: change
+                    .obstacle(now_ms)
+                    .map(|(obstacle, _)| obstacle.as_str().into()),
+                reason: change.obstacle(now_ms).map(|(_, why)| why.into()),
                 pending: Some(key.to_string())
             })
         })
@@ -70,7 +84,13 @@ fn rule(at: usize, rule: &Rule, owners: &Owners) -> RuleDescription {
         Some(Owner::Rollout { key, .. }) => {
             described.rollout = Some(key.clone());
             // The other subjects get the control, whether or not the guard measures them.
-            described.serves = words::shares(&rule.serve).into_iter().take(1).collect();
+            let shares = words::shares(&rule.serve);
+            let shown = if Ramp::has_written(rule) {
+                1
+            } else {
+                shares.len()
+            };
+            described.serves = shares[..shown].join(" / ");
         }
         Some(Owner::Experiment { key }) => described.experiment = Some(key.clone()),
         None => {}
@@ -122,11 +142,12 @@ fn experiment(owner: &Owner) -> Option<FlagActivity> {
     }))
 }
 
-/// Where an open pending change stands.
+/// Where an open or lapsed pending change stands.
 fn progress(change: &PendingChange) -> String {
     let state = change.state.words();
     if let Some(ramp) = change.started_rollout() {
         let hindrance = match change.state {
+            _ if change.blind.is_some() => ", and its guard is blind".into(),
             PendingState::Active if change.held.is_none() => String::new(),
             PendingState::Active => ", held by its guard".into(),
             _ => format!(", {state}"),
@@ -140,6 +161,7 @@ fn progress(change: &PendingChange) -> String {
     let time = time.map(|time| format!(" at {}", time.strftime("%Y-%m-%d %H:%MZ")));
     let what = change.summary() + &time.unwrap_or_default();
     match change.state {
+        PendingState::Active if change.held.is_some() => format!("Held by its guard: {what}"),
         PendingState::Active => format!("Scheduled: {what}"),
         _ => format!("{}{}: {what}", state[..1].to_uppercase(), &state[1..]),
     }

@@ -1,11 +1,15 @@
 //! What the leader does for pending changes, and webhooks. The store decides each transition; this module only asks.
 
-mod guard;
+pub(crate) mod consequences;
+pub(crate) mod guard;
+mod prometheus;
 pub(crate) mod review;
 pub(crate) mod scheduler;
+mod watcher;
 pub(crate) mod webhooks;
+pub(crate) mod wording;
 
-pub(crate) use self::guard::Prometheus;
+pub(crate) use self::prometheus::Prometheus;
 
 /// The outside systems that this node may contact for releases.
 #[derive(Default)]

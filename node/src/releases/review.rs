@@ -1,53 +1,201 @@
 //! What a pending change does, in the lines and warnings that an approver reads.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use pennon_client::api::ObjectDiff;
-use pennon_evaluator::document::{Document, Flag, Policy, Segment};
+use pennon_evaluator::document::{Document, Policy, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, FlagKey, MemberAction, MemberEdit, SegmentKey};
-use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{Clash, Draft, clashes, expected_effect};
 use pennon_raft_store::values::{
-    PendingChange, PendingOp, PendingState, PendingWrite, Ramp, StoredValue,
+    PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite, Ramp,
 };
 use serde::Deserialize;
+use serde_json::Value;
 
+use super::{consequences, wording};
 use crate::auth::Caller;
 use crate::lint::{self, Objects};
 use crate::present::diff::{self, Outline};
-use crate::stored::document;
 
 const WARNINGS_MAX: usize = 100;
 
-pub(crate) fn diff(
-    view: &Machine,
-    change: &PendingChange,
-    write: &PendingWrite,
-) -> Option<ObjectDiff> {
-    let object = write.object()?;
-    let lines = match (write.op, &change.rollout) {
-        (_, Some(ramp)) => ramp_lines(ramp, Policy::from_json(&write.before).ok()),
-        (PendingOp::Enable | PendingOp::Disable, _) => {
-            switch_lines(view, &object, write.op == PendingOp::Enable)
-        }
-        (PendingOp::Members, _) => member_lines(MemberEdit::deserialize(&write.value).ok()?),
-        _ => return Some(diff::of(&object, &write.before, &write.value)),
-    };
-    Some(diff::with_lines(&object, lines))
+/// A stored pending change, as one caller sees it.
+pub(crate) struct Review<'a> {
+    pub(crate) view: &'a Machine,
+    pub(crate) caller: &'a Caller,
+    pub(crate) key: &'a str,
+    pub(crate) change: &'a PendingChange,
+    pub(crate) now_ms: u64,
 }
 
-fn switch_lines(view: &Machine, object: &ObjectId, on: bool) -> Vec<String> {
-    let Some(mut policy) = document::<Policy>(view, object) else {
-        let flag: Option<Flag> = document(view, &ObjectId::flag(object.key()));
-        let created = flag.map(|flag| Policy::serving(flag.on_variant(), on).into());
-        return Outline::default().diff(&created.unwrap_or_default());
-    };
-    policy.enabled = !on;
-    let before = Outline::from(policy.clone());
-    policy.enabled = on;
-    before.diff(&policy.into())
+impl Review<'_> {
+    /// What a write does to a policy: as it was approved or applied, or else as it is expected now.
+    fn effect(&self, write: &PendingWrite, object: &ObjectId) -> Option<PendingEffect> {
+        let change = self.change;
+        let is_waiting =
+            change.state.is_open() && change.step == 0 && object.kind() == ObjectKind::Policy;
+        let is_recorded = change.approved_by.is_some() && write.shown.is_some();
+        let is_alone = || self.view.pending_on(object).count() == 1;
+        let is_current = |shown: &PendingEffect| {
+            is_alone() && shown.before == crate::stored::value(self.view, object)
+        };
+        let is_outdated =
+            is_waiting && !is_recorded && !write.shown.as_ref().is_some_and(is_current);
+        let expected = is_outdated.then(|| expected_effect(self.view, self.key, change, object));
+        expected.flatten().or_else(|| write.shown.clone())
+    }
+
+    pub(crate) fn diffs(&self) -> Vec<ObjectDiff> {
+        self.change
+            .writes
+            .iter()
+            .filter_map(|write| self.diff(write))
+            .collect()
+    }
+
+    fn diff(&self, write: &PendingWrite) -> Option<ObjectDiff> {
+        let object = write.object()?;
+        let lines = match (write.op, &self.change.rollout, self.effect(write, &object)) {
+            (_, Some(ramp), effect) => {
+                let before = effect
+                    .as_ref()
+                    .map_or(&write.before, |effect| &effect.before);
+                ramp_lines(ramp, self.change, Policy::from_json(before).ok())
+            }
+            (_, _, Some(effect)) => return Some(diff::of(&object, &effect.before, &effect.after)),
+            (PendingOp::Enable | PendingOp::Disable, ..) => {
+                let state = if write.op == PendingOp::Enable {
+                    "on"
+                } else {
+                    "off"
+                };
+                vec![
+                    format!("+ State: {state}"),
+                    "  The rest of the policy was not recorded".into(),
+                ]
+            }
+            (PendingOp::Members, ..) => member_lines(MemberEdit::deserialize(&write.value).ok()?),
+            _ => return Some(diff::of(&object, &write.before, &write.value)),
+        };
+        Some(diff::with_lines(&object, lines))
+    }
+
+    /// What its author and its approver should know. A change that is no longer open has no warnings.
+    pub(crate) fn warnings(&self) -> Vec<Warning> {
+        let (view, change) = (self.view, self.change);
+        if !change.state.is_open() {
+            return Vec::new();
+        }
+        let mut found = self.lints();
+        let disabled = change.writes.iter().filter(|write| write.only_disables());
+        found.extend(
+            disabled
+                .filter_map(PendingWrite::object)
+                .flat_map(|id| consequences::turned_on(view, &id)),
+        );
+        if let Some(ramp) = &change.rollout {
+            found.extend(wording::warnings(
+                ramp,
+                Policy::from_json(&change.writes[0].before).ok().as_ref(),
+            ));
+        }
+        let mut note = |message: String| found.push(Warning::new("pending-change", message));
+        for (write, object) in change.writes.iter().zip(change.objects()) {
+            let is_on =
+                |policy: &Value| Policy::from_json(policy).is_ok_and(|policy| policy.enabled);
+            let is_edit = write.op == PendingOp::Put && !write.enables() && !is_on(&write.value);
+            if is_edit
+                && self
+                    .effect(write, &object)
+                    .is_some_and(|effect| is_on(&effect.after))
+            {
+                note(format!(
+                    "{} is on by then, so this change is served at once",
+                    object.key()
+                ));
+            }
+        }
+        if let Some(why) = Draft::on(view).why_inapplicable(self.key) {
+            note(format!("it cannot be applied now: {why}"));
+        }
+        if change.state != PendingState::Active
+            && change.step == 0
+            && change.at_ms.is_some_and(|ms| ms < self.now_ms)
+        {
+            note("its time has passed, so it is applied as soon as it may go ahead".into());
+        }
+        found.extend(self.conflicts());
+        found.truncate(WARNINGS_MAX);
+        found
+    }
+
+    /// The warnings that its puts would get.
+    fn lints(&self) -> Vec<Warning> {
+        let puts = self
+            .change
+            .writes
+            .iter()
+            .filter(|write| write.op == PendingOp::Put);
+        let puts = puts.filter_map(|write| {
+            let object = write.object()?;
+            let effect = self.effect(write, &object);
+            let value = effect.as_ref().map_or(&write.value, |effect| &effect.after);
+            Some((object, value.to_string()))
+        });
+        let after = Applied {
+            view: self.view,
+            puts: puts.collect(),
+        };
+        let writes = after
+            .puts
+            .iter()
+            .map(|(object, value)| lint::Write::over(self.view, object, value));
+        writes
+            .flat_map(|write| write.warnings(&after))
+            .take(WARNINGS_MAX)
+            .collect()
+    }
+
+    /// How it interferes with the other open changes of its objects.
+    fn conflicts(&self) -> impl Iterator<Item = Warning> {
+        let clashes = clashes(self.view, self.key).into_iter();
+        let visible =
+            clashes.filter(|(key, _)| self.caller.may_see(&ObjectId::pending(key.clone()))); // I12
+        visible.filter_map(|(key, clash)| {
+            let other = format!(
+                "pending change {key} ({})",
+                self.view.pending(&key)?.summary()
+            );
+            let message = match clash {
+                Clash::Lapses => {
+                    format!("{other} writes the same part first, so this change would lapse")
+                }
+                Clash::Ends => {
+                    format!("{other} would lapse, because this change writes the same part first")
+                }
+                Clash::Replaces => format!("this replaces the default that {other} sets earlier"),
+                Clash::IsReplaced => format!("{other} later replaces the default that this sets"),
+                Clash::VoidsApproval => {
+                    format!("{other} would then do more than was approved, and need a new approval")
+                }
+                _ => format!(
+                    "{other} writes the same part; whichever is applied first makes the other lapse"
+                ),
+            };
+            let is_sequence = matches!(clash, Clash::Replaces | Clash::IsReplaced);
+            Some(Warning::new(
+                if is_sequence {
+                    "note"
+                } else {
+                    "pending-conflict"
+                },
+                message,
+            ))
+        })
+    }
 }
 
 fn member_lines(mut edit: MemberEdit) -> Vec<String> {
@@ -63,118 +211,21 @@ fn member_lines(mut edit: MemberEdit) -> Vec<String> {
     }
 }
 
-fn ramp_lines(ramp: &Ramp, before: Option<Policy>) -> Vec<String> {
+fn ramp_lines(ramp: &Ramp, change: &PendingChange, before: Option<Policy>) -> Vec<String> {
     let mut lines = before.map_or_else(Vec::new, |before| {
         let mut after = before.clone();
         after.enabled = true;
-        after.default = Policy::serving(&ramp.control, true).default;
+        if ramp.from_percent.is_none() {
+            after.default = Policy::serving(&ramp.control, true).default;
+        }
         Outline::from(before).diff(&after.into())
     });
-    let steps = Vec::from_iter(ramp.steps.iter().map(|step| format!("{step}%"))).join(", ");
-    let every = std::time::Duration::from_secs(ramp.every_seconds.into());
-    lines.push(format!(
-        "+ Serve {} instead of {} to {steps}, one step every {}",
-        ramp.variant,
-        ramp.control,
-        humantime::format_duration(every)
-    ));
-    lines.push(match (&ramp.metric, ramp.query.as_ref().zip(ramp.max)) {
-        (Some(metric), _) => format!("+ Roll back if the metric {metric} gets worse"),
-        (None, Some((query, max))) => format!("+ Roll back if {query} exceeds {max}"),
-        (None, None) => "+ No guard".into(),
-    });
+    lines.extend(
+        wording::plan(ramp, &change.definitions)
+            .iter()
+            .map(|line| format!("+ {line}")),
+    );
     lines
-}
-
-/// The warnings that its writes would get now. A change that is no longer open has none.
-pub(crate) fn warnings(view: &Machine, change: &PendingChange) -> Vec<Warning> {
-    let puts = change
-        .writes
-        .iter()
-        .filter(|write| write.op == PendingOp::Put && change.state.is_open());
-    let puts = puts.filter_map(|write| Some((write.object()?, write.value.to_string())));
-    let after = Applied {
-        view,
-        puts: puts.collect(),
-    };
-    let writes = after
-        .puts
-        .iter()
-        .map(|(object, value)| lint::Write::over(view, object, value));
-    writes
-        .flat_map(|write| write.warnings(&after))
-        .take(WARNINGS_MAX)
-        .collect()
-}
-
-/// The other open changes of its objects that the caller may see, once each.
-fn rivals<'a>(
-    view: &'a Machine,
-    caller: &Caller,
-    key: &str,
-    change: &PendingChange,
-) -> BTreeMap<Arc<str>, &'a PendingChange> {
-    let objects = Vec::from_iter(change.objects());
-    let others = objects
-        .iter()
-        .flat_map(|object| Vec::from_iter(view.pending_on(object).map(|(key, _)| key.clone())));
-    let visible =
-        others.filter(|other| **other != *key && caller.may_see(&ObjectId::pending(other.clone()))); // I12
-    visible
-        .take(WARNINGS_MAX)
-        .filter_map(|other| Some((other.clone(), &**view.pending(&other)?)))
-        .collect()
-}
-
-/// Which other open changes cannot be applied together with the open change `key`.
-pub(crate) fn conflicts(
-    view: &Machine,
-    caller: &Caller,
-    key: &str,
-    change: &PendingChange,
-) -> Vec<Warning> {
-    // A started rollout survives edits of other parts of its policy.
-    let can_lapse =
-        |one: &PendingChange| one.step == 0 && one.writes.iter().any(PendingWrite::is_bound);
-    let rivals = rivals(view, caller, key, change)
-        .into_iter()
-        .filter(|_| change.state.is_open());
-    let warnings = rivals.filter_map(|(key, other)| {
-        let consequence = match (can_lapse(change), can_lapse(other)) {
-            (true, true) => "whichever is applied first makes the other lapse",
-            (true, false) => "this change lapses if that one writes it first",
-            (false, true) => "that change lapses if this one writes it first",
-            (false, false) => return None,
-        };
-        let message = format!(
-            "pending change {key} ({}) writes the same object; {consequence}",
-            other.summary()
-        );
-        Some(Warning::new("pending-conflict", message))
-    });
-    warnings.collect()
-}
-
-/// The other changes that an action on the change `key` has ended. `views` are the states before and after it.
-pub(crate) fn ended(
-    views: [&Machine; 2],
-    caller: &Caller,
-    key: &str,
-    change: &PendingChange,
-) -> Vec<Warning> {
-    let has_lapsed = |key: &Arc<str>| {
-        let found = views[1].object(&ObjectId::pending(key.clone()));
-        let now = found.and_then(|found| PendingChange::parse(&found.value).ok());
-        now.is_some_and(|now| now.state == PendingState::Lapsed)
-    };
-    let rivals = rivals(views[0], caller, key, change).into_iter();
-    let warnings = rivals
-        .filter(|(key, _)| has_lapsed(key))
-        .map(|(key, other)| {
-            let message = format!("this made pending change {key} ({}) lapse", other.summary());
-            Warning::new("pending-change", message)
-        });
-    warnings.collect()
 }
 
 /// A view with the values of a pending change.

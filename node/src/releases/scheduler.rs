@@ -1,4 +1,4 @@
-//! On the leader: asks for the steps that are due, watches the guards, and collects the receipts of rollbacks.
+//! On the leader: asks for the steps that are due, starts a watcher for each rollout, and logs what is stuck.
 //!
 //! Every request is conditional on the version of the pending change, so a repeated or outdated one changes nothing.
 
@@ -8,28 +8,21 @@ use std::time::Duration;
 
 use pennon_evaluator::{Token, Version};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Origin};
+use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::Leader;
-use pennon_raft_store::values::{
-    PendingAction, PendingChange, PendingOp, PendingState, RollbackReceipt,
-};
+use pennon_raft_store::values::{Obstacle, PendingAction, PendingChange, PendingState};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Integrations;
-use super::guard::{self, Verdict};
+use super::watcher::{is_watched, watch};
 use crate::core::Core;
 use crate::store::writer::Written;
 
-const TICK: Duration = Duration::from_millis(200);
+pub(super) const TICK: Duration = Duration::from_millis(200);
 const WRITE_MAX: Duration = Duration::from_secs(5);
-/// A change that is later than this is suspended instead of applied.
-const LATE_MAX_MS: u64 = 3_600_000;
-const RECEIPT_WAIT: Duration = Duration::from_secs(10);
-const LAGGARDS_MAX: usize = 100;
-/// How often the reason of a hold is rewritten at most.
-const HOLD_REFRESH_MS: u64 = 600_000;
 const CLEAN_INTERVAL: Duration = Duration::from_secs(60);
 /// Finished changes beyond these are deleted, oldest first. They stay in the history.
 const FINISHED_MAX: usize = 1_000;
@@ -38,6 +31,7 @@ const DELETIONS_MAX: usize = 1_000;
 
 pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
     let (mut watchers, mut cleaned) = (BTreeMap::new(), Instant::now());
+    let mut logged = BTreeMap::new();
     loop {
         sleep(TICK).await;
         if !matches!(core.raft.leader(), Leader::Here) {
@@ -45,9 +39,12 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
             continue;
         }
         let (view, now_ms, mut due) = (core.view(), core.replica.clock.unix_ms(), Vec::new());
-        watchers.retain(|key: &Arc<str>, _| view.pending(key).is_some());
+        watchers.retain(|key: &Arc<str>, _| {
+            view.pending(key)
+                .is_some_and(|change| is_watched(change, now_ms))
+        });
         for (key, change) in view.unfinished() {
-            if change.started_rollout().is_some() {
+            if is_watched(change, now_ms) {
                 let start = || {
                     AbortOnDropHandle::new(tokio::spawn(watch(
                         core.clone(),
@@ -62,27 +59,16 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
         }
         due.sort_by_key(|entry| (entry.change.due_ms, entry.version));
         for entry in due {
-            let only_disables = entry
-                .change
-                .writes
-                .iter()
-                .all(|write| write.op == PendingOp::Disable);
-            let is_missed = now_ms - entry.change.due_ms > LATE_MAX_MS && !only_disables;
+            let action = match entry.change.is_missed(entry.change.due_ms, now_ms) {
+                true => PendingAction::Miss,
+                false => PendingAction::Apply(None),
+            };
             // A later change must not overtake one whose outcome is unknown.
-            if !entry
-                .act(
-                    &core,
-                    if is_missed {
-                        PendingAction::Miss
-                    } else {
-                        PendingAction::Apply(None)
-                    },
-                )
-                .await
-            {
+            if !entry.act(&core, action).await {
                 break;
             }
         }
+        log_obstacles(&view, now_ms, &mut logged);
         if cleaned.elapsed() >= CLEAN_INTERVAL {
             cleaned = Instant::now();
             clean(&core, now_ms).await;
@@ -90,16 +76,32 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
     }
 }
 
+/// Logs each obstacle once.
+fn log_obstacles(view: &Machine, now_ms: u64, logged: &mut BTreeMap<Arc<str>, Obstacle>) {
+    let earlier = std::mem::take(logged);
+    for (key, obstacle, why) in view.obstacles(now_ms) {
+        if earlier.get(key) != Some(&obstacle) {
+            tracing::warn!(
+                pending = &**key,
+                state = obstacle.as_str(),
+                why,
+                "a pending change cannot go ahead"
+            );
+        }
+        logged.insert(key.clone(), obstacle);
+    }
+}
+
 /// A pending change as it was read.
-struct Entry {
-    key: Arc<str>,
-    change: Arc<PendingChange>,
+pub(super) struct Entry {
+    pub(super) key: Arc<str>,
+    pub(super) change: Arc<PendingChange>,
     version: Version,
-    updated_ms: u64,
+    pub(super) updated_ms: u64,
 }
 
 impl Entry {
-    fn read(view: &Machine, key: &Arc<str>) -> Option<Self> {
+    pub(super) fn read(view: &Machine, key: &Arc<str>) -> Option<Self> {
         let found = view.object(&ObjectId::pending(key.clone()))?;
         Some(Self {
             key: key.clone(),
@@ -110,7 +112,7 @@ impl Entry {
     }
 
     /// Returns whether the leader decided. A step is written in the name of the author.
-    async fn act(&self, core: &Core, action: PendingAction) -> bool {
+    pub(super) async fn act(&self, core: &Core, action: PendingAction) -> bool {
         let (change, mut reason) = (&self.change, format!("pending change {}", self.key));
         let (mut actor, mut expected) = (PendingChange::SCHEDULER, Expected::At(self.version));
         match (&action, change.authors.last()) {
@@ -131,7 +133,7 @@ impl Entry {
                 tracing::warn!(
                     rollout = &*self.key,
                     evidence = evidence.summary,
-                    "rolling back a regression"
+                    "rolling back a rollout"
                 );
                 (reason, expected) = (
                     format!("rollback of {reason}: {}", evidence.summary),
@@ -140,22 +142,25 @@ impl Entry {
             }
             _ => {}
         }
-        write(
-            core,
-            vec![action.into_write(&self.key, expected)],
-            actor,
-            reason,
-        )
-        .await
+        let mut origin = origin(actor, reason);
+        if let (PendingAction::Apply(_), Some(name)) = (&action, &change.approved_by)
+            && core.view().level() >= GUARDS
+        {
+            origin.set_approval(name.clone(), change.is_overridden());
+        }
+        write(core, vec![action.into_write(&self.key, expected)], origin).await
     }
 }
 
-async fn write(core: &Core, writes: Vec<RequestedWrite>, actor: &str, reason: String) -> bool {
-    let origin = Origin {
+fn origin(actor: &str, reason: String) -> Origin {
+    Origin {
         actor: actor.into(),
         request: None,
         reason: Some(reason.into()),
-    };
+    }
+}
+
+async fn write(core: &Core, writes: Vec<RequestedWrite>, origin: Origin) -> bool {
     let request = Arc::new(Request::new(writes, origin));
     matches!(
         core.writer
@@ -163,81 +168,6 @@ async fn write(core: &Core, writes: Vec<RequestedWrite>, actor: &str, reason: St
             .await,
         Written::Outcome(_)
     )
-}
-
-/// Follows a rollout from its first step on. Its guard also watches while it is paused or suspended.
-async fn watch(core: Arc<Core>, integrations: Arc<Integrations>, key: Arc<str>) {
-    let (mut waiting, mut next_check, mut was_due) = ((0, Instant::now()), Instant::now(), false);
-    while let Some(entry) = Entry::read(&core.view(), &key) {
-        let (change, now_ms) = (&entry.change, core.replica.clock.unix_ms());
-        let every = Duration::from_secs(
-            change
-                .rollout
-                .as_ref()
-                .map_or(0, |ramp| ramp.every_seconds)
-                .into(),
-        );
-        if waiting.0 != change.due_ms {
-            waiting = (change.due_ms, Instant::now());
-        }
-        // The monotonic clock ends the wait if the wall clock was set back.
-        let is_due = change.state == PendingState::Active
-            && (change.due_ms <= now_ms || waiting.1.elapsed() >= every);
-        if change.awaits_receipt() {
-            let receipt = receipt(&core, change).await;
-            entry.act(&core, PendingAction::Receipt(receipt)).await;
-        } else if Instant::now() >= next_check || (is_due && !was_due) {
-            let verdict = guard::judge(&core, integrations.prometheus.as_ref(), change).await;
-            next_check = Instant::now()
-                + (every / 10).clamp(Duration::from_secs(1), Duration::from_secs(30));
-            let is_news = |why: &String| {
-                change.held.as_ref().is_none_or(|held| {
-                    held != why && now_ms.abs_diff(entry.updated_ms) >= HOLD_REFRESH_MS
-                })
-            };
-            let action = match verdict {
-                Verdict::Regression(evidence) => Some(PendingAction::RollBack(evidence)),
-                Verdict::Healthy(evidence) => is_due.then_some(PendingAction::Apply(evidence)),
-                Verdict::Unknown(why) => {
-                    (is_due && is_news(&why)).then_some(PendingAction::Hold(why))
-                }
-            };
-            if let Some(action) = action {
-                entry.act(&core, action).await;
-            }
-        }
-        was_due = is_due;
-        sleep(TICK).await;
-    }
-}
-
-async fn receipt(core: &Core, change: &PendingChange) -> RollbackReceipt {
-    let version = change
-        .timeline
-        .last()
-        .and_then(|event| Version::new(event.version))
-        .unwrap_or(Version::ZERO);
-    let delivery = core
-        .delivery_of(&Vec::from_iter(change.objects()), version, RECEIPT_WAIT)
-        .await;
-    build!(RollbackReceipt {
-        complete: delivery.is_delivered() && delivery.is_applied(),
-        connected: delivery.connected,
-        acknowledged: delivery.acknowledged,
-        laggards: delivery
-            .laggards
-            .iter()
-            .take(LAGGARDS_MAX)
-            .map(|one| one.id.clone())
-            .collect(),
-        unreachable_nodes: delivery
-            .nodes
-            .iter()
-            .filter(|node| !node.answers)
-            .map(|node| node.name.clone())
-            .collect(),
-        settled_in_ms: delivery.settled_ms
-    })
 }
 
 async fn clean(core: &Core, now_ms: u64) {
@@ -248,11 +178,11 @@ async fn clean(core: &Core, now_ms: u64) {
         objects.map(|object| RequestedWrite::new(object, Operation::Delete, Expected::Present)),
     );
     if !writes.is_empty() {
+        let reason = "remove ended sign-ins and old pending changes";
         write(
             core,
             writes,
-            PendingChange::SCHEDULER,
-            "remove ended sign-ins and old pending changes".into(),
+            origin(PendingChange::SCHEDULER, reason.into()),
         )
         .await;
     }

@@ -38,6 +38,9 @@ impl Source for Arc<App> {
                         .collect()
                 }),
                 dropped_exposures: core.recorder.dropped(),
+                obstacles: (core.view().obstacles(core.replica.clock.unix_ms()))
+                    .map(|(_, obstacle, _)| obstacle)
+                    .collect(),
                 has_health_error: core.complaint().is_some(),
             }),
         }

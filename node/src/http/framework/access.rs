@@ -43,8 +43,8 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
                 false => "invalid token: it has expired; create a new one with pennon token create",
             }));
         }
-        // A kill switch is never limited.
-        if call.route.action().1 != Some("disable") {
+        // A kill switch is never limited, and neither is aborting a rollout.
+        if !matches!(call.route.action().1, Some("disable" | "cancel")) {
             call.app.rate_limits.admit(token, core.now())?;
         }
     }

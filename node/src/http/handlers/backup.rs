@@ -131,7 +131,7 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
             Ok(Submitted::Deferred(answer)) => return Ok(answer),
             Ok(Submitted::Done(done)) => {
                 let (decided, made) = (done.decided, made(&done.results, &wanted));
-                return Ok(answer(&view, onto, decided, &wanted, &made, done.delivery));
+                return Ok(answer(&view, onto, decided, &wanted, &made, Some(*done)));
             }
             Err(problem) if problem.slug() == Slug::StateMoved && onto.is_none() => {}
             Err(problem) => return Err(problem),
@@ -170,8 +170,11 @@ fn answer(
     decided: Decided,
     wanted: &BTreeMap<ObjectId, Arc<str>>,
     differing: &[Difference],
-    delivery: Option<api::WriteDelivery>,
+    done: Option<write::Done>,
 ) -> Answer {
+    let (delivery, warnings) = done
+        .map(|done| (done.delivery, done.warnings))
+        .unwrap_or_default();
     let op = |one: &Difference| match (&one.now, &one.then) {
         (None, _) => "create",
         (Some(_), Some(_)) => "change",
@@ -195,7 +198,8 @@ fn answer(
         unchanged: wanted.len() - created - changed,
         tokens_kept: found.count(ObjectKind::Token),
         objects: shown.collect(),
-        delivery
+        delivery,
+        warnings
     });
     Answer::json(decided, json::text(&body))
 }

@@ -173,7 +173,9 @@ pub(crate) fn origin(change: &Change) -> api::Origin {
     build!(api::Origin {
         updated_at: time(change.time_ms),
         updated_by: origin.actor.to_string(),
-        reason: origin.reason.as_deref().map(Into::into),
+        reason: origin.stated_reason().map(Into::into),
+        approved_by: origin.approval().map(|approval| approval.by),
+        is_override: origin.approval().map(|approval| approval.is_override),
         request_id: origin.request.as_ref().map(|id| id.key.to_string())
     })
 }

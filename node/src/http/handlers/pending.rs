@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Fault, TokenRole, Version};
-use pennon_raft_store::command::{Expected, ObjectId};
+use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Refusal};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{
@@ -20,13 +21,17 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
-use crate::releases::{review, webhooks};
+use crate::releases::guard::{self, GuardVerdict};
+use crate::releases::review::Review;
+use crate::releases::{consequences, webhooks};
 use crate::stored;
 
 /// How far in the past a scheduled time may be, for clocks that differ.
 const SKEW_MAX_MS: u64 = 60_000;
 /// How long a response waits for a step that is due at once.
 const STEP_WAIT: Duration = Duration::from_secs(2);
+/// How long a response waits for this node to have a write, to say what it did to pending changes.
+const VIEW_WAIT: Duration = Duration::from_secs(1);
 
 /// Whether the request asks for a pending change instead of a write.
 pub(super) fn is_deferred(call: &Call) -> bool {
@@ -50,14 +55,24 @@ pub(super) async fn defer(call: &Call, writes: Vec<RequestedWrite>) -> Result<An
 pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
     let ramp =
         Ramp::parse(&json::compact(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
-    if ramp.query.is_some() && call.app.integrations.prometheus.is_none() {
-        return Err(Problem::faults(&[Fault::new(
-            "/query",
-            "needs --prometheus-url on the nodes",
-        )]));
-    }
     let object = ObjectId::policy(call.environment()?, call.flag()?.shared());
     write::authorize(&call, std::slice::from_ref(&object)).await?;
+    // An older leader could not read the request.
+    let (needs, level) = (ramp.level(), call.core()?.view().level());
+    if level < needs {
+        let view = call
+            .core()?
+            .confirmed(call.wait()?)
+            .await
+            .map_err(|why| Problem::read(&why))?;
+        if view.level() < needs {
+            return Err(Problem::refusal(
+                &Refusal::NotEnabled { needs, level },
+                false,
+            ));
+        }
+    }
+    try_queries(&call, &ramp).await?;
     let change = build!(PendingChange {
         writes: vec![PendingWrite::new(&object, PendingOp::Rollout, Value::Null)],
         rollout: Some(ramp)
@@ -66,6 +81,48 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
         .expected()?
         .map(|expected| RequestedWrite::new(object, Operation::Rely, expected));
     create(&call, change, Vec::from_iter(precondition)).await
+}
+
+/// Refuses a query that can never guard anything. After an outage of Prometheus, the first step waits instead.
+async fn try_queries(call: &Call, ramp: &Ramp) -> Result<(), Problem> {
+    let refused = |why: String| Err(Problem::faults(&[Fault::new("/query", why)]));
+    for guard in ramp.all_guards().filter(|guard| guard.query.is_some()) {
+        let Some(server) = &call.app.integrations.prometheus else {
+            return refused("needs --prometheus-url or --prometheus-file on the nodes".into());
+        };
+        let reading = guard::read_query(call.core()?, Some(server), &guard).await;
+        if reading.verdict == GuardVerdict::Rejected {
+            return refused(reading.sentence());
+        }
+    }
+    Ok(())
+}
+
+/// What a committed write did to pending changes. `implied` are those that it rewrote, and `breaking` its objects that one
+/// may need.
+pub(super) async fn interference(
+    call: &Call,
+    version: Version,
+    implied: Vec<ObjectId>,
+    breaking: Vec<ObjectId>,
+) -> Vec<Warning> {
+    let (Ok(core), caller) = (call.core(), call.caller.clone()) else {
+        return Vec::new();
+    };
+    if implied.is_empty() && (breaking.is_empty() || core.view().unfinished().next().is_none()) {
+        return Vec::new();
+    }
+    let view = core
+        .at_least(version, VIEW_WAIT)
+        .await
+        .unwrap_or_else(|_| core.view());
+    // A kill switch must not wait for a blocking thread.
+    let mut found = consequences::interrupted(&view, &caller, version, &implied);
+    if !breaking.is_empty() {
+        let broken = core.compute(move || consequences::broken(&view, &caller, &breaking));
+        found.extend(broken.await.unwrap_or_default());
+    }
+    found
 }
 
 fn author(call: &Call) -> Result<Author, Problem> {
@@ -116,13 +173,14 @@ async fn commit(call: &Call, writes: Vec<RequestedWrite>) -> Result<Answer, Prob
     let object = results
         .into_iter()
         .map(|result| result.object)
-        .find(|object| object.kind() == pennon_raft_store::command::ObjectKind::Pending);
+        .find(|object| object.kind() == ObjectKind::Pending);
     let object = object.ok_or_else(|| Problem::internal("an action has no result"))?;
     let (mut views, now_ms) = (core.views(), core.replica.clock.unix_ms());
     let is_due = |view: &View| {
         view.pending(object.key()).is_some_and(|change| {
             change.state == PendingState::Active
                 && change.step == 0
+                && change.held.is_none()
                 && change.due_ms <= now_ms + 100
         })
     };
@@ -139,9 +197,21 @@ async fn commit(call: &Call, writes: Vec<RequestedWrite>) -> Result<Answer, Prob
     let id = object.clone();
     let warnings = core.compute(move || {
         let change = PendingChange::parse(&view.object(&id)?.value).ok()?;
-        let ended = review::ended([&before, &view], &caller, id.key(), &change);
-        let conflicts = review::conflicts(&view, &caller, id.key(), &change);
-        Some([review::warnings(&view, &change), conflicts, ended].concat())
+        let objects = Vec::from_iter(change.objects());
+        let rivals = objects.iter().flat_map(|object| before.pending_on(object));
+        let rivals = rivals
+            .map(|(key, _)| ObjectId::pending(key.clone()))
+            .filter(|other| *other != id);
+        let ended =
+            consequences::interrupted(&view, &caller, decided.version, &Vec::from_iter(rivals));
+        let review = Review {
+            view: &view,
+            caller: &caller,
+            key: id.key(),
+            change: &change,
+            now_ms,
+        };
+        Some([review.warnings(), ended].concat())
     });
     let warnings = warnings.await.ok().flatten();
     Ok(Answer::json(
@@ -233,25 +303,51 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
 pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
     let (Read { view, decided }, object, _, change) = find::<PendingChange>(&call).await?;
     let caller = call.caller.clone();
+    let now_ms = call.core()?.replica.clock.unix_ms();
     let text = call.core()?.compute(move || {
-        let diffs = change
-            .writes
-            .iter()
-            .filter_map(|write| review::diff(&view, &change, write));
+        let review = Review {
+            view: &view,
+            caller: &caller,
+            key: object.key(),
+            change: &change,
+            now_ms,
+        };
         json::text(&build!(api::PendingReview {
             summary: change.summary(),
-            diffs: diffs.collect(),
-            warnings: [
-                review::warnings(&view, &change),
-                review::conflicts(&view, &caller, object.key(), &change)
-            ]
-            .concat()
+            diffs: review.diffs(),
+            warnings: review.warnings()
         }))
     });
     Ok(Answer::json(
         decided,
         text.await.map_err(|why| Problem::internal(&why))?,
     ))
+}
+
+pub(crate) async fn guards(call: Call) -> Result<Answer, Problem> {
+    let (read, _, _, change) = find::<PendingChange>(&call).await?;
+    let readings = match change.state.is_open() {
+        true => {
+            guard::read(
+                call.core()?,
+                call.app.integrations.prometheus.as_ref(),
+                &change,
+            )
+            .await
+        }
+        false => Vec::new(),
+    };
+    let items = readings.into_iter().map(|reading| {
+        build!(api::GuardStatus {
+            verdict: reading.verdict.as_str().into(),
+            guard: reading.guard,
+            text: reading.text
+        })
+    });
+    let body = build!(api::GuardStatuses {
+        items: items.collect()
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
 }
 
 pub(crate) async fn webhook_status(call: Call) -> Result<Answer, Problem> {

@@ -139,12 +139,12 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
             .ok_or_else(|| Problem::missing(&object))?;
     }
     let caller = call.caller.clone();
-    let decided = read.decided;
+    let (decided, now_ms) = (read.decided, call.core()?.replica.clock.unix_ms());
     let text = call.core()?.compute(move || {
         let items = request.flags.iter().filter_map(|key| {
             let object = ObjectId::policy(read.key.clone(), key.as_str());
             let detailed = request.detailed == Some(true);
-            let mut item = present::flag::describe(&read.view, &caller, &object, detailed)?;
+            let mut item = present::flag::describe(&read.view, &caller, &object, detailed, now_ms)?;
             if let Some(other) = &other {
                 item.differences = present::flag::compare(&read.view, &object, other);
             }

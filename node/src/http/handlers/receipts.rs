@@ -245,7 +245,7 @@ async fn last_change(
         version: change.version,
         updated_at: time(change.time_ms),
         updated_by: change.origin.actor.to_string(),
-        reason: change.origin.reason.as_deref().map(Into::into),
+        reason: change.origin.stated_reason().map(Into::into),
     }))
 }
 

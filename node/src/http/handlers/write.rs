@@ -14,7 +14,7 @@ use pennon_evaluator::{Digest, Token, TokenRole, Version};
 use pennon_raft_store::command::{
     Expected, ObjectId, ObjectKind, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
-use pennon_raft_store::level::RELEASES;
+use pennon_raft_store::level::{GUARDS, RELEASES};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{StoredValue, Webhook};
 use tokio::time::Instant;
@@ -31,6 +31,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
+use crate::releases::consequences;
 
 /// The longest Idempotency-Key, in bytes.
 pub(crate) const KEY_LEN_MAX: usize = 255;
@@ -38,9 +39,6 @@ pub(crate) const KEY_LEN_MAX: usize = 255;
 pub(crate) const REASON_LEN_MAX: usize = 1_000;
 /// The longest name of who writes, in bytes.
 pub(crate) const ACTOR_LEN_MAX: usize = 255;
-
-/// The interrupted pending changes that one response names at most.
-const INTERRUPTED_MAX: usize = 100;
 
 /// Who writes when nobody says so.
 const ANONYMOUS: &str = "anonymous";
@@ -131,6 +129,7 @@ pub(crate) async fn submit(
     let (core, deadline) = (call.core()?, Instant::now() + timeout(call)?);
     let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
     authorize(call, &written).await?;
+    check_limits(call, &writes).await?;
     check_webhooks(call, &writes)?;
     if pending::is_deferred(call) {
         return match onto {
@@ -142,9 +141,17 @@ pub(crate) async fn submit(
         };
     }
     let review = onto.is_none().then(|| Review::begin(core, &writes));
+    let foreseen = consequences::foreseen(&core.view(), &call.caller, &writes);
+    let breaking = writes.iter().filter(|write| consequences::can_break(write));
+    let breaking = Vec::from_iter(breaking.map(|write| write.object.clone()));
     let mut request = Request::new(writes, origin(call)?);
     request.onto = onto;
     request.overrides_approval = is_override(call) && core.view().level() >= RELEASES;
+    if request.overrides_approval && core.view().level() >= GUARDS {
+        request
+            .origin
+            .set_approval(request.origin.actor.to_string(), true);
+    }
     let (decided, results) = decide(call, request, in_list).await?;
     let left = deadline.saturating_duration_since(Instant::now());
     let delivery =
@@ -157,23 +164,12 @@ pub(crate) async fn submit(
         }
         None => Vec::new(),
     };
-    let interrupted = results
-        .iter()
-        .map(|result| &result.object)
-        .filter(|object| {
-            object.kind() == ObjectKind::Pending
-                && !written.contains(object)
-                && call.caller.may_see(object)
-        });
-    warnings.extend(interrupted.take(INTERRUPTED_MAX).map(|object| {
-        Warning::new(
-            "pending-change",
-            format!(
-                "this suspended or ended the pending change {}",
-                object.key()
-            ),
-        )
-    }));
+    warnings.extend(foreseen);
+    let implied = results.iter().map(|result| &result.object);
+    let implied =
+        implied.filter(|object| object.kind() == ObjectKind::Pending && !written.contains(object));
+    let implied = Vec::from_iter(implied.cloned());
+    warnings.extend(pending::interference(call, decided.version, implied, breaking).await);
     Ok(Submitted::Done(Box::new(Done {
         decided,
         results,
@@ -219,6 +215,35 @@ pub(super) async fn authorize(call: &Call, objects: &[ObjectId]) -> Result<(), P
                     "the {object} is in use in {environment}, so changing it needs the editor role there"
                 ))); // I12
             }
+        }
+    }
+    Ok(())
+}
+
+/// Lower limits for subjects fail evaluations in every environment, so they need the editor role in each.
+async fn check_limits(call: &Call, writes: &[RequestedWrite]) -> Result<(), Problem> {
+    let has_roles = call.caller.token().is_some_and(Token::has_roles);
+    for write in writes
+        .iter()
+        .filter(|write| has_roles && write.object.kind() == ObjectKind::Setting)
+    {
+        let view = call
+            .core()?
+            .confirmed(call.wait()?)
+            .await
+            .map_err(|why| Problem::read(&why))?;
+        let value = match &write.operation {
+            Operation::Put(text) => Some(&**text),
+            _ => None,
+        };
+        let reached = view.reached_by(&write.object, value);
+        if let Some(environment) = reached
+            .iter()
+            .find(|key| !call.caller.is_editor(key.as_str()))
+        {
+            return Err(Problem::forbidden(format!(
+                "lower limits for subjects can fail evaluations in {environment}, so they need the editor role there"
+            ))); // I12
         }
     }
     Ok(())

@@ -40,7 +40,7 @@ fn sign_in_step(
     }
 }
 
-pub(super) fn routes() -> [Route; 12] {
+pub(super) fn routes() -> [Route; 13] {
     let kind = Some(KindSpec::of(ObjectKind::Pending));
     let action = |path, operation, summary| Route {
         permission: Permission::WriteEach,
@@ -100,6 +100,18 @@ pub(super) fn routes() -> [Route; 12] {
                 "reviewPending",
                 "Show what a pending change does.",
                 |call| Box::pin(pending::review(call)),
+            )
+        },
+        Route {
+            tag: "pending-changes",
+            conditions: Conditions::Nothing,
+            gives: json("GuardStatuses"),
+            kind,
+            ..derived(
+                "/v1/pending-changes/{pending}/guards",
+                "readGuards",
+                "Show what the guards of a rollout see now.",
+                |call| Box::pin(pending::guards(call)),
             )
         },
         Route {

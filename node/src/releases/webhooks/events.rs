@@ -38,7 +38,45 @@ pub(super) fn of(lines: &[Line]) -> Vec<Event> {
     sets.iter()
         .map(|set| applied(set))
         .chain(pending.flat_map(transitions))
+        .chain(sets.iter().filter_map(|set| overridden(set, lines)))
         .collect()
+}
+
+/// The event of an override without a pending change, whose timeline would have it.
+fn overridden(set: &[&Line], lines: &[Line]) -> Option<Event> {
+    let Change {
+        origin, version, ..
+    } = &set[0].change;
+    origin.approval().filter(|approval| approval.is_override)?;
+    let is_step = |line: &Line| {
+        let change = line
+            .change
+            .value
+            .as_deref()
+            .filter(|_| line.change.object.kind() == ObjectKind::Pending);
+        let change = change.and_then(|text| PendingChange::parse(text).ok());
+        let last = change.as_ref().and_then(|change| change.timeline.last());
+        line.change.origin == *origin
+            && last.is_some_and(|event| matches!(&*event.event, "step" | "applied"))
+    };
+    if lines.iter().any(is_step) {
+        return None;
+    }
+    let mut event = applied(set);
+    let mut environments = event.environments.clone();
+    environments.sort();
+    environments.dedup();
+    event.kind = "approval.overridden".into();
+    event.data = json!({
+        "version": version,
+        "actor": origin.actor,
+        "summary": format!("change the {}", set[0].change.object),
+        "detail": origin.stated_reason(),
+        "state": "applied",
+        "environments": environments,
+        "objects": event.data["objects"],
+    });
+    Some(event)
 }
 
 fn applied(set: &[&Line]) -> Event {
@@ -79,7 +117,7 @@ fn applied(set: &[&Line]) -> Event {
             .map(|on| if on { " (on)" } else { " (off)" }),
     );
     text.extend((set.len() > 1).then(|| format!(", and {} more", set.len() - 1)));
-    text.extend(origin.reason.iter().map(|reason| format!(": {reason}")));
+    text.extend(origin.stated_reason().map(|reason| format!(": {reason}")));
     let environments: Option<Vec<String>> = set
         .iter()
         .map(|line| line.change.object.environment().map(ToString::to_string))
@@ -89,7 +127,15 @@ fn applied(set: &[&Line]) -> Event {
         time_ms: *time_ms,
         environments: environments.unwrap_or_default(),
         text,
-        data: json!({"version": version, "actor": origin.actor, "reason": origin.reason, "objects": objects, "objects_total": set.len()}),
+        data: json!({
+            "version": version,
+            "actor": origin.actor,
+            "reason": origin.stated_reason(),
+            "approved_by": origin.approval().map(|approval| approval.by),
+            "is_override": origin.approval().is_some_and(|approval| approval.is_override),
+            "objects": objects,
+            "objects_total": set.len(),
+        }),
     }
 }
 

@@ -1,0 +1,170 @@
+//! The warnings about what a write does to pending changes and to other flags. Pure.
+
+use std::collections::BTreeSet;
+
+use pennon_evaluator::document::{Policy, is_enabled};
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{StateKey, StateKind, Version};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{Draft, Operation, RequestedWrite};
+use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
+
+use crate::auth::Caller;
+use crate::stored::document;
+
+const WARNINGS_MAX: usize = 100;
+
+fn warning(message: String) -> Warning {
+    Warning::new("pending-change", message)
+}
+
+/// Which of these pending changes were suspended, lapsed or lost their approval at `version` or later.
+pub(crate) fn interrupted<'a>(
+    after: &Machine,
+    caller: &Caller,
+    version: Version,
+    objects: impl IntoIterator<Item = &'a ObjectId>,
+) -> Vec<Warning> {
+    let visible = objects
+        .into_iter()
+        .filter(|id| id.kind() == ObjectKind::Pending && caller.may_see(id)); // I12
+    let warnings = BTreeSet::from_iter(visible).into_iter().filter_map(|id| {
+        if after.version() < version && after.object(id)?.version < version {
+            return Some(format!(
+                "this may have interrupted pending change {}",
+                id.key()
+            ));
+        }
+        let change = PendingChange::parse(&after.object(id)?.value).ok()?;
+        let mut events = change
+            .timeline
+            .iter()
+            .rev()
+            .take_while(|event| event.version >= version.get());
+        events.find_map(|event| {
+            let what = match event.event.as_str() {
+                "suspended" => "is suspended",
+                "lapsed" => "lapses",
+                "requested" => "needs a new approval",
+                _ => return None,
+            };
+            Some(format!(
+                "pending change {} ({}) {what}: {}",
+                id.key(),
+                change.summary(),
+                event.detail
+            ))
+        })
+    });
+    warnings.take(WARNINGS_MAX).map(warning).collect()
+}
+
+/// The flags that require a policy not to be on, and so may be served once it is disabled.
+pub(crate) fn turned_on(view: &Machine, policy: &ObjectId) -> Vec<Warning> {
+    let (Some(environment), Ok(key)) = (
+        policy.environment(),
+        StateKey::new(StateKind::Flag, policy.key()),
+    ) else {
+        return Vec::new();
+    };
+    let users = view.users_of(environment, &key).filter(|user| {
+        let user = document::<Policy>(view, &ObjectId::policy(environment.clone(), user.key()));
+        let mut prerequisites = user
+            .iter()
+            .filter(|user| user.enabled)
+            .flat_map(|user| &user.prerequisites);
+        prerequisites.any(|one| one.negate && one.flag.as_str() == policy.key())
+    });
+    let warnings = users.take(WARNINGS_MAX).map(|user| {
+        let (off, on) = (policy.key(), user.key());
+        let message = format!("disabling {off} turns {on} on for more subjects: it has {off} as a negated prerequisite");
+        Warning::new("negated-prerequisite", message)
+    });
+    warnings.collect()
+}
+
+/// What follows from writes, as far as the state before them tells.
+pub(crate) fn foreseen(
+    before: &Machine,
+    caller: &Caller,
+    writes: &[RequestedWrite],
+) -> Vec<Warning> {
+    let mut found = Vec::new();
+    for RequestedWrite {
+        object, operation, ..
+    } in writes
+    {
+        let was_on = || {
+            before
+                .object(object)
+                .and_then(|found| is_enabled(&found.value))
+                == Some(true)
+        };
+        let is_visible = |key: &str| caller.may_see(&ObjectId::pending(key)); // I12
+        match (object.kind(), operation) {
+            (ObjectKind::Policy, Operation::Enable(true)) => {
+                let open = before.pending_on(object).filter(|(key, _)| is_visible(key));
+                let suspended = open.filter(|(_, change)| change.state == PendingState::Suspended);
+                found.extend(suspended.map(|(key, change)| {
+                    warning(format!(
+                        "pending change {key} ({}) stays suspended until it is resumed",
+                        change.summary()
+                    ))
+                }));
+            }
+            (ObjectKind::Policy, _) => {
+                let turned_on = turned_on(before, object);
+                let stays_on =
+                    || matches!(operation, Operation::Put(text) if is_enabled(text) == Some(true));
+                if !turned_on.is_empty() && was_on() && !stays_on() {
+                    found.extend(turned_on);
+                }
+            }
+            (ObjectKind::Metric, _) => {
+                let users = before.unfinished().filter(|(key, change)| {
+                    change.state.is_open()
+                        && change.definitions.contains_key(object.key())
+                        && is_visible(key)
+                });
+                found.extend(users.map(|(key, _)| {
+                    warning(format!(
+                        "rollout {key} keeps the definition of {} that it was requested with",
+                        object.key()
+                    ))
+                }));
+            }
+            _ => {}
+        }
+    }
+    found.truncate(WARNINGS_MAX);
+    found
+}
+
+/// Whether a write can remove something that a pending change needs.
+pub(crate) fn can_break(write: &RequestedWrite) -> bool {
+    write.operation == Operation::Delete || write.object.kind() == ObjectKind::Flag
+}
+
+/// The pending changes that name one of these objects, and can no longer be applied.
+pub(crate) fn broken(after: &Machine, caller: &Caller, objects: &[ObjectId]) -> Vec<Warning> {
+    let keys = BTreeSet::from_iter(objects.iter().map(ObjectId::key));
+    let names_one = |key: &str| {
+        let text = after
+            .object(&ObjectId::pending(key))
+            .map_or("", |found| &found.value);
+        text.split('"').any(|word| keys.contains(word))
+    };
+    let draft = Draft::on(after);
+    let candidates = after
+        .unfinished()
+        .filter(|(key, _)| caller.may_see(&ObjectId::pending(&***key)) && names_one(key)); // I12
+    let warnings = candidates.take(WARNINGS_MAX).filter_map(|(key, change)| {
+        let why = draft.why_inapplicable(key)?;
+        Some(format!(
+            "pending change {key} ({}) can no longer be applied: {why}",
+            change.summary()
+        ))
+    });
+    warnings.map(warning).collect()
+}

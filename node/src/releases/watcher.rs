@@ -1,0 +1,386 @@
+//! On the leader: follows one rollout, and turns what its guards see into steps, holds and rollbacks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pennon_evaluator::Version;
+use pennon_evaluator::document::{Flag, Policy};
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::values::{
+    Evidence, PendingAction, PendingChange, PendingState, Ramp, RollbackReceipt,
+};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::Integrations;
+use super::guard::{self, GuardVerdict, Reading};
+use super::scheduler::{Entry, TICK};
+use crate::core::Core;
+use crate::stored;
+
+const RECEIPT_WAIT: Duration = Duration::from_secs(10);
+const LAGGARDS_MAX: usize = 100;
+/// How long after a step a guard may have no data before it counts as blind.
+const SILENCE_MAX_MS: u64 = 300_000;
+
+/// The circumstances of one check.
+#[derive(Clone, Copy)]
+struct Moment {
+    now_ms: u64,
+    /// When the pending change was last written.
+    updated_ms: u64,
+    is_due: bool,
+    is_enabled: bool,
+    is_archived: bool,
+}
+
+/// The consecutive failures of each query, by its place among the readings. A new leader counts from zero.
+#[derive(Default)]
+struct Failures(BTreeMap<usize, u32>);
+
+impl Failures {
+    /// Turns a failure into harm once it has repeated often enough. Only a healthy answer ends a series of failures.
+    fn count(&mut self, ramp: &Ramp, readings: &mut [Reading]) {
+        let max = ramp.failures.unwrap_or(1);
+        for (at, reading) in readings.iter_mut().enumerate() {
+            let count = self.0.entry(at).or_default();
+            match reading.verdict {
+                GuardVerdict::Safe => *count = 0,
+                GuardVerdict::Failing => {
+                    *count += 1;
+                    reading
+                        .text
+                        .extend((max > 1).then(|| format!(" (failure {count} of {max})")));
+                    if *count >= max {
+                        reading.verdict = GuardVerdict::Harm;
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// The readings that a rule selects, as one sentence.
+fn sentence(readings: &[Reading], selects: impl Fn(GuardVerdict) -> bool) -> Option<String> {
+    let selected = readings.iter().filter(|one| selects(one.verdict));
+    let sentences = Vec::from_iter(selected.map(Reading::sentence));
+    (!sentences.is_empty()).then(|| sentences.join(". "))
+}
+
+/// The details are those of the deciding guard, and `guards` lists all.
+fn evidence(summary: String, readings: &[Reading]) -> Evidence {
+    let deciding = readings
+        .iter()
+        .find(|one| one.verdict == GuardVerdict::Harm);
+    let mut details = deciding
+        .or(readings.first())
+        .map(|one| one.details.clone())
+        .unwrap_or_default();
+    let guards = readings
+        .iter()
+        .map(|one| json!({"guard": one.guard, "verdict": one.verdict.as_str(), "text": one.text}));
+    details["guards"] = guards.collect();
+    Evidence { summary, details }
+}
+
+/// What to ask the leader for next. Pure.
+fn decide(
+    change: &PendingChange,
+    ramp: &Ramp,
+    readings: &[Reading],
+    moment: Moment,
+) -> Option<PendingAction> {
+    use GuardVerdict::{Blind, Harm, NoData, Rejected, Safe, Skipped};
+    let (is_started, every_ms) = (change.step > 0, u64::from(ramp.every_seconds) * 1_000);
+    if let Some(why) = sentence(readings, |verdict| verdict == Harm && is_started) {
+        return Some(PendingAction::RollBack(evidence(why, readings)));
+    }
+    let since = |event: &str| {
+        change
+            .latest(event)
+            .map(|event| moment.now_ms.saturating_sub(event.at_ms))
+    };
+    // A reason that has only new figures is rewritten now and then.
+    let may_refresh = moment.now_ms.abs_diff(moment.updated_ms) >= every_ms.clamp(10_000, 600_000);
+    let is_news = |stored: &Option<String>, now: &Option<String>| {
+        stored.is_some() != now.is_some() || stored != now && may_refresh
+    };
+    let is_live = moment.is_enabled && !moment.is_archived;
+    let expects_data = since("step").is_some_and(|ms| ms >= (every_ms / 2).min(SILENCE_MAX_MS));
+    let blind = sentence(readings, |verdict| match verdict {
+        Blind | Rejected => is_live || !is_started,
+        NoData => is_live && expects_data,
+        _ => false,
+    });
+    if is_news(&change.blind, &blind) {
+        return Some(PendingAction::Blind(blind));
+    }
+    if !moment.is_due || change.state != PendingState::Active {
+        return None;
+    }
+    // Before the first step, the variant's series do not exist.
+    let is_fine = |verdict| matches!(verdict, Safe | Skipped) || verdict == NoData && !is_started;
+    // No subject gets the variant, so restoring the flag must not find it further along.
+    let archived = (moment.is_archived && is_started).then(|| "the flag is archived".to_owned());
+    let held = archived.or_else(|| sentence(readings, |verdict| !is_fine(verdict)));
+    let Some(why) = held.clone() else {
+        let summary = sentence(readings, |_| is_started);
+        return Some(PendingAction::Apply(
+            summary.map(|summary| evidence(summary, readings)),
+        ));
+    };
+    if let (Some(seconds), Some(held_ms), Some(_)) =
+        (ramp.hold_max_seconds, since("held"), &change.held)
+        && held_ms >= u64::from(seconds) * 1_000
+    {
+        let limit = humantime::format_duration(Duration::from_secs(seconds.into()));
+        return Some(PendingAction::RollBack(evidence(
+            format!("held for {limit}: {why}"),
+            readings,
+        )));
+    }
+    is_news(&change.held, &held).then_some(PendingAction::Hold(why))
+}
+
+impl Moment {
+    fn of(view: &Machine, entry: &Entry, now_ms: u64, is_due: bool) -> Self {
+        let object = entry.change.objects().next();
+        let policy = object
+            .as_ref()
+            .and_then(|id| stored::document::<Policy>(view, id));
+        let flag = object.and_then(|id| stored::document::<Flag>(view, &ObjectId::flag(id.key())));
+        Self {
+            now_ms,
+            updated_ms: entry.updated_ms,
+            is_due,
+            is_enabled: policy.is_some_and(|policy| policy.enabled),
+            is_archived: flag.is_some_and(|flag| flag.archived),
+        }
+    }
+}
+
+/// Whether a watcher, and not the scheduler, takes the next step of a change.
+pub(super) fn is_watched(change: &PendingChange, now_ms: u64) -> bool {
+    let is_due = change.state == PendingState::Active && change.due_ms <= now_ms;
+    change
+        .rollout
+        .as_ref()
+        .is_some_and(|ramp| change.step > 0 || is_due && ramp.has_query())
+}
+
+/// Follows a rollout. Its guards also watch while it is paused or suspended.
+pub(super) async fn watch(core: Arc<Core>, integrations: Arc<Integrations>, key: Arc<str>) {
+    let (mut waiting, mut next_check, mut was_due) = ((0, Instant::now()), Instant::now(), false);
+    let mut failures = Failures::default();
+    while let Some(entry) = Entry::read(&core.view(), &key)
+        && let Some(ramp) = &entry.change.rollout
+    {
+        let (change, now_ms) = (&entry.change, core.replica.clock.unix_ms());
+        let every = Duration::from_secs(ramp.every_seconds.into());
+        if waiting.0 != change.due_ms {
+            waiting = (change.due_ms, Instant::now());
+        }
+        // The monotonic clock ends the wait if the wall clock was set back.
+        let has_waited = change.step > 0 && waiting.1.elapsed() >= every;
+        let is_due =
+            change.state == PendingState::Active && (change.due_ms <= now_ms || has_waited);
+        if change.awaits_receipt() {
+            entry
+                .act(&core, PendingAction::Receipt(receipt(&core, change).await))
+                .await;
+        } else if is_due && change.held.is_none() && change.is_missed(change.due_ms, now_ms) {
+            entry.act(&core, PendingAction::Miss).await;
+        } else if Instant::now() >= next_check || (is_due && !was_due) {
+            let mut readings = guard::read(&core, integrations.prometheus.as_ref(), change).await;
+            next_check = Instant::now()
+                + (every / 10).clamp(Duration::from_secs(1), Duration::from_secs(30));
+            if change.step > 0 {
+                failures.count(ramp, &mut readings);
+            }
+            act_on(&core, &entry, &readings, is_due).await;
+        }
+        was_due = is_due;
+        sleep(TICK).await;
+    }
+}
+
+/// Takes up to two actions, because a guard that turns blind, or sees again, also holds or allows a step.
+async fn act_on(core: &Core, judged: &Entry, readings: &[Reading], is_due: bool) {
+    for _ in 0..2 {
+        let (view, now_ms) = (core.view(), core.replica.clock.unix_ms());
+        let entry =
+            Entry::read(&view, &judged.key).filter(|now| now.change.step == judged.change.step);
+        let Some((entry, ramp)) = entry.as_ref().zip(judged.change.rollout.as_ref()) else {
+            return;
+        };
+        let is_due = is_due && entry.change.due_ms == judged.change.due_ms;
+        let Some(action) = decide(
+            &entry.change,
+            ramp,
+            readings,
+            Moment::of(&view, entry, now_ms, is_due),
+        ) else {
+            return;
+        };
+        let is_last = !matches!(action, PendingAction::Blind(_));
+        if !entry.act(core, action).await || is_last {
+            return;
+        }
+    }
+}
+
+async fn receipt(core: &Core, change: &PendingChange) -> RollbackReceipt {
+    let version = change
+        .timeline
+        .last()
+        .and_then(|event| Version::new(event.version))
+        .unwrap_or(Version::ZERO);
+    let delivery = core
+        .delivery_of(&Vec::from_iter(change.objects()), version, RECEIPT_WAIT)
+        .await;
+    build!(RollbackReceipt {
+        complete: delivery.is_delivered() && delivery.is_applied(),
+        connected: delivery.connected,
+        acknowledged: delivery.acknowledged,
+        laggards: delivery
+            .laggards
+            .iter()
+            .take(LAGGARDS_MAX)
+            .map(|one| one.id.clone())
+            .collect(),
+        unreachable_nodes: delivery
+            .nodes
+            .iter()
+            .filter(|node| !node.answers)
+            .map(|node| node.name.clone())
+            .collect(),
+        settled_in_ms: delivery.settled_ms
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use GuardVerdict::*;
+    use pennon_raft_store::values::PendingEvent;
+
+    use super::*;
+
+    const HOUR_MS: u64 = 3_600_000;
+
+    /// A rollout that took this step at time 0.
+    fn rollout(step: usize) -> PendingChange {
+        let ramp = json!({"steps": [10, 100], "every_seconds": 3_600, "failures": 3, "hold_max_seconds": 7_200});
+        build!(PendingChange {
+            state: PendingState::Active,
+            rollout: serde_json::from_value(ramp).ok(),
+            step,
+            timeline: (0..step).map(|_| event("step", 0)).collect()
+        })
+    }
+
+    fn event(name: &str, at_ms: u64) -> PendingEvent {
+        build!(PendingEvent {
+            event: name.into(),
+            at_ms
+        })
+    }
+
+    fn readings(verdicts: &[GuardVerdict]) -> Vec<Reading> {
+        verdicts
+            .iter()
+            .map(|verdict| Reading::new("g", *verdict, "why"))
+            .collect()
+    }
+
+    fn action(change: &PendingChange, verdicts: &[GuardVerdict], now_ms: u64) -> String {
+        let moment = Moment {
+            now_ms,
+            updated_ms: now_ms,
+            is_due: now_ms >= HOUR_MS,
+            is_enabled: change.step > 0,
+            is_archived: false,
+        };
+        let action = decide(
+            change,
+            change.rollout.as_ref().unwrap(),
+            &readings(verdicts),
+            moment,
+        );
+        let text = action
+            .map(|action| format!("{action:?}"))
+            .unwrap_or_default();
+        text.split('(').next().unwrap().into()
+    }
+
+    #[test]
+    fn every_guard_must_allow_a_step_and_each_can_roll_back() {
+        for (verdicts, now_ms, expected) in [
+            (&[Safe, Safe][..], 0, ""),
+            (&[Safe, Skipped], HOUR_MS, "Apply"),
+            (&[], HOUR_MS, "Apply"),
+            (&[Safe, Waiting], HOUR_MS, "Hold"),
+            (&[Safe, Failing], HOUR_MS, "Hold"),
+            (&[Blind, Harm], 0, "RollBack"),
+        ] {
+            assert_eq!(
+                action(&rollout(1), verdicts, now_ms),
+                expected,
+                "{verdicts:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_error_is_blindness_at_once_and_silence_after_a_while() {
+        let mut change = rollout(1);
+        assert_eq!(action(&change, &[Rejected], 0), "Blind");
+        assert_eq!(action(&change, &[NoData], 0), "");
+        assert_eq!(action(&change, &[NoData], SILENCE_MAX_MS), "Blind");
+        change.blind = Some("g: why".into());
+        assert_eq!(action(&change, &[NoData], HOUR_MS), "Hold");
+        assert_eq!(action(&change, &[Safe], 0), "Blind");
+    }
+
+    #[test]
+    fn the_first_step_needs_a_query_that_works_and_does_not_fail_already() {
+        for (verdict, expected) in [
+            (NoData, "Apply"),
+            (Safe, "Apply"),
+            (Failing, "Hold"),
+            (Blind, "Blind"),
+        ] {
+            assert_eq!(
+                action(&rollout(0), &[verdict], HOUR_MS),
+                expected,
+                "{verdict:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_hold_rolls_back_after_its_limit() {
+        let mut change = rollout(1);
+        change.held = Some("g: why".into());
+        change.timeline.push(event("held", HOUR_MS));
+        assert_eq!(action(&change, &[Waiting], 3 * HOUR_MS - 1), "");
+        assert_eq!(action(&change, &[Waiting], 3 * HOUR_MS), "RollBack");
+        assert_eq!(action(&change, &[Safe], 3 * HOUR_MS), "Apply");
+    }
+
+    #[test]
+    fn only_consecutive_failures_are_harm() {
+        let (ramp, mut failures) = (rollout(1).rollout.unwrap(), Failures::default());
+        let counted = [Failing, Failing, Safe, Failing, Blind, Failing, Failing].map(|verdict| {
+            let mut readings = readings(&[verdict]);
+            failures.count(&ramp, &mut readings);
+            readings[0].verdict
+        });
+        assert_eq!(
+            counted,
+            [Failing, Failing, Safe, Failing, Blind, Failing, Harm]
+        );
+    }
+}
