@@ -267,6 +267,8 @@ impl Failure {
             _ if error.slug() == "approval-required" => {
                 failure.hint("Add --request-approval. An admin can use --override --reason TEXT.")
             }
+            // Another token of the same person would not help.
+            (Exit::Denied, _) if error.to_string().contains("their own change") => failure,
             (Exit::Denied, _) => failure.hint(
                 "Provide a token with --token-file, --token or PENNON_TOKEN, or run pennon login.",
             ),

@@ -6,7 +6,7 @@
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use pennon_client::Version;
-use pennon_client::api::AuditLine;
+use pennon_client::api::{AuditLine, Origin};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
@@ -129,6 +129,16 @@ impl AuditCommand {
     }
 }
 
+/// The actor with the approval. It is in this column because nobody can write it there, unlike in a reason.
+pub(crate) fn who(origin: &Origin) -> String {
+    let actor = &origin.updated_by;
+    match (&origin.approved_by, origin.is_override) {
+        (Some(admin), Some(true)) => format!("{actor}, override by {admin}"),
+        (Some(approver), _) => format!("{actor}, approved by {approver}"),
+        (None, _) => actor.clone(),
+    }
+}
+
 fn row(line: AuditLine) -> Vec<Cell> {
     let op = line.op.as_str();
     let paint = match op {
@@ -139,7 +149,7 @@ fn row(line: AuditLine) -> Vec<Cell> {
     vec![
         line.version.to_string().into(),
         Cell::painted(moment(&line.origin.updated_at), Paint::Dim),
-        line.origin.updated_by.into(),
+        who(&line.origin).into(),
         Cell::painted(op, paint),
         object_name(&line.object).into(),
         line.origin.reason.unwrap_or_default().into(),

@@ -29,6 +29,7 @@ use crate::cli::commands::write::{ReasonArgs, send};
 use crate::cli::commands::{delivery, repository};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, Terminal, agree, counted};
+use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::clock::{Clock, SystemClock};
 use crate::http::named;
@@ -313,9 +314,18 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         for name in ["version", "delivery", "change_sets"] {
             look[name] = last[name].take();
         }
+        look["warnings"] = last["warnings"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default()
+            .into();
     }
     report(&asking, &look, "did")?;
-    delivery::report(&asking, decode::<Restored>(&look)?.delivery)
+    let restored: Restored = decode(&look)?;
+    if asking.terminal.is_table() {
+        warnings::report_consequences(&asking.terminal, &restored.warnings, &[]);
+    }
+    delivery::report(&asking, restored.delivery)
 }
 
 fn id_of(name: &ObjectName) -> Result<ObjectId, Failure> {

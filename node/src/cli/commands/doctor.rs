@@ -13,6 +13,7 @@ mod judge;
 mod look;
 mod member;
 mod policies;
+mod releases;
 mod seen;
 
 use clap::Args;
@@ -37,16 +38,18 @@ pub(crate) struct DoctorCommand {
 /// `pennon doctor`.
 pub(crate) async fn run(command: DoctorCommand, asking: Asking) -> Result<(), Failure> {
     let environment = command.env.as_deref();
-    let (seen, policies, events) = tokio::join!(
+    let (seen, policies, events, releases) = tokio::join!(
         look::look(&asking, environment),
         policies::check(&asking, environment),
-        events::check(&asking, environment)
+        events::check(&asking, environment),
+        releases::check(&asking, environment)
     );
     let seen = seen?;
     let mut found = judge::judge(&seen);
     if seen.base.is_some() {
         found.extend(policies);
         found.extend(events);
+        found.extend(releases);
     }
     let overall = found.iter().map(|one| one.state).max();
     let overall = overall.unwrap_or(State::Unknown);

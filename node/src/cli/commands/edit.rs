@@ -6,7 +6,7 @@ pub(crate) mod segment;
 
 use clap::Args;
 use pennon_client::api::{
-    ChangesWritten, EvaluationRequest, HistoryLine, HistoryPage, Object, Preview,
+    ChangesWritten, EvaluationRequest, HistoryLine, HistoryPage, MembersEdit, Object, Preview,
 };
 use pennon_evaluator::document::{Document, Flag, Policy};
 use pennon_evaluator::lint::Warning;
@@ -25,6 +25,7 @@ use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::describe;
 use crate::cli::remote::place::Place;
 use crate::editing::EditError;
+use crate::editing::ids::read_edit;
 use crate::editing::targeting::{Edit, Targeting, initial_policy};
 use crate::managed::Owner;
 
@@ -77,8 +78,14 @@ impl ReviewArgs {
                 .into_body();
             let mut preview: Preview = decode(&body)?;
             preview.warnings.extend_from_slice(notes);
+            if self.why.is_deferred() {
+                self.defer(&request, &mut preview)?;
+            }
             body["warnings"] = json!(preview.warnings);
             if terminal.is_table() {
+                if self.why.is_scheduled() {
+                    terminal.line("If it were applied now:")?;
+                }
                 print_review(terminal, &preview)?;
             }
             let finish = |body: &Value, text: &str| {
@@ -106,7 +113,42 @@ impl ReviewArgs {
             let written: ChangesWritten = decode(answer.body())?;
             (body["version"], body["delivery"]) = (json!(written.version), json!(written.delivery));
             finish(&body, &format!("saved as version {}", written.version))?;
+            if terminal.is_table() {
+                warnings::report_consequences(terminal, &written.warnings, &preview.warnings);
+            }
             return delivery::report(asking, written.delivery);
+        }
+    }
+
+    /// Adapts a preview, which is of the present, to a change that runs later.
+    fn defer(&self, request: &Value, preview: &mut Preview) -> Result<(), Failure> {
+        // The response to the write says how it interferes with other changes.
+        preview
+            .warnings
+            .retain(|warning| warning.code != "pending-change");
+        // Members are added or removed whatever the segment has by then.
+        if let Some(members) = request.get("members") {
+            let members: MembersEdit = decode(members)?;
+            let edit = read_edit(&members, &mut Vec::new())
+                .map_err(|why| Failure::usage(why.to_string()))?;
+            let MembersEdit {
+                environment,
+                segment,
+                ..
+            } = members;
+            preview.changes = vec![
+                json!({"op": "members", "kind": "segment", "environment": environment, "key": segment, "value": edit}),
+            ];
+        }
+        match preview.changes.is_empty() && self.why.is_scheduled() && !self.dry_run {
+            true => Err(Failure::new(
+                Exit::Failure,
+                "nothing was scheduled: the edit does not change the current value",
+            )
+            .hint(
+                "To undo a scheduled change at a later time, schedule this after that one has run.",
+            )),
+            false => Ok(()),
         }
     }
 

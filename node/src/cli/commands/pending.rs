@@ -1,18 +1,20 @@
 //! `pennon pending`, `approval`, `schedule` and `rollout`: four views of pending changes.
 
 mod print;
+mod start;
 
 use clap::{Args, Subcommand};
 use http::Method;
+use pennon_client::Version;
 use pennon_client::api::{Object, PendingWritten};
 use pennon_raft_store::command::ObjectKind;
-use pennon_raft_store::values::{PendingChange, PendingState, Ramp};
-use serde_json::json;
+use pennon_raft_store::values::{PendingChange, PendingState};
 
-pub(crate) use self::print::report;
-use super::write::{self, Precondition, ReasonArgs};
+pub(crate) use self::print::{now_ms, report};
+use self::start::StartArgs;
+use super::write::{self, Precondition};
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::input::values::{EnvArgs, seconds};
+use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{agree, is_interactive};
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::pages::read_list;
@@ -58,7 +60,7 @@ pub(crate) enum PendingVerb {
     /// Show a change with its diff and timeline
     #[command(alias = "get")]
     Show(IdArgs),
-    /// Cancel a change
+    /// Cancel a change, or dismiss one that has lapsed
     Cancel(ActionArgs<IdArgs>),
     /// Hold back a change
     Pause(ActionArgs<IdArgs>),
@@ -68,7 +70,7 @@ pub(crate) enum PendingVerb {
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:
-  pennon env put production --value '{\"require_approval\": true}'
+  pennon env put production --value '{\"protected\": true, \"require_approval\": true}'
   pennon flag enable new-search --env production --request-approval
   pennon approval approve production-42      (as another person)")]
 pub(crate) enum ApprovalCommand {
@@ -83,6 +85,9 @@ pub(crate) enum ApprovalCommand {
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
+        /// Fail unless the change is still at this version, which approval show prints
+        #[arg(long, value_name = "VERSION")]
+        if_version: Option<Version>,
         /// As an admin, approve your own change; audited
         #[arg(long = "override", requires = "reason")]
         is_override: bool,
@@ -107,7 +112,9 @@ pub(crate) enum ScheduleCommand {
 #[command(after_help = "Examples:
   pennon rollout start new-search --env production --steps 1,5,25,50,100 --every 1h --guard search-ok
   pennon rollout start new-search --env production --steps 10,50,100 --every 15m \\
-      --guard-query 'sum(rate(search_errors_total[5m]))' --guard-max 0.5
+      --guard-query 'sum(rate(search_errors_total[5m]))' --guard-max 0.5 --failures 3
+  pennon rollout start new-search --env production --steps 5,50,100 --every 1d --hold-max 3d \\
+      --guard purchase --guard crashes --tolerate crashes=0.1pp
   pennon rollout status new-search --env production")]
 pub(crate) enum RolloutCommand {
     /// Enable a flag and roll out a variant in steps
@@ -124,55 +131,12 @@ pub(crate) enum RolloutCommand {
     Abort(ActionArgs<FlagArgs>),
 }
 
-#[derive(Args, Debug)]
-pub(crate) struct StartArgs {
-    #[command(flatten)]
-    target: FlagArgs,
-    /// Increasing percentages
-    #[arg(long, value_name = "PERCENT,…", value_delimiter = ',', required = true, value_parser = percent)]
-    steps: Vec<f64>,
-    /// Time between steps, for example 30m or 1d
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
-    every: u32,
-    /// Variant to roll out [default: the other one of two]
-    #[arg(long)]
-    variant: Option<String>,
-    /// Roll back if this metric gets worse
-    #[arg(long, value_name = "METRIC", conflicts_with = "guard_query")]
-    guard: Option<String>,
-    /// Subjects that each variant needs before a step [default: 150]
-    #[arg(long, value_name = "N", requires = "guard")]
-    min_subjects: Option<u64>,
-    /// Roll back if this Prometheus query exceeds --guard-max
-    #[arg(long, value_name = "PROMQL", requires = "guard_max")]
-    guard_query: Option<String>,
-    /// Highest acceptable value of the query
-    #[arg(
-        long,
-        value_name = "NUMBER",
-        requires = "guard_query",
-        allow_negative_numbers = true
-    )]
-    guard_max: Option<f64>,
-    #[command(flatten)]
-    why: ReasonArgs,
-}
-
-fn percent(text: &str) -> Result<f64, &'static str> {
-    text.trim()
-        .trim_end_matches('%')
-        .parse()
-        .ok()
-        .filter(|number: &f64| number.is_finite())
-        .ok_or("expected a percentage such as 10 or 0.5")
-}
-
 fn path(id: &str) -> String {
     Place::new(ObjectKind::Pending, None, id).path
 }
 
 /// The matching changes, oldest first.
-async fn find(
+pub(super) async fn find(
     asking: &Asking,
     is_wanted: impl Fn(&PendingChange) -> bool,
 ) -> Result<Vec<(Object, PendingChange)>, Failure> {
@@ -202,7 +166,9 @@ impl ListArgs {
         print::list(
             asking,
             &find(asking, |change| {
-                (self.all || change.state.is_open()) && is_here(change) && is_wanted(change)
+                (self.all || change.state.is_open() || change.obstacle(now_ms()).is_some())
+                    && is_here(change)
+                    && is_wanted(change)
             })
             .await?,
         )
@@ -245,6 +211,7 @@ async fn post(
         answer.body(),
         &decode::<PendingWritten>(answer.body())?,
     )
+    .await
 }
 
 impl<T: Args> ActionArgs<T> {
@@ -301,13 +268,18 @@ impl ApprovalCommand {
             Self::Approve {
                 action,
                 yes,
+                if_version,
                 is_override,
             } => {
-                let (id, mut seen) = (&action.target.id, None);
-                if !yes && is_interactive() && asking.terminal.is_table() {
-                    seen = Some(Precondition::At(print::show(asking, &path(id)).await?));
-                    agree("Approve?", "use --yes to approve")?;
+                let (id, mut seen) = (&action.target.id, if_version);
+                if asking.terminal.is_table() {
+                    seen = seen.or(Some(print::show(asking, &path(id)).await?));
+                    asking.terminal.line("")?;
+                    if !yes && is_interactive() {
+                        agree("Approve?", "use --yes to approve")?;
+                    }
                 }
+                let seen = seen.map(Precondition::At);
                 let more = if is_override {
                     "&approval=override"
                 } else {
@@ -347,37 +319,5 @@ impl RolloutCommand {
             Self::Resume(args) => args.run(asking, "resume").await,
             Self::Abort(args) => args.run(asking, "cancel").await,
         }
-    }
-}
-
-impl StartArgs {
-    async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        let ramp = build!(Ramp {
-            steps: self.steps,
-            every_seconds: self.every,
-            variant: self.variant.unwrap_or_default(),
-            metric: self.guard,
-            min_subjects: self.min_subjects,
-            query: self.guard_query,
-            max: self.guard_max
-        });
-        let path = format!(
-            "/v1/environments/{}/flags/{}:rollout",
-            encoded(&self.target.scope.env),
-            encoded(&self.target.flag)
-        );
-        let option = |pointer: &str| match pointer {
-            "/steps" | "/variant" => Some(pointer.replace('/', "--")),
-            "/query" | "/max" => Some(pointer.replace('/', "--guard-")),
-            _ => None,
-        };
-        post(
-            asking,
-            self.why.onto(asking, path),
-            None,
-            Some(&json!(ramp)),
-        )
-        .await
-        .map_err(|failure| failure.with_places(option))
     }
 }

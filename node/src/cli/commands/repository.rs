@@ -31,7 +31,7 @@ use crate::cli::commands::delivery;
 use crate::cli::commands::write::ReasonArgs;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::agree;
-use crate::cli::output::warnings::Configuration;
+use crate::cli::output::warnings::{self, Configuration};
 use crate::cli::remote::connection::{Asking, decode};
 
 /// What the reason of a change begins with that came from files. What begins otherwise was done by hand.
@@ -170,6 +170,9 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
         true => asking
             .terminal
             .line(format!("applied as version {}", written.version))?,
+    }
+    if is_table {
+        warnings::report_consequences(&asking.terminal, &written.warnings, &[]);
     }
     delivery::report(&asking, written.delivery)
 }

@@ -181,13 +181,23 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         autopilot,
         oidc_file,
         prometheus_url,
+        prometheus_file,
         webhook_allow,
         ofrep_disabled_reason,
         log_format,
     } = additional;
     let invalid = |option: &'static str| move |why| Failure::usage(format!("{option}: {why}"));
     let oidc = oidc_file.as_deref().map(Provider::read).transpose();
-    let prometheus = prometheus_url.as_deref().map(Prometheus::new).transpose();
+    let prometheus = match (prometheus_url, prometheus_file) {
+        (Some(_), Some(_)) => {
+            return Err(Failure::usage(
+                "give --prometheus-url or --prometheus-file, not both",
+            ));
+        }
+        (Some(url), None) => Some(Prometheus::new(&url).map_err(invalid("--prometheus-url"))?),
+        (None, Some(file)) => Some(Prometheus::read(&file).map_err(invalid("--prometheus-file"))?),
+        (None, None) => None,
+    };
     let webhooks = Webhooks::new(&webhook_allow.unwrap_or_default());
     let extensions = Extensions {
         allowed_hosts: settings::allowed_hosts(&allowed_host)?,
@@ -197,7 +207,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         oidc: oidc.map_err(invalid("--oidc-file"))?,
         disabled_reason: ofrep_disabled_reason.unwrap_or_default(),
         integrations: Integrations {
-            prometheus: prometheus.map_err(invalid("--prometheus-url"))?,
+            prometheus,
             webhooks: webhooks.map_err(invalid("--webhook-allow"))?,
         },
     };

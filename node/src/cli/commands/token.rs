@@ -18,6 +18,7 @@ use crate::cli::commands::write::{Precondition, ReasonArgs, send};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::seconds;
 use crate::cli::output::terminal::shown;
+use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
 use crate::clock::{Clock, SystemClock};
@@ -231,6 +232,7 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
         written.version,
         described(&found.value)
     ))?;
+    warnings::report(&asking.terminal, &written.warnings);
     delivery::report(asking, written.delivery)
 }
 

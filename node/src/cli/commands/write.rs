@@ -431,7 +431,7 @@ pub(crate) async fn send(
     let answer = asking.request(method, &path, headers, body).await?;
     // The write is a pending change, so the command has nothing to report about it.
     if answer.status() == 202 {
-        super::pending::report(asking, answer.body(), &decode(answer.body())?)?;
+        super::pending::report(asking, answer.body(), &decode(answer.body())?).await?;
         return Err(Failure::finished());
     }
     Ok(answer)
@@ -463,6 +463,10 @@ impl ReasonArgs {
             reason: Some(reason),
             ..self.clone()
         }
+    }
+
+    pub(crate) fn is_scheduled(&self) -> bool {
+        self.at.is_some()
     }
 
     /// Whether the write becomes a pending change.

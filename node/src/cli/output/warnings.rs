@@ -17,6 +17,17 @@ pub(crate) fn report(terminal: &Terminal, warnings: &[Warning]) {
     }
 }
 
+/// Prints only what a write did to pending changes and other flags, for a command that has printed its own review.
+pub(crate) fn report_consequences(terminal: &Terminal, warnings: &[Warning], printed: &[Warning]) {
+    let is_new = |one: &&Warning| {
+        matches!(&*one.code, "pending-change" | "negated-prerequisite") && !printed.contains(one)
+    };
+    report(
+        terminal,
+        &Vec::from_iter(warnings.iter().filter(is_new).cloned()),
+    );
+}
+
 /// One line, safe for a terminal.
 pub(crate) fn describe(warning: &Warning) -> String {
     let Warning {

@@ -156,7 +156,11 @@ async fn list(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure> {
         )),
     }
     for activity in &flag.activity {
-        terminal.note(shown(&activity.text));
+        let reason = activity
+            .reason
+            .as_ref()
+            .map_or(String::new(), |why| format!(" ({why})"));
+        terminal.note(shown(&format!("{}{reason}", activity.text)));
     }
     Ok(())
 }

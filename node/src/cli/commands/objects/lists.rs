@@ -341,7 +341,7 @@ pub(crate) async fn history(asking: &Asking, place: &Place) -> Result<(), Failur
             line.version.to_string().into(),
             or_dash(line.previous_version).into(),
             Cell::painted(moment(&line.origin.updated_at), Paint::Dim),
-            line.origin.updated_by.into(),
+            crate::cli::commands::audit::who(&line.origin).into(),
             line.origin.reason.unwrap_or_default().into(),
             value,
         ]

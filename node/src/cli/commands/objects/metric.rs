@@ -29,9 +29,12 @@ pub(crate) enum MetricVerb {
         /// Count only events within this time after the first exposure, such as 72h or 7d [default: no limit]
         #[arg(long, value_name = "TIME", value_parser = seconds)]
         window: Option<u32>,
-        /// Maximum count or sum per subject
+        /// Maximum count or sum per subject; its negative is the minimum
         #[arg(long, value_name = "NUMBER")]
         cap: Option<serde_json::Number>,
+        /// Let the guard of a rollout use events from browser tokens, which anyone can forge
+        #[arg(long)]
+        browser_events: bool,
         /// What the metric means
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
@@ -48,10 +51,18 @@ impl MetricVerb {
             direction,
             window,
             cap,
+            browser_events,
             description,
             why,
         } = self;
-        let mut value = json!({"kind": kind, "direction": direction, "window_seconds": window, "cap": cap, "description": description});
+        let mut value = json!({
+            "kind": kind,
+            "direction": direction,
+            "window_seconds": window,
+            "cap": cap,
+            "description": description,
+            "browser_events": browser_events.then_some(true),
+        });
         if let Value::Object(fields) = &mut value {
             fields.retain(|_, field| !field.is_null());
         }

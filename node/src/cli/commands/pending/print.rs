@@ -1,16 +1,26 @@
 //! Pending changes on the terminal.
 
 use pennon_client::Version;
-use pennon_client::api::{Object, PendingReview, PendingWritten};
+use pennon_client::api::{GuardStatuses, Object, PendingReview, PendingWritten};
 use pennon_raft_store::values::{PendingChange, PendingState};
 use serde_json::{Value, json};
 
 use crate::cli::commands::edit::print_diff;
 use crate::cli::commands::objects::lists::print_rows;
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, object_name, shown};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::describe;
+use crate::releases::wording;
+
+/// This machine's time, in Unix milliseconds.
+pub(crate) fn now_ms() -> u64 {
+    jiff::Timestamp::now()
+        .as_millisecond()
+        .try_into()
+        .unwrap_or(0)
+}
 
 fn time(ms: u64) -> String {
     jiff::Timestamp::from_second((ms / 1_000) as i64)
@@ -24,8 +34,12 @@ fn status(change: &PendingChange) -> String {
         .started_rollout()
         .and_then(|ramp| ramp.steps.get(change.step - 1))
         .map_or(String::new(), |percent| format!(" at {percent}%"));
-    match (change.state, &change.held) {
+    let status = match (change.state, &change.held) {
+        (PendingState::Active, Some(_)) if change.step == 0 => "held before its first step".into(),
         (PendingState::Active, Some(_)) => format!("held{reached}"),
+        (PendingState::Active, _) if change.is_at_last_step() => {
+            format!("watched{reached} until {}", time(change.due_ms))
+        }
         (PendingState::Active, _) if change.step > 0 => {
             format!("running{reached}, next step at {}", time(change.due_ms))
         }
@@ -36,7 +50,56 @@ fn status(change: &PendingChange) -> String {
             format!("awaiting approval, for {}", time(at_ms))
         }
         (state, _) => format!("{}{reached}", state.words()),
+    };
+    status + change.blind.as_ref().map_or("", |_| " (guard is blind)")
+}
+
+/// What the guards see now, unless the rollout is over or the node is too old to say.
+async fn guards(
+    asking: &Asking,
+    path: &str,
+    change: &PendingChange,
+) -> Result<Option<GuardStatuses>, Failure> {
+    if !change.state.is_open()
+        || change
+            .rollout
+            .as_ref()
+            .is_none_or(|ramp| !ramp.is_guarded())
+    {
+        return Ok(None);
     }
+    match asking.get(&format!("{path}/guards")).await {
+        Err(failure) if failure.exit() == Exit::NotFound => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Why it stands where it does.
+fn reasons(change: &PendingChange, guards: Option<GuardStatuses>) -> Vec<String> {
+    let stored = change.obstacle(now_ms()).map(|(_, why)| why.to_owned());
+    let Some(GuardStatuses { items, .. }) = guards else {
+        let evidence = change
+            .evidence
+            .iter()
+            .map(|evidence| format!("Guard: {}", evidence.summary));
+        return stored.into_iter().chain(evidence).collect();
+    };
+    // The current readings replace the stored ones, unless they do not explain the hold.
+    let is_explained =
+        change.state == PendingState::Active && items.iter().any(|one| one.verdict != "safe");
+    let lines = items.iter().map(|one| {
+        format!(
+            "Guard {} ({}): {}",
+            one.guard,
+            one.verdict.replace('_', " "),
+            one.text
+        )
+    });
+    stored
+        .filter(|_| !is_explained)
+        .into_iter()
+        .chain(lines)
+        .collect()
 }
 
 pub(super) fn list(asking: &Asking, found: &[(Object, PendingChange)]) -> Result<(), Failure> {
@@ -58,31 +121,25 @@ pub(super) fn list(asking: &Asking, found: &[(Object, PendingChange)]) -> Result
 
 /// Shows one change, and returns the version that was shown.
 pub(super) async fn show(asking: &Asking, path: &str) -> Result<Version, Failure> {
-    let (terminal, body) = (&asking.terminal, asking.read(path).await?);
+    let (terminal, mut body) = (&asking.terminal, asking.read(path).await?);
     let object: Object = decode(&body)?;
+    let change: PendingChange = decode(&object.value)?;
+    let guards = guards(asking, path, &change).await?;
     if !terminal.is_table() {
+        if let Some(guards) = guards {
+            body["guards"] = json!(guards.items);
+        }
         return terminal.value(&body).map(|()| object.version);
     }
-    let (change, review): (PendingChange, PendingReview) = (
-        decode(&object.value)?,
-        asking.get(&format!("{path}/review")).await?,
-    );
-    terminal.line(format!(
-        "{}  {}",
-        terminal.paint(shown(&object.key), Paint::Bold),
-        status(&change)
-    ))?;
-    for text in [
-        &change.held,
-        &change
-            .evidence
-            .as_ref()
-            .map(|evidence| format!("Guard: {}", evidence.summary)),
-    ]
-    .into_iter()
-    .flatten()
-    {
-        terminal.line(shown(text))?;
+    let review: PendingReview = asking.get(&format!("{path}/review")).await?;
+    let version = match change.state {
+        PendingState::AwaitingApproval => format!(" (version {})", object.version),
+        _ => String::new(),
+    };
+    let key = terminal.paint(shown(&object.key), Paint::Bold);
+    terminal.line(format!("{key}  {}{version}", status(&change)))?;
+    for text in reasons(&change, guards) {
+        terminal.line(shown(&text))?;
     }
     terminal.line("")?;
     review
@@ -106,7 +163,7 @@ pub(super) async fn show(asking: &Asking, path: &str) -> Result<Version, Failure
 }
 
 /// Prints the response to a creation or an action.
-pub(crate) fn report(
+pub(crate) async fn report(
     asking: &Asking,
     body: &Value,
     written: &PendingWritten,
@@ -122,15 +179,43 @@ pub(crate) fn report(
         change.summary(),
         status(&change)
     )))?;
+    let is_new = change
+        .timeline
+        .first()
+        .is_some_and(|created| created.version == written.version.get());
+    for ramp in change.rollout.iter().filter(|_| is_new) {
+        for line in wording::plan(ramp, &change.definitions) {
+            terminal.line(format!("  {}", shown(&line)))?;
+        }
+    }
     warnings::report(terminal, &written.warnings);
-    match (change.state, change.timeline.last()) {
+    match (change.state, change.obstacle(now_ms())) {
         (PendingState::AwaitingApproval, _) => terminal.note(format!(
             "Nothing is applied until another person runs: pennon approval approve {id}"
         )),
-        (PendingState::Suspended | PendingState::Lapsed, Some(event)) => {
-            terminal.note(shown(&event.detail))
-        }
+        (_, Some((_, why))) => terminal.note(shown(why)),
         _ => {}
+    }
+    if let (PendingState::Cancelled, Some(write), 1..) =
+        (change.state, change.writes.first(), change.step)
+    {
+        // The abort is done whether or not this read succeeds.
+        let (flag, environment) = (&write.key, write.environment.as_deref().unwrap_or_default());
+        for now in describe::flags(asking, environment, std::slice::from_ref(flag))
+            .await
+            .into_iter()
+            .flatten()
+        {
+            let verb = if now.state == "on" {
+                "serves"
+            } else {
+                "would serve"
+            };
+            terminal.line(shown(&format!(
+                "{flag} is {} in {environment}, and {verb}: {}",
+                now.state, now.summary
+            )))?;
+        }
     }
     Ok(())
 }

@@ -1,0 +1,63 @@
+//! Reports the pending changes that do not go ahead by themselves.
+
+use pennon_raft_store::values::Obstacle;
+
+use super::finding::{Finding, State};
+use crate::cli::commands::pending::{find, now_ms};
+use crate::cli::failure::Exit;
+use crate::cli::output::terminal::shown;
+use crate::cli::remote::connection::Asking;
+
+const CHECK: &str = "releases";
+
+pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Finding> {
+    let is_here = |names: &[String]| {
+        names.is_empty() || environment.is_none_or(|wanted| names.iter().any(|name| name == wanted))
+    };
+    let all = find(asking, |change| is_here(&change.environments));
+    let all = match tokio::time::timeout(asking.timeout, all).await {
+        Ok(Ok(all)) => all,
+        // An older node has no such route.
+        Ok(Err(failure)) if failure.exit() == Exit::NotFound => return Vec::new(),
+        _ => {
+            let text = "pending changes were not checked: reading them needs a quorum and a writer or admin token";
+            return vec![Finding::new(State::Unknown, CHECK, text)];
+        }
+    };
+    let mut found = Vec::from_iter(all.iter().filter_map(|(object, change)| {
+        let (key, (obstacle, why)) = (&object.key, change.obstacle(now_ms())?);
+        let (state, todo) = match obstacle {
+            Obstacle::Blind => (
+                State::Bad,
+                format!("Repair the guard's source, or: pennon pending cancel {key}"),
+            ),
+            Obstacle::Suspended => (
+                State::Warning,
+                format!("Resume or cancel it: pennon pending resume {key}"),
+            ),
+            Obstacle::Lapsed => (
+                State::Warning,
+                format!("Request it again if it is needed, then: pennon pending cancel {key}"),
+            ),
+            _ => (State::Warning, format!("See: pennon pending show {key}")),
+        };
+        let text = format!(
+            "{key} ({}) is {}: {why}",
+            change.summary(),
+            obstacle.as_str()
+        );
+        Some(Finding::new(state, CHECK, shown(&text)).todo(shown(&todo)))
+    }));
+    if found.is_empty() {
+        let open = all
+            .iter()
+            .filter(|(_, change)| change.state.is_open())
+            .count();
+        found.push(Finding::new(
+            State::Good,
+            CHECK,
+            format!("pending changes: {open} open, none stuck"),
+        ));
+    }
+    found
+}
