@@ -5,7 +5,7 @@ import { path, read } from '../api.js';
 import { problem } from '../change.js';
 import { fill, h, moment } from '../dom.js';
 import { button, form } from '../ui/controls.js';
-import { heading, hint, pagedTable, refill } from '../ui/layout.js';
+import { badge, heading, hint, pagedTable, refill } from '../ui/layout.js';
 import { diffLines, reviewButton } from '../ui/review.js';
 /** @import { Json, Page } from '../store.js' */
 
@@ -30,14 +30,15 @@ function sentence({ kind, environment, key, op, before, after }) {
 
 /** @param {Page} page @param {Json[]} lines @param {boolean} isWhole Whether they are all of their version. */
 function entry(page, lines, isWhole) {
-  const [{ version, updated_at: at, updated_by: by, reason }] = lines;
+  const [{ version, updated_at: at, updated_by: by, reason, approved_by: approver, is_override: isOverride }] = lines;
   const cells = (/** @type {Json} */ { key, environment, kind, ...line }) => [
     [h('b', null, `${kind} ${key}`), diffOf({ kind, key, environment }, version, line.values_omitted)],
     !['token', 'experiment', 'pending'].includes(kind) && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment } })),
   ];
   const details = h('details', null, h(
     'summary', null, sentence(lines[0]), lines.length > 1 && `, and ${lines.length - 1} more`,
-    h('span', { class: 'about' }, ` · version ${version} · `, moment(at), ` by ${by}`), reason && h('q', null, reason),
+    h('span', { class: 'about' }, ` · version ${version} · `, moment(at), ` by ${by}`),
+    approver && badge(`${isOverride ? 'override' : 'approved'} by ${approver}`, isOverride ? 'warn' : 'yes'), reason && h('q', null, reason),
   ));
   details.addEventListener('toggle', () => details.append(h(
     'div', null, isWhole && lines.length > 1 && reviewButton(page, 'Undo all', () => ({ undo: { version } })),

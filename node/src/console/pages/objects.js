@@ -32,6 +32,7 @@ const KINDS = {
       select('Kind', value.kind, ['conversion', 'count', 'sum'], (kind) => { value.kind = kind; }),
       select('Goal', value.direction ?? 'increase', ['increase', 'decrease'], (direction) => { value.direction = direction; }),
       numberField('Window (seconds)', value, 'window_seconds'), numberField('Cap per subject', value, 'cap'),
+      option('Guards may use browser events, which anyone can forge', value, 'browser_events'),
     ],
   },
 };

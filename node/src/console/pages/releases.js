@@ -6,16 +6,21 @@ import { change, problem, warningList } from '../change.js';
 import { fill, h, moment } from '../dom.js';
 import { pretty } from '../json.js';
 import { withPlainNumbers } from '../store.js';
-import { button, field, form, numberField, select, submit } from '../ui/controls.js';
-import { unsavedNotice } from '../ui/draft.js';
-import { badge, card, heading, hint, live, notice, pagedTable, row, table, watch } from '../ui/layout.js';
-import { act, diffView } from '../ui/review.js';
+import { button } from '../ui/controls.js';
+import { badge, card, heading, hint, live, notice, pagedTable, polled, row, table, watch } from '../ui/layout.js';
+import { diffView } from '../ui/review.js';
+import { rolloutForm } from './rollout.js';
 /** @import { Item, Json, Page } from '../store.js' */
 
 const OPEN = ['awaiting_approval', 'active', 'paused', 'suspended'];
 
 /** @type {Record<string, string>} */
 const TONES = { awaiting_approval: 'warn', suspended: 'warn', applied: 'yes', rolled_back: 'no', lapsed: 'no' };
+
+/** @type {Record<string, string>} */
+const GUARD_TONES = { safe: 'yes', waiting: 'warn', no_data: 'warn', blind: 'no', regression: 'no' };
+
+const GUARDS_EVERY_MS = 10_000;
 
 /** @param {number} ms */
 const time = (ms) => new Date(Number(ms)).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long' });
@@ -24,9 +29,12 @@ const time = (ms) => new Date(Number(ms)).toLocaleString(undefined, { dateStyle:
 const words = (name) => name.replace('_', ' ');
 
 /** @param {Json} value */
-function status({ state, step, held, due_ms: due, at_ms: at }) {
+function status({ state, step, held, blind, rollout, timeline: events, due_ms: due, at_ms: at }) {
+  if (blind) return [state !== 'active' && badge(words(state), TONES[state]), badge('guard is blind', 'no'), blind];
+  if (['suspended', 'lapsed'].includes(state)) return [badge(state, TONES[state]), [...events].findLast(({ event }) => event === state)?.detail];
   if (state !== 'active') return [badge(words(state), TONES[state]), at && !step && OPEN.includes(state) && `for ${time(at)}`];
   if (held) return [badge('held', 'warn'), held];
+  if (step > 0 && step === rollout.steps.length) return [badge('watching the last step', 'yes'), `until ${time(due)}`];
   return step > 0 ? [badge('running', 'yes'), `next step ${time(due)}`] : [badge('scheduled'), time(due)];
 }
 
@@ -52,7 +60,8 @@ export async function releasesPage(page) {
   return [heading('Releases'), hint('Changes in all environments that wait for an approval, a time or a guard.'), live(page, () => [
     section('Awaiting approval', (state) => state === 'awaiting_approval'),
     section('Scheduled and running', (state) => OPEN.slice(1).includes(state)),
-    section('Finished', (state) => !OPEN.includes(state)),
+    section('Lapsed', (state) => state === 'lapsed'),
+    section('Finished', (state) => !OPEN.includes(state) && state !== 'lapsed'),
   ])];
 }
 
@@ -73,6 +82,7 @@ function actions(page, { key, value, version }) {
   }, more);
   const isWaiting = value.state === 'awaiting_approval';
   const stop = (value.step > 0 && 'Abort') || (isWaiting ? 'Reject' : 'Cancel change');
+  if (value.state === 'lapsed') return action('Dismiss', 'cancel');
   return OPEN.includes(value.state) && [
     isWaiting && action('Approve', 'approve', { class: 'primary' }),
     value.state === 'active' && action('Pause', 'pause'),
@@ -86,10 +96,36 @@ const progress = ({ rollout, step, state, evidence, receipt }) => [
   rollout && h('ol', { class: 'ramp', 'aria-label': 'Steps' }, withPlainNumbers(rollout.steps).map((/** @type {number} */ percent, /** @type {number} */ at) => h(
     'li', { class: at < step && (['rolled_back', 'cancelled'].includes(state) ? 'undone' : 'done'), 'aria-current': at === step - 1 && 'step' }, `${percent}%`,
   ))),
-  evidence && (state === 'rolled_back' ? notice : hint)(`Guard: ${evidence.summary}`),
+  evidence && !OPEN.includes(state) && (state === 'rolled_back' ? notice : hint)(`Guard: ${evidence.summary}`),
   receipt && hint(`${receipt.acknowledged} of ${receipt.connected} clients have the rollback.`, receipt.laggards.length > 0 && ` Lagging: ${receipt.laggards.join(', ')}.`,
     receipt.unreachable_nodes.length > 0 && ` Unreachable nodes: ${receipt.unreachable_nodes.join(', ')}.`),
 ];
+
+/** What the guards of a rollout see now. @type {(page: Page, key: string) => Promise<HTMLElement>} */
+const guards = (page, key) => polled(page, api.path('pending-changes', key, 'guards'), GUARDS_EVERY_MS, ({ items }) => items.length > 0 && table(
+  ['Guard', 'State', 'Evidence'], [...items].map(({ guard, verdict, text }) => [h('code', null, guard), badge(words(verdict), GUARD_TONES[verdict]), text]),
+));
+
+/** The guards of the rollout that `current` names, while it is open. @type {(page: Page, current: () => Item | undefined) => HTMLElement} */
+const openGuards = (page, current) => {
+  const element = h('div');
+  let ended = new AbortController();
+  let shown = '';
+  const follow = async () => {
+    const item = current();
+    const wanted = item?.value.rollout && OPEN.includes(item.value.state) ? `${item.key} ${item.version}` : '';
+    if (wanted === shown) return;
+    shown = wanted;
+    ended.abort();
+    ended = new AbortController();
+    const signal = AbortSignal.any([ended.signal, page.signal]);
+    const content = item && wanted && await guards({ ...page, signal }, item.key);
+    if (!signal.aborted) fill(element, content);
+  };
+  page.onChange(follow);
+  follow();
+  return element;
+};
 
 /** @param {Json} value */
 const timeline = (value) => table(['Time', 'Event', 'By', 'Detail'], value.timeline.map((/** @type {Json} */ one) => [time(one.at_ms), words(one.event), one.by, one.detail]));
@@ -103,31 +139,10 @@ export async function releasePage(page, key) {
   const now = () => all.get(key) ?? first;
   return [
     live(page, () => [heading(summary(first.value), actions(page, now())), hint(status(now().value)), progress(now().value)]),
+    openGuards(page, now),
     card('Change', live(review, () => review.result), h('details', null, h('summary', null, 'JSON'), h('pre', null, pretty(first.value.writes)))),
     h('h2', null, 'Timeline'), live(page, () => timeline(now().value)),
   ];
-}
-
-/** @param {Page} page @param {Item} flag @param {Map<string, Item>} metrics */
-function startForm(page, { key, value }, metrics) {
-  const variants = Object.keys(value.variants);
-  /** @type {Json} */
-  const typed = { steps: '1, 5, 25, 50, 100', minutes: 60, variant: variants.find((name) => name !== value.off_variant) ?? variants[0] };
-  const start = () => {
-    const { steps, minutes, ...rest } = typed;
-    const body = { ...rest, steps: steps.split(',').map(parseFloat), every_seconds: Math.round(minutes * 60) };
-    return act(page, page.env, `${api.path('environments', page.env, 'flags', key)}:rollout`, {
-      title: `Roll out ${typed.variant} of ${key} in ${page.env}?`, label: 'Start', body,
-      about: [hint(`This turns the flag on. Steps: ${steps} percent.`), unsavedNotice(page.env, key)],
-    });
-  };
-  return card('Start a rollout', form(start, row(
-    select('Variant', typed.variant, variants, (name) => { typed.variant = name; }),
-    field('Steps (%)', typed, 'steps', { required: true, pattern: '[0-9.,% ]+' }), numberField('Minutes between steps', typed, 'minutes', { required: true }),
-  ), hint('A guard rolls back on a regression. Choose a metric or a query.'), row(
-    select('Guard metric', '', [['', 'None'], ...metrics.keys()], (metric) => { typed.metric = metric || undefined; }),
-    field('Prometheus query', typed, 'query'), numberField('Maximum', typed, 'max'), submit('Start rollout'),
-  )));
 }
 
 /** The pending changes of one flag. @param {Page} page @param {Item} flag */
@@ -135,10 +150,12 @@ export async function flagReleases(page, flag) {
   const [all, metrics] = await Promise.all([page.store.list('pending'), page.store.list('metric')]);
   const isIt = (/** @type {Json} */ { kind, key, environment }) => key === flag.key && (kind === 'flag' || (kind === 'policy' && environment === page.env));
   const own = () => matching(all, ({ writes }) => writes.some(isIt));
-  const starter = startForm(page, flag, metrics);
+  const starter = rolloutForm(page, flag, metrics);
+  const latestRollout = () => own().find(({ value }) => value.rollout);
+  const readings = openGuards(page, latestRollout);
   return [live(page, () => {
-    const latest = own().find(({ value }) => value.rollout);
+    const latest = latestRollout();
     starter.hidden = OPEN.includes(latest?.value.state);
-    return latest && card('Latest rollout', hint(status(latest.value)), progress(latest.value), row(actions(page, latest)), timeline(latest.value));
+    return latest && card('Latest rollout', hint(status(latest.value)), progress(latest.value), readings, row(actions(page, latest)), timeline(latest.value));
   }), starter, h('h2', null, 'Pending and finished changes'), live(page, () => list(page, own()))];
 }

@@ -16,7 +16,9 @@ export const addressOf = (env, { pending, rollout, experiment }) => address(env,
 
 /** What is happening to a flag. @type {(env: string, description: Json) => unknown} */
 export const activityList = (env, { activity }) => activity.length > 0 && h(
-  'ul', { class: 'activity' }, [...activity].map((one) => h('li', null, h('a', { href: addressOf(env, one) }, one.text))),
+  'ul', { class: 'activity' }, [...activity].map((one) => h('li', null, h(
+    'a', { href: addressOf(env, one) }, one.text, one.reason && h('small', null, one.reason),
+  ))),
 );
 
 /**

@@ -1,0 +1,84 @@
+// @ts-check
+// The form that starts a rollout.
+
+import { path } from '../api.js';
+import { h } from '../dom.js';
+import { button, field, form, iconButton, numberField, select, submit } from '../ui/controls.js';
+import { unsavedNotice } from '../ui/draft.js';
+import { card, hint, refill, row } from '../ui/layout.js';
+import { act } from '../ui/review.js';
+/** @import { Item, Json, Page } from '../store.js' */
+
+const UNITS = [['percent', '% of the metric'], ['points', 'percentage points'], ['amount', 'per subject']];
+
+/** A guard as the API takes it. @param {Json} guard */
+function requested({ loss, unit, ...guard }) {
+  if (!guard.metric) return guard;
+  return unit === 'percent' ? { ...guard, tolerate_percent: loss } : { ...guard, tolerate_absolute: unit === 'points' ? loss / 100 : loss };
+}
+
+/** @param {Json} guard @param {Map<string, Item>} metrics */
+function sentence({ metric, query, min, max }, metrics) {
+  if (metric) return `It rolls back if ${metric} ${metrics.get(metric)?.value.direction === 'decrease' ? 'rises' : 'falls'}.`;
+  const bounds = [min !== undefined && `is below ${min}`, max !== undefined && `exceeds ${max}`];
+  return `It rolls back if ${query} ${bounds.filter(Boolean).join(' or ')}.`;
+}
+
+/** @param {Json[]} guards @param {Map<string, Item>} metrics */
+function guardList(guards, metrics) {
+  const list = h('div');
+  const fields = (/** @type {Json} */ guard) => (guard.unit ? [
+    select('Guard metric', guard.metric, [...metrics.keys()], (metric) => { guard.metric = metric; }),
+    numberField('Tolerated loss', guard, 'loss', { required: true, min: 0 }), select('Unit', guard.unit, UNITS, (unit) => { guard.unit = unit; }),
+  ] : [
+    field('Prometheus query', guard, 'query', { required: true }), numberField('Minimum', guard, 'min'), numberField('Maximum', guard, 'max'),
+  ]);
+  /** @type {(start: number, removed: number, ...added: Json[]) => void} */
+  const splice = (...edit) => {
+    guards.splice(...edit);
+    refill(list, guards.map((guard, at) => row(fields(guard), iconButton('×', 'Remove guard', () => splice(at, 1)))));
+  };
+  const [metric] = metrics.keys();
+  return [list, row(
+    button('Add metric guard', () => splice(guards.length, 0, { metric, loss: 10, unit: 'percent' }), { disabled: !metric }),
+    button('Add query guard', () => splice(guards.length, 0, {})),
+  )];
+}
+
+/** @param {Page} page @param {Item} flag @param {Map<string, Item>} metrics */
+export function rolloutForm(page, { key, value }, metrics) {
+  const variants = Object.keys(value.variants);
+  /** @type {Json} */
+  const typed = { steps: '1, 5, 25, 50, 100', minutes: 60, variant: variants.find((name) => name !== value.off_variant) ?? variants[0] };
+  /** @type {Json[]} */
+  const guards = [];
+  const start = () => {
+    const { steps, minutes, hours, ...rest } = typed;
+    const body = {
+      ...rest,
+      steps: steps.split(',').map(parseFloat),
+      every_seconds: Math.round(minutes * 60),
+      hold_max_seconds: hours && Math.round(hours * 3600),
+      guards: guards.length > 0 ? guards.map(requested) : undefined,
+    };
+    const rules = guards.length > 0 ? guards.map((guard) => hint(sentence(guard, metrics))) : hint('It has no guard.');
+    return act(page, page.env, `${path('environments', page.env, 'flags', key)}:rollout`, {
+      title: `Roll out ${typed.variant} of ${key} in ${page.env}?`, label: 'Start', body,
+      about: [hint(`This turns the flag on. Steps: ${steps} percent.`), rules, unsavedNotice(page.env, key)],
+    });
+  };
+  return card('Start a rollout', form(
+    start,
+    row(
+      select('Variant', typed.variant, variants, (name) => { typed.variant = name; }),
+      field('Steps (%)', typed, 'steps', { required: true, pattern: '[0-9.,% ]+' }), numberField('Minutes between steps', typed, 'minutes', { required: true }),
+    ),
+    hint('Each guard must allow a step, and rolls back on a regression. A flag that already has a split continues from there.'),
+    guardList(guards, metrics),
+    h('details', null, h('summary', null, 'More options'), row(
+      field('Bucket by', typed, 'bucket_by'), field('Continue rule', typed, 'rule'),
+      numberField('Query failures in a row', typed, 'failures', { min: 1, step: 1 }), numberField('Roll back if held (hours)', typed, 'hours', { min: 0 }),
+    )),
+    row(submit('Start rollout')),
+  ));
+}
