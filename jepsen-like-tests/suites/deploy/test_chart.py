@@ -126,7 +126,7 @@ class TestRelease:
         until(votes, expected, CHANGING)
 
     def every_value_is_valid(self):
-        values = """voters=9,learners=2,sinksSecret=s,oidcSecret=o,backup.claimName=b,storage.className=fast,
+        values = """voters=9,learners=2,sinksSecret=s,oidcSecret=o,prometheusSecret=p,backup.claimName=b,storage.className=fast,
             imagePullSecrets[0].name=registry,env.PENNON_MIN_FREE=1GiB,podAnnotations.a=b,nodeSelector.disk=ssd,
             tolerations[0].operator=Exists,resources.limits.memory=1Gi,readinessPath=/readyz,
             affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].weight=1"""

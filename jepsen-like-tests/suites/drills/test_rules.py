@@ -32,6 +32,7 @@ HEALTHY = {
     "pennon_events_retained{}": "70",
     "pennon_events_limit{}": "100",
     "pennon_exposures_dropped_total{}": "7",
+    'pennon_pending_changes_stuck{state="blind"}': "0",
 }
 CUT_OFF = {
     "pennon_has_leader{}": "0",
@@ -80,6 +81,11 @@ CASES = [
     ("PennonSinkGap", both("pennon_sink_gap{}", "1")),
     ("PennonEventsNearLimit", both("pennon_events_retained{}", "76")),
     ("PennonExposuresDropped", [{}, {"pennon_exposures_dropped_total{}": "0+1"}]),
+    ("PennonGuardBlind", both('pennon_pending_changes_stuck{state="blind"}', "1")),
+    ("PennonRolloutHeld", both('pennon_pending_changes_stuck{state="held"}', "1")),
+    ("PennonChangeStopped", both('pennon_pending_changes_stuck{state="suspended"}', "1")),
+    ("PennonChangeStopped", both('pennon_pending_changes_stuck{state="lapsed"}', "2")),
+    ("PennonChangeStopped", both('pennon_pending_changes_stuck{state="overdue"}', "1")),
 ]  # fmt: skip
 
 

@@ -10,6 +10,8 @@ tlsSecret: ""
 sinksSecret: ""
 # A Secret with the key oidc.toml and the files that it names. It is mounted at /etc/pennon/oidc.
 oidcSecret: ""
+# A Secret with the key prometheus.toml and the files that it names, for the guards of rollouts.
+prometheusSecret: ""
 
 # 3, 5, 7 or 9.
 voters: 3

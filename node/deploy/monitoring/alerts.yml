@@ -174,3 +174,28 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not record some exposures"
           runbook: docs/runbook.md#pennonexposuresdropped
+
+      - alert: PennonGuardBlind
+        expr: max by (job) (pennon_pending_changes_stuck{state="blind"} and on (job, instance) pennon:in_quorum) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A rollout in {{ $labels.job }} has a guard that cannot see"
+          runbook: docs/runbook.md#pennonguardblind
+
+      - alert: PennonRolloutHeld
+        expr: max by (job) (pennon_pending_changes_stuck{state="held"} and on (job, instance) pennon:in_quorum) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A guard in {{ $labels.job }} holds a step that is due"
+          runbook: docs/runbook.md#pennonrolloutheld
+
+      - alert: PennonChangeStopped
+        expr: >-
+          max by (job, state) (pennon_pending_changes_stuck{state=~"suspended|lapsed|overdue"} and on (job, instance) pennon:in_quorum) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A pending change in {{ $labels.job }} is {{ $labels.state }}"
+          runbook: docs/runbook.md#pennonchangestopped

@@ -34,6 +34,10 @@ spec:
         - name: sinks
           secret: {secretName: {{ quote . }}, defaultMode: 288}
         {{- end }}
+        {{- with .Values.prometheusSecret }}
+        - name: prometheus
+          secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
         {{- with .Values.oidcSecret }}
         - name: oidc
           secret: {secretName: {{ quote . }}, defaultMode: 288}
@@ -61,6 +65,9 @@ spec:
             {{- if .Values.sinksSecret }}
             - {name: sinks, mountPath: /etc/pennon/sinks, readOnly: true}
             {{- end }}
+            {{- if .Values.prometheusSecret }}
+            - {name: prometheus, mountPath: /etc/pennon/prometheus, readOnly: true}
+            {{- end }}
             {{- if .Values.oidcSecret }}
             - {name: oidc, mountPath: /etc/pennon/oidc, readOnly: true}
             {{- end }}
@@ -84,6 +91,9 @@ spec:
             - --log-format=json
             {{- if .Values.sinksSecret }}
             - --sinks-file=/etc/pennon/sinks/sinks.toml
+            {{- end }}
+            {{- if .Values.prometheusSecret }}
+            - --prometheus-file=/etc/pennon/prometheus/prometheus.toml
             {{- end }}
             {{- if .Values.oidcSecret }}
             - --oidc-file=/etc/pennon/oidc/oidc.toml
