@@ -82,6 +82,9 @@ fn each_planted_bug_in_pending_changes_is_seen() {
         ("Unapproved", "skips-approval"),
         ("AfterStop", "ignores-cancel"),
         ("AfterStop", "ignores-kill-switch"),
+        ("Unreviewed", "ignores-review"),
+        ("DisableLost", "suspends-disables"),
+        ("Reopened", "reopens-windows"),
     ] {
         let said = said(&sim(control, &[]).wait_with_output().unwrap());
         assert!(complains(&said, "releases", rule), "{control}: {said}");

@@ -1,5 +1,6 @@
 //! I13: each step of a pending change is applied once, only after its approval, and never after a cancellation or a kill
 //! switch. It judges the policy's own history against what the client was told, not the timeline of the change.
+//! A change does only what its approver saw, a scheduled disable always happens, and no late enable follows it.
 
 use super::{Complaints, Verdict};
 
@@ -14,6 +15,44 @@ pub enum Rule {
     Unapproved,
     /// A step came after an acknowledged cancellation or kill switch.
     AfterStop,
+    /// A change served something else than its approver was shown.
+    Unreviewed,
+    /// A scheduled disable did not happen.
+    DisableLost,
+    /// An enable came after the disable that was to follow it.
+    Reopened,
+    /// An enable neither ran nor was recorded as lapsed.
+    Untraced,
+}
+
+/// A scheduled enable and a later scheduled disable of one flag.
+#[derive(Clone, Debug, Default)]
+pub struct Window {
+    /// The flag.
+    pub flag: String,
+    /// The key of the enable.
+    pub enable: String,
+    /// The key of the disable.
+    pub disable: String,
+    /// The version at which the policy's history has the enable, and whether it has the policy that was approved.
+    pub opened: Option<(u64, bool)>,
+    /// The version at which the disable ran.
+    pub closed: Option<u64>,
+    /// Whether the disable still waits for its time.
+    pub is_still_scheduled: bool,
+    /// Whether the enable's timeline says that it was applied or has lapsed.
+    pub is_accounted_for: bool,
+}
+
+impl Window {
+    fn broken_rule(&self) -> Option<Rule> {
+        match (self.opened, self.closed) {
+            (Some((_, false)), _) => Some(Rule::Unreviewed),
+            (_, None) => (!self.is_still_scheduled).then_some(Rule::DisableLost),
+            (Some((opened, _)), Some(closed)) if opened > closed => Some(Rule::Reopened),
+            _ => (!self.is_accounted_for).then_some(Rule::Untraced),
+        }
+    }
 }
 
 /// One pending change of a flag that nothing else writes.
@@ -36,8 +75,13 @@ pub struct Release {
 }
 
 /// Judges all releases of a run.
-pub fn check(releases: &[Release]) -> Verdict<Rule> {
+pub fn check(releases: &[Release], windows: &[Window]) -> Verdict<Rule> {
     let mut complaints = Complaints::default();
+    for window in windows {
+        if let Some(rule) = window.broken_rule() {
+            complaints.add(rule, format!("{window:?}"));
+        }
+    }
     for release in releases {
         let (writes, versions) = (&release.writes, || {
             release.writes.iter().map(|write| write.0)
@@ -84,8 +128,12 @@ pub fn check(releases: &[Release]) -> Verdict<Rule> {
         || match releases.iter().filter(|release| release.is_applied).count() {
             0 => Verdict::Unknown("no pending change was applied".into()),
             applied => Verdict::Valid(format!(
-                "{} pending changes, {applied} of them applied",
-                releases.len()
+                "{} pending changes, {applied} of them applied; {} windows closed",
+                releases.len(),
+                windows
+                    .iter()
+                    .filter(|window| window.closed.is_some())
+                    .count()
             )),
         },
     )

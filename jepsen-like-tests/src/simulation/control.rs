@@ -24,7 +24,7 @@ pub enum Control {
 
 impl Control {
     /// All of them.
-    pub const ALL: [Control; 9] = [
+    pub const ALL: [Control; 12] = [
         Control::Fsync,
         Control::LocalReads,
         Control::RequestWindow,
@@ -34,6 +34,9 @@ impl Control {
         Control::Pending(Planted::SkipsApproval),
         Control::Pending(Planted::IgnoresCancel),
         Control::Pending(Planted::IgnoresKillSwitch),
+        Control::Pending(Planted::IgnoresReview),
+        Control::Pending(Planted::SuspendsDisables),
+        Control::Pending(Planted::ReopensWindows),
     ];
 
     /// The word for it.
@@ -48,6 +51,9 @@ impl Control {
             Control::Pending(Planted::SkipsApproval) => "skips-approval",
             Control::Pending(Planted::IgnoresCancel) => "ignores-cancel",
             Control::Pending(Planted::IgnoresKillSwitch) => "ignores-kill-switch",
+            Control::Pending(Planted::IgnoresReview) => "ignores-review",
+            Control::Pending(Planted::SuspendsDisables) => "suspends-disables",
+            Control::Pending(Planted::ReopensWindows) => "reopens-windows",
         }
     }
 

@@ -1,15 +1,18 @@
 //! Requests, approves, cancels and kills pending changes in an environment that requires approval.
 
+mod windows;
+
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use self::windows::Disturbance;
 use super::Site;
-use crate::checkers::releases::{Release, check};
+use crate::checkers::releases::{Release, Window, check};
 use crate::failure::{Failure, Result};
 use crate::http1::{Call, Dial};
 
@@ -26,6 +29,7 @@ pub struct Releases {
     approver: Dial,
     client: u32,
     made: Arc<Mutex<Vec<Release>>>,
+    windows: Arc<Mutex<Vec<Window>>>,
 }
 
 impl Releases {
@@ -36,11 +40,16 @@ impl Releases {
             approver,
             client,
             made: Arc::default(),
+            windows: Arc::default(),
         }
     }
 
     fn made(&self) -> MutexGuard<'_, Vec<Release>> {
         self.made.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn windows(&self) -> MutexGuard<'_, Vec<Window>> {
+        self.windows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Tries the nodes in turn. Returns the body of a success.
@@ -73,8 +82,30 @@ impl Releases {
             .await
     }
 
+    async fn create_flag(&self, flag: &str) -> Option<()> {
+        if self.made().is_empty() {
+            let create = Call::put(ENVIRONMENT, &json!({"require_approval": true})).if_absent();
+            self.send("author", create, 4).await;
+            self.send("author", Call::get(ENVIRONMENT), 4).await?;
+        }
+        let config = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
+        let put = json!([{"op": "put", "kind": "flag", "key": flag, "value": config}]);
+        self.post("author", "/v1/changes".into(), put)
+            .await
+            .map(drop)
+    }
+
+    /// By the leader's clock.
+    async fn created_at(&self, flag: &str) -> Option<SystemTime> {
+        let stored = self
+            .send("author", Call::get(format!("/v1/flags/{flag}")), 4)
+            .await?;
+        humantime::parse_rfc3339(stored["updated_at"].as_str()?).ok()
+    }
+
     /// Works until the site stops.
     pub async fn run(self) -> Result<()> {
+        let mut disturbances = Disturbance::ALL.into_iter().cycle();
         let mut random = self.site.random(self.client + 500);
         for round in (0..).take_while(|_| !self.site.is_over()) {
             if self
@@ -83,6 +114,10 @@ impl Releases {
                 .is_none()
             {
                 sleep(5 * PAUSE).await;
+            } else if let Some(disturbance) =
+                (round % 3 == 0).then(|| disturbances.next()).flatten()
+            {
+                self.window(&format!("window-{round}"), disturbance).await;
             }
         }
         Ok(())
@@ -95,31 +130,12 @@ impl Releases {
                 .as_mut()
                 .map_or(0, |random| random.random_range(0..count))
         };
-        if self.made().is_empty() {
-            self.send(
-                "author",
-                Call::put(ENVIRONMENT, &json!({"require_approval": true})).if_absent(),
-                4,
-            )
-            .await;
-            self.send("author", Call::get(ENVIRONMENT), 4).await?;
-        }
-        let config = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
-        self.post(
-            "author",
-            "/v1/changes".into(),
-            json!([{"op": "put", "kind": "flag", "key": flag, "value": config}]),
-        )
-        .await?;
+        self.create_flag(flag).await?;
         let policy = json!([{"op": "put", "kind": "policy", "environment": "releases", "key": flag, "value": {"enabled": true, "default": {"variant": "on"}}}]);
         let (path, body, steps) = match pick(3) {
             0 => ("/v1/changes?approval=request".into(), policy, 1),
             1 => {
-                let stored = self
-                    .send("author", Call::get(format!("/v1/flags/{flag}")), 4)
-                    .await?;
-                let at = humantime::parse_rfc3339(stored["updated_at"].as_str()?).ok()?
-                    + Duration::from_millis(800);
+                let at = self.created_at(flag).await? + Duration::from_millis(800);
                 (
                     format!(
                         "{ENVIRONMENT}/flags/{flag}:enable?at={}",
@@ -243,7 +259,11 @@ impl Releases {
                 })
                 .collect();
         }
-        let verdict = check(&releases);
+        let mut windows = self.windows().clone();
+        for window in &mut windows {
+            self.inspect(window).await?;
+        }
+        let verdict = check(&releases, &windows);
         if !verdict.is_valid() {
             self.site.complain(format!("releases: {verdict}"));
         }

@@ -2,6 +2,7 @@
 //!
 //! After each step, for a fixed set of subjects, the `check_*` functions must hold. A new kind of edit adds a [`Step`].
 
+mod releases;
 mod world;
 
 use std::collections::BTreeMap;

@@ -9,15 +9,15 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Op, Snapshot, Subject};
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{
-    Batch, Change, ClusterId, Command, Expected, ObjectId, Origin, Outcome,
+    Batch, Change, ClusterId, Command, Expected, ObjectId, ObjectKind, Origin, Outcome,
 };
-use pennon_raft_store::level::RELEASES;
+use pennon_raft_store::level::{FEATURE_LEVEL, Features, Planted};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
 use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{
-    Evidence, ExperimentConfig, PendingAction, PendingChange, PendingOp, PendingWrite, PhaseSums,
-    Ramp, StoredValue,
+    Author, Evidence, ExperimentConfig, PendingAction, PendingChange, PendingOp, PendingWrite,
+    PhaseSums, Ramp, StoredValue,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -30,6 +30,7 @@ use crate::experiments::lifecycle;
 use crate::import::Vendor;
 use crate::managed::{self, Owner, Owners};
 use crate::present::named;
+use crate::releases::consequences;
 use crate::{lint, stored};
 
 pub(super) const ENVIRONMENTS: [&str; 2] = ["staging", "production"];
@@ -46,9 +47,20 @@ pub(super) struct Done {
     pub(super) warnings: Vec<Warning>,
 }
 
+/// How a step is written.
+#[derive(Clone)]
+pub(super) enum Manner {
+    Direct,
+    Overriding,
+    /// As a pending change, perhaps with a time.
+    Deferred(Author, Option<u64>),
+}
+
 #[derive(Clone)]
 pub(super) struct World {
     pub(super) machine: Machine,
+    pub(super) now_ms: u64,
+    manner: Manner,
     index: u64,
     /// The changes of each entry, with what they replaced.
     history: Vec<Arc<Vec<(Change, api::Replaced)>>>,
@@ -78,10 +90,12 @@ impl World {
     pub(super) fn new() -> Self {
         let mut world = Self {
             machine: Machine::new(ClusterId::new(1)),
+            now_ms: 1_000,
+            manner: Manner::Direct,
             index: 0,
             history: Vec::new(),
         };
-        world.apply(&Command::Raise(RELEASES));
+        world.apply(&Command::Raise(FEATURE_LEVEL));
         let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
         let mut writes =
             Vec::from(ENVIRONMENTS.map(|key| put(ObjectId::environment_object(key), "{}")));
@@ -90,6 +104,68 @@ impl World {
         world.commit(writes).unwrap();
         world.history.clear();
         world
+    }
+
+    /// The same with an admin token, and an environment that requires approval.
+    pub(super) fn with_approvals(mut self, environment: &str, planted: Option<Planted>) -> Self {
+        self.machine = self
+            .machine
+            .with_features(Features::THIS.with_planted(planted));
+        self.issue_token();
+        let object = ObjectId::environment_object(environment);
+        self.commit(vec![put(object, json!({"require_approval": true}))])
+            .unwrap();
+        self
+    }
+
+    /// The same with another policy.
+    pub(super) fn with_policy(&self, environment: &str, policy: &Value) -> Self {
+        let mut other = self.clone();
+        other.manner = Manner::Overriding;
+        other
+            .commit(vec![put(policy_id(environment), policy)])
+            .unwrap();
+        other
+    }
+
+    /// Creates an admin token, and returns its holder.
+    pub(super) fn issue_token(&mut self) -> String {
+        let id: String = format!("{:08}", self.index)
+            .bytes()
+            .map(|digit| char::from(digit - b'0' + b'a'))
+            .collect();
+        let token = json!({"kind": "admin", "sha256": "0".repeat(64)});
+        self.commit(vec![put(ObjectId::token(id.as_str()), token)])
+            .unwrap();
+        format!("token/{id}")
+    }
+
+    pub(super) fn revoke_token(&mut self, holder: &str) -> Option<Done> {
+        let object = ObjectId::token(holder.strip_prefix("token/")?);
+        self.commit(vec![write(object, Operation::Delete)])
+    }
+
+    /// All pending changes, also the finished ones.
+    pub(super) fn changes(&self) -> BTreeMap<String, PendingChange> {
+        let all = self.machine.objects(ObjectKind::Pending, None, None);
+        all.map(|(id, found)| (id.key().into(), serde_json::from_str(&found.value).unwrap()))
+            .collect()
+    }
+
+    pub(super) fn act_on(&mut self, key: &str, action: PendingAction) -> Option<Done> {
+        self.commit(vec![action.into_write(key, Expected::Any)])
+    }
+
+    pub(super) fn take_as(
+        &mut self,
+        manner: Manner,
+        environment: &str,
+        step: &Step,
+    ) -> Option<Done> {
+        self.manner = manner;
+        let done = self.take(environment, step);
+        self.manner = Manner::Direct;
+        done
     }
 
     pub(super) fn flag(&self) -> Flag {
@@ -239,8 +315,7 @@ impl World {
         let Owner::Rollout { key, .. } = self.rollout(environment)? else {
             return None;
         };
-        self.commit(vec![action.into_write(&key, Expected::Any)])
-            .map(|_| Done::default())
+        self.act_on(&key, action).map(|_| Done::default())
     }
 
     fn start_experiment(&mut self, object: ObjectId, traffic: f64) -> Option<Done> {
@@ -328,15 +403,24 @@ impl World {
     }
 
     /// Plans and applies a change set, and returns the warnings of its response.
-    fn commit(&mut self, writes: Vec<RequestedWrite>) -> Option<Done> {
+    fn commit(&mut self, mut writes: Vec<RequestedWrite>) -> Option<Done> {
+        if let (Manner::Deferred(author, at_ms), [_, ..]) = (&self.manner, &writes[..]) {
+            let change = build!(PendingChange {
+                authors: vec![author.clone()],
+                writes: writes.iter().map(PendingWrite::deferred).collect(),
+                at_ms: *at_ms
+            });
+            writes = vec![PendingAction::Create(change.into()).into_write("new", Expected::Any)];
+        }
         let origin = Origin {
             actor: "journey".into(),
             request: None,
             reason: None,
         };
-        let request = Request::new(writes, origin);
+        let mut request = Request::new(writes, origin);
+        request.overrides_approval = matches!(self.manner, Manner::Overriding);
         let before = self.machine.clone();
-        let items = match Draft::on(&before).plan_request(&request) {
+        let items = match Draft::on(&before).at(self.now_ms).plan_request(&request) {
             Planned::Batched(item, Outcome::Written { .. }) => vec![item],
             Planned::Answered(Outcome::Written { .. }) => return Some(Done::default()),
             _ => return None,
@@ -344,10 +428,16 @@ impl World {
         let base = before.version();
         let changes = self.apply(&Command::Batch(Batch {
             base,
-            time_ms: 1_000,
+            time_ms: self.now_ms,
             items,
         }));
-        let mut warnings = Vec::new();
+        let objects = changes.iter().map(|change| &change.object);
+        let mut warnings = consequences::interrupted(
+            &self.machine,
+            &Caller::Operator,
+            before.next_version(),
+            objects,
+        );
         let mut recorded = Vec::new();
         for change in changes {
             if let Some(value) = &change.value {
