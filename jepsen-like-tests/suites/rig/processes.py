@@ -112,11 +112,11 @@ class Server:
 
 
 @contextlib.contextmanager
-def prometheus(folder: Path, config: dict[str, Any]) -> Iterator[str]:
+def prometheus(folder: Path, config: dict[str, Any], *options: str) -> Iterator[str]:
     """Runs Prometheus in `folder`, and yields its URL."""
     (address,) = free_addresses(1)
     (folder / "prometheus.yml").write_text(json.dumps(config))
     line = f"prometheus --config.file=prometheus.yml --storage.tsdb.path=prometheus --web.listen-address={address}"
-    with Server(folder / "prometheus.log", *line.split()) as server:
+    with Server(folder / "prometheus.log", *line.split(), *options) as server:
         server.wait_for(address)
         yield f"http://{address}"

@@ -13,8 +13,9 @@ def test_the_faulty_variant_is_rolled_back_and_the_healthy_one_reaches_all(by_qu
         [event for event in events if flag in event["data"]["summary"]]
         for flag in guarded_rollout.FAILURE_RATES
     )
-    steps = [one["data"]["detail"] for one in healthy if one["type"] != "rollout.held"]
-    assert steps == ["", "10%", "25%", "50%", "100%"]
+    steps = [one["data"]["detail"] for one in healthy if one["type"] == "rollout.step"]
+    assert steps == ["10%", "25%", "50%", "100%"]
+    assert healthy[-1]["type"] == "rollout.applied"
     types = [event["type"] for event in faulty[-2:]]
     assert types == ["rollout.rolled_back", "rollout.receipt"]
     last = faulty[-1]["data"]

@@ -56,6 +56,25 @@ def test_webhooks_wait_through_an_outage_and_a_failover(tmp_path, receiver):
     assert requests[0][2] == next(id for _, code, id, _ in requests if code == 200)
 
 
+def test_every_override_sends_one_event(tmp_path, receiver):
+    receiver.status = 200
+    with Cluster(tmp_path, 1, f"--webhook-allow {receiver.url}") as cluster:
+        cluster.cli("flag create f")
+        cluster.cli('env put production --value {"require_approval":true}')
+        cluster.cli(f"webhook create w {receiver.url} --events approval")
+        cluster.cli("flag enable f -e production --override --reason direct")
+        asked = cluster.json("flag rollout f -e production on=5 --request-approval")
+        cluster.cli(f"approval approve {asked['pending']} --override --reason late")
+        until(lambda: cluster.call("audit?kind=policy")["items"][1:])
+        cluster.cli("segment add s -e production u --override --reason last")
+        until(lambda: "last" in str(receiver.requests))
+        lines = cluster.call("audit?kind=policy")["items"]
+    events = [body for *_, body in receiver.requests]
+    overrides = [one["data"]["detail"] for one in events if one["type"] == "approval.overridden"]
+    assert [detail.split()[0] for detail in overrides] == ["direct", "late", "last"]
+    assert [line["is_override"] for line in lines] == [True, True]
+
+
 def test_webhooks_cross_the_versions_that_a_recovery_skips(tmp_path, receiver):
     with Cluster(tmp_path, 1, f"--webhook-allow {receiver.url}") as cluster:
         cluster.cli(f"webhook create chat {receiver.url} --slack")

@@ -29,6 +29,7 @@ mod receipts;
 mod refusals;
 mod released;
 mod releases;
+mod rollouts;
 mod settings;
 mod stream;
 mod support;

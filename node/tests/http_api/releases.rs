@@ -63,6 +63,7 @@ pub(crate) async fn exercise(api: &Api) {
         &action(&created, ""),
         &action(&created, "/history"),
         &action(&started, "/review"),
+        &action(&started, "/guards"),
         "/v1/pending-changes",
         "/v1/webhooks",
         "/v1/sign-in",
@@ -129,7 +130,7 @@ async fn only_an_approver_of_the_environment_approves_and_history_names_both() {
             .await
             .problem(403, "forbidden");
     }
-    for path in ["", "/history", "/review"] {
+    for path in ["", "/history", "/review", "/guards"] {
         elsewhere
             .get(&action(&created, path))
             .await
@@ -166,6 +167,17 @@ async fn only_an_approver_of_the_environment_approves_and_history_names_both() {
                 .contains("approved by token/"),
         "{line}"
     );
+    assert!(line["approved_by"].as_str().unwrap().starts_with("token/"));
+    assert_eq!(line["is_override"], false);
+    editor
+        .post(
+            "/v1/environments/prod/flags/a:disable?reason=approved%20by%20x",
+            json!({}),
+        )
+        .await
+        .ok();
+    let forged = admin.get("/v1/audit?limit=1").await.json["items"][0].take();
+    assert_eq!(forged.get("approved_by"), None);
 
     let restore = json!({"objects": [{"kind": "flag", "key": "a", "value": flag()}]});
     admin
@@ -183,10 +195,9 @@ async fn only_an_approver_of_the_environment_approves_and_history_names_both() {
         )
         .await
         .ok();
-    assert_eq!(
-        admin.get("/v1/audit?limit=1").await.json["items"][0]["reason"],
-        "drill (approval override)"
-    );
+    let line = admin.get("/v1/audit?limit=1").await.json["items"][0].take();
+    assert_eq!(line["reason"], "drill (approval override)");
+    assert_eq!(line["is_override"], true);
     node.shutdown().await;
 }
 
@@ -218,6 +229,7 @@ async fn a_viewer_of_an_environment_changes_it_on_no_path() {
         ("PUT", "/v1/flags/a", flag()),
         ("PUT", "/v1/environments/prod", json!({})),
         ("PUT", "/v1/retentions/prod", json!({"days": 1})),
+        ("PUT", "/v1/settings/limits", json!({"attributes": 1})),
     ] {
         let headers = if method == "PUT" { ANY } else { &[] };
         developer
@@ -225,6 +237,25 @@ async fn a_viewer_of_an_environment_changes_it_on_no_path() {
             .await
             .problem(403, "forbidden");
     }
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn promotion_only_reads_its_source() {
+    let (node, api) = furnished().await;
+    let admin = admin(&api).await;
+    admin.create("/v1/environments/live", json!({})).await;
+    let promotion = json!({"promote": {"flag": "a", "from": "prod", "to": "live"}});
+    let reader = with_roles(&admin, "*", json!({"*": "viewer", "live": "editor"})).await;
+    reader
+        .post("/v1/changes:preview", promotion.clone())
+        .await
+        .ok();
+    let stranger = with_roles(&admin, "live", json!({"live": "editor"})).await;
+    stranger
+        .post("/v1/changes:preview", promotion)
+        .await
+        .problem(403, "forbidden");
     node.shutdown().await;
 }
 

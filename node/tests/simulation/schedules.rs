@@ -73,8 +73,9 @@ async fn a_new_leader_applies_late_changes_in_order_and_suspends_missed_ones() {
     let mut ids = Vec::new();
     for (op, minutes) in [
         (PendingOp::Enable, 30),
+        (PendingOp::Enable, 100),
         (PendingOp::Enable, 170),
-        (PendingOp::Disable, 160),
+        (PendingOp::Disable, 90),
         (PendingOp::Disable, 40),
         (PendingOp::Disable, 300),
     ] {
@@ -91,8 +92,11 @@ async fn a_new_leader_applies_late_changes_in_order_and_suspends_missed_ones() {
     for id in &ids {
         states.push(after(&cluster, 2, id).await.state);
     }
-    use PendingState::{Active, Applied, Suspended};
-    assert_eq!(states, [Suspended, Applied, Applied, Applied, Active]);
+    use PendingState::{Active, Applied, Lapsed, Suspended};
+    assert_eq!(
+        states,
+        [Lapsed, Suspended, Applied, Applied, Applied, Active]
+    );
     assert!(
         cluster
             .core(cluster.leader().await)

@@ -1,0 +1,138 @@
+"""Query guards against a real Prometheus, behind TLS and a password."""
+
+import contextlib
+import http.server
+import json
+import threading
+
+import pytest
+from rig.cluster import Cluster
+from rig.documents import BOOLEAN, put
+from rig.processes import PENNON, prometheus, run, until
+
+# The bcrypt hash of "secret".
+HASH = "$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW"
+
+
+class Exporter(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        samples = dict(self.server.samples).items()
+        self.send_response_only(200)
+        self.send_header("Content-Type", "text/plain; version=0.0.4")
+        self.end_headers()
+        self.wfile.write("".join(f"{name} {value}\n" for name, value in samples).encode())
+
+    def do_POST(self):
+        """A remote store that is down, which makes Prometheus answer with warnings."""
+        self.send_response_only(503)
+        self.end_headers()
+
+
+class World:
+    def __init__(self, cluster, samples):
+        self.cluster, self.samples = cluster, samples
+
+    def start(self, flag, options, **more):
+        self.cluster.write(put("flag", flag, BOOLEAN))
+        return self.cluster.run(f"rollout start {flag} -e production {options}", **more)
+
+    def status(self, flag):
+        return self.cluster.json(f"rollout status {flag} -e production")["value"]
+
+    def reaches(self, flag, holds):
+        return until(lambda: holds(change := self.status(flag)) and change)
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("guards")
+    with contextlib.ExitStack() as stack:
+        exporter = stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Exporter))
+        exporter.samples = {}
+        threading.Thread(target=exporter.serve_forever, daemon=True).start()
+        stack.callback(exporter.shutdown)
+        address = f"127.0.0.1:{exporter.server_port}"
+        run(PENNON, "tls", "create", "--dir", ".", "127.0.0.1", cwd=folder)
+        tls = {"cert_file": "node.pem", "key_file": "node.key"}
+        web = {"tls_server_config": tls, "basic_auth_users": {"pennon": HASH}}
+        (folder / "web.yml").write_text(json.dumps(web))
+        job = {"job_name": "s", "scrape_interval": "1s", "static_configs": [{"targets": [address]}]}
+        remote = {"url": f"http://{address}/read", "read_recent": True, "required_matchers": {"source": "remote"}}
+        config = {"scrape_configs": [job], "remote_read": [remote]}
+        url = stack.enter_context(prometheus(folder, config, "--web.config.file=web.yml"))
+        (folder / "password").write_text("secret\n")
+        (folder / "guards.toml").write_text(
+            f'url = "{url.replace("http:", "https:")}"\n'
+            'user = "pennon"\npassword-file = "password"\nca-file = "ca.pem"\n'
+        )
+        cluster = stack.enter_context(Cluster(folder, 1, "--prometheus-file guards.toml"))
+        yield World(cluster, exporter.samples)
+
+
+def guard(query, more=""):
+    return f"--steps 10,100 --every 2s --guard-query {query} --guard-max 0.5 {more}"
+
+
+def is_rolled_back(change):
+    return change["state"] == "rolled_back"
+
+
+@pytest.mark.parametrize(
+    ("query", "said"),
+    [("sum(rate(errors[5m])", "parse error"), ("errors[5m]", "instant vector")],
+)
+def test_a_rejected_query_refuses_the_start(world, query, said):
+    until(lambda: "400" in world.start("rejected", guard("("), check=False).stderr)
+    refused = world.start("rejected", guard(query), check=False)
+    assert refused.returncode == 1 and said in refused.stderr
+    assert world.cluster.request("GET", "/v1/environments/production/policies/rejected")[0] == 404
+
+
+def test_5000_failing_series_roll_back(world):
+    world.start("many", guard("many"))
+    world.reaches("many", lambda change: change["step"] == 1)
+    world.samples.update({f'many{{pod="{n}-{"x" * 200}"}}': 0.9 for n in range(5_000)})
+    change = world.reaches("many", is_rolled_back)
+    world.samples.clear()
+    assert "5000 series fail" in change["evidence"]["summary"]
+
+
+def test_nan_beside_a_healthy_series_is_blind_until_the_hold_rolls_back(world):
+    world.samples.update({'mixed{new="no"}': 0.1, 'mixed{new="yes"}': "NaN"})
+    world.start("nan", guard("mixed", "--hold-max 5s"))
+    change = world.reaches("nan", is_rolled_back)
+    assert change["step"] == 1 and "held for 5s" in change["evidence"]["summary"]
+    assert {"blind", "held"} <= {event["event"] for event in change["timeline"]}
+
+
+def test_a_partial_answer_holds(world):
+    world.start("partial", guard("vector(0)or{__name__='errors',source='remote'}"))
+    change = world.reaches("partial", lambda change: change.get("held"))
+    assert change["step"] == 0 and "partial" in change["held"]
+    world.cluster.cli("rollout abort partial -e production")
+
+
+def test_a_lost_password_is_loud_between_steps_and_recovers(world):
+    cluster = world.cluster
+    world.start("locked", "--steps 10,100 --every 20s --guard-query vector(1) --guard-min 1")
+    world.reaches("locked", lambda change: change["step"] == 1)
+    cluster.cli("rollout pause locked -e production")
+    (cluster.folder / "password").write_text("wrong")
+    try:
+        assert "401" in world.reaches("locked", lambda change: change.get("blind"))["blind"]
+        doctor = cluster.run("doctor", check=False)
+        assert doctor.returncode == 7 and "is blind" in doctor.stdout
+        assert 'stuck{state="blind"} 1' in cluster.request("GET", "/metrics")[1]
+        until(lambda: "401" in (cluster.folder / "n1.log").read_text())
+    finally:
+        (cluster.folder / "password").write_text("secret")
+    world.reaches("locked", lambda change: "blind" not in change)
+
+
+def test_the_last_step_is_watched_and_needs_consecutive_failures(world):
+    world.samples["load"] = 0.1
+    world.start("last", "--steps 100 --every 20s --guard-query load --guard-max 0.5 --failures 2")
+    world.reaches("last", lambda change: change["step"] == 1)
+    world.samples["load"] = 99
+    assert "failure 2 of 2" in world.reaches("last", is_rolled_back)["evidence"]["summary"]
+    assert not world.cluster.call("environments/production/policies/last")["value"]["enabled"]
