@@ -27,6 +27,7 @@ mod import;
 mod input;
 mod large;
 mod managed;
+mod manual;
 mod members;
 mod nodes;
 mod outputs;

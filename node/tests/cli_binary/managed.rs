@@ -273,21 +273,22 @@ fn only_a_flag_that_was_never_on_loses_its_default_to_a_rule() {
 #[test]
 fn a_pending_change_does_not_lapse_in_silence() {
     let node = node();
-    let later = "-e a --serve off --at 2099-01-01T00:00:00Z";
-    rule(&node, later, "country in US").exits(0);
-    // Depending on whether the first step precedes the response, the schedule has lapsed or is about to.
-    node.run("rollout start f -e a --steps 40,100 --every 1h")
-        .exits(0)
-        .complains("lapse");
+    let later = "--at 2099-01-01T00:00:00Z";
+    let add = |when| rule(&node, &format!("-e a --serve off {later}"), when).exits(0);
+    node.run("flag enable f -e a").exits(0);
+    node.run("flag rollout f -e a on=0").exits(0);
+    add("country in US");
+    node.run(&format!("policy delete f -e a {later}")).exits(0);
+    // Depending on whether the first step precedes the response, the deletion has lapsed or is about to.
+    let started = node.run("rollout start f -e a --steps 40,100 --every 1h");
+    started.exits(0).complains("lapse");
     crate::support::eventually("the first step", || {
         (served(&node, "-e a") > 0).then_some(())
     });
-    rule(&node, later, "country in DE")
-        .exits(0)
-        .complains("this change lapses if");
+    assert!(!add("country in DE").err.contains("lapse"));
     node.run("rollout abort f -e a")
         .exits(0)
-        .complains("this made pending change");
+        .complains("is suspended");
 }
 
 #[test]

@@ -107,3 +107,99 @@ fn schedules_and_rollouts_are_listed_and_stopped() {
         false
     );
 }
+
+fn with_flag() -> crate::support::Single {
+    let node = crate::import::node();
+    for line in ["env create e", "flag create f", "flag enable f -e e"] {
+        node.run(line).exits(0);
+    }
+    node
+}
+
+#[test]
+fn a_stuck_change_shows_wherever_its_user_looks() {
+    let node = with_flag();
+    node.run("segment add s -e e u").exits(0);
+    node.run("flag rollout f -e e on=50 --at 2999-01-05T09:00Z")
+        .exits(0);
+    node.run("flag rollout f -e e on=20")
+        .exits(0)
+        .complains("lapses");
+    let rule = r#"{"when":[{"op":"in_segment","values":["s"]}],"serve":{"variant":"on"}}"#;
+    let mut policy = node.run("policy get f -e e -o json").json()["value"].take();
+    policy["rules"] = serde_json::from_str(&format!("[{rule}]")).unwrap();
+    node.run(&format!(
+        "policy put f -e e --at 2999-01-06T09:00Z --value {policy}"
+    ))
+    .exits(0);
+    node.run("segment delete s -e e")
+        .exits(0)
+        .complains("can no longer be applied");
+    node.run("flag disable f -e e")
+        .exits(0)
+        .complains("is suspended");
+    node.run("flag enable f -e e")
+        .exits(0)
+        .complains("stays suspended");
+    for state in ["lapsed", "suspended"] {
+        node.run("doctor").prints(&format!("is {state}"));
+        node.run("schedule list").exits(0).prints(state);
+        assert!(
+            node.run("flag list -e e")
+                .exits(0)
+                .out
+                .to_lowercase()
+                .contains(state)
+        );
+    }
+}
+
+#[test]
+fn revoking_a_token_names_the_changes_that_it_suspends() {
+    let node = with_flag();
+    let admin = node
+        .run("token create --kind admin")
+        .exits(0)
+        .out
+        .trim()
+        .to_owned();
+    let run = |token: &str, line: &str| node.run(&format!("{line} --token {token}")).exits(0);
+    let writer = run(&admin, "token create --kind writer -e e")
+        .out
+        .trim()
+        .to_owned();
+    run(&writer, "flag rollout f -e e on=50 --at 2999-01-05T09:00Z");
+    run(&writer, "flag disable f -e e --at 2999-01-06T09:00Z");
+    let revoked =
+        run(&admin, &format!("token revoke {writer}")).complains("its author was revoked");
+    assert!(!revoked.err.contains("disable f"), "{}", revoked.err);
+}
+
+#[test]
+fn a_member_can_be_scheduled_to_come_and_to_go() {
+    let node = with_flag();
+    node.run("segment add s -e e other").exits(0);
+    node.run("segment add s -e e u --at 2999-01-05T09:00Z")
+        .exits(0);
+    node.run("segment remove s -e e u --at 2999-01-06T09:00Z")
+        .exits(0)
+        .prints("scheduled for");
+    node.run("flag rollout f -e e on=100 --at 2999-01-06T09:00Z")
+        .exits(1)
+        .complains("nothing was scheduled");
+}
+
+#[test]
+fn disabling_a_negated_prerequisite_says_what_it_turns_on() {
+    let node = with_flag();
+    node.run("flag create fallback").exits(0);
+    let policy = r#"{"enabled":true,"default":{"variant":"on"},"prerequisites":[{"flag":"f","variants":["on"],"negate":true}]}"#;
+    node.run(&format!("policy put fallback -e e --value {policy}"))
+        .exits(0);
+    for line in [
+        "flag disable f -e e --at 2999-01-05T09:00Z",
+        "flag disable f -e e",
+    ] {
+        node.run(line).exits(0).complains("turns fallback on");
+    }
+}

@@ -1,0 +1,157 @@
+//! The transcripts in the manual's pages on releases, each against a new node. `PENNON_FREEZE=1` rewrites their output.
+//!
+//! A name before the prompt is the user. Times are not compared, and the year 2027 stands for a future one.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::support::{Single, eventually};
+
+/// Runs a command line, and returns its output and errors in their order.
+fn shell(node: &Single, user: &str, command: &str) -> String {
+    let binary = env!("CARGO_BIN_EXE_pennon");
+    let script = format!("exec 2>&1\npennon() {{ '{binary}' \"$@\"; }}\n{command}");
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &script]).env_clear();
+    let ran = shell
+        .envs([("PENNON_URL", &*node.url), ("USER", user)])
+        .output()
+        .unwrap();
+    String::from_utf8(ran.stdout).unwrap()
+}
+
+/// The words, without the times of this run.
+fn comparable(text: &str) -> Vec<String> {
+    let is_date = |word: &str| word.starts_with("20") && word.get(4..5) == Some("-");
+    let is_clock = |word: &str| word.len() == 6 && word.ends_with('Z');
+    let words = text.split_whitespace();
+    words
+        .map(|word| {
+            if is_date(word) || is_clock(word) {
+                "TIME"
+            } else {
+                word
+            }
+            .into()
+        })
+        .collect()
+}
+
+/// `before` is called with the number of each transcript of the page.
+fn replay(page: &str, before: impl Fn(&Single, usize)) {
+    let node = crate::import::node();
+    for line in ["env create production", "flag create new-search"] {
+        node.run(line).exits(0);
+    }
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../docs")
+        .join(page);
+    let written = std::fs::read_to_string(&path)
+        .unwrap()
+        .replace("2027-01-", "2927-01-");
+    let mut parts = written.split("```console\n");
+    let mut actual = parts.next().unwrap().to_owned();
+    for (number, part) in parts.enumerate() {
+        before(&node, number);
+        let (transcript, rest) = part.split_once("```").unwrap();
+        actual += "```console\n";
+        let mut lines = transcript.lines();
+        while let Some(line) = lines.next() {
+            let Some((user, command)) = line
+                .split_once("$ ")
+                .filter(|(user, _)| !user.contains(' '))
+            else {
+                continue;
+            };
+            let mut command = command.to_owned();
+            while command.ends_with('\\') {
+                command = format!("{command}\n{}", lines.next().unwrap());
+            }
+            let output = shell(
+                &node,
+                if user.is_empty() { "author" } else { user },
+                &command,
+            );
+            actual += &format!("{user}$ {command}\n{output}");
+        }
+        actual += &format!("```{rest}");
+    }
+    assert!(actual.contains("$ pennon"), "{page} has no transcript");
+    if std::env::var_os("PENNON_FREEZE").is_some() {
+        return std::fs::write(path, actual.replace("2927-01-", "2027-01-")).unwrap();
+    }
+    assert!(
+        comparable(&actual) == comparable(&written),
+        "{page} should be:\n{actual}"
+    );
+}
+
+fn wait_for(node: &Single, what: &str, holds: impl Fn(&serde_json::Value) -> bool) {
+    eventually(what, || {
+        let all = node.run("pending list --all -o json").exits(0).json();
+        all["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|one| holds(&one["value"]))
+            .then_some(())
+    });
+}
+
+#[test]
+fn schedules() {
+    replay("schedules.md", |_, _| {});
+}
+
+#[test]
+fn approvals() {
+    replay("approvals.md", |_, _| {});
+}
+
+/// Imports new subjects for the running rollout. Of each variant, so many out of ten succeed.
+fn traffic(node: &Single, subjects: std::ops::Range<u32>, successes: [u32; 2]) {
+    let status = node
+        .run("rollout status new-search -e production -o json")
+        .exits(0)
+        .json();
+    let experiment = format!("rollout-{}", status["value"]["timeline"][0]["version"]);
+    let mut lines = String::new();
+    for n in subjects {
+        for (variant, successes) in ["off", "on"].into_iter().zip(successes) {
+            let id = format!("{variant}-{n}");
+            let seen = json!({"id": id, "subject_key": id, "flag": "new-search", "variant": variant, "experiment": experiment});
+            lines += &format!("{seen}\n");
+            if n % 10 < successes {
+                lines += &format!(
+                    "{}\n",
+                    json!({"id": id, "subject_key": id, "metric": "search-ok"})
+                );
+            }
+        }
+    }
+    let file = tempfile::Builder::new()
+        .suffix(".jsonl")
+        .tempfile()
+        .unwrap();
+    std::fs::write(&file, lines).unwrap();
+    node.run_with(
+        "events import -e production -f",
+        &[file.path().to_str().unwrap()],
+    )
+    .exits(0);
+}
+
+#[test]
+fn rollouts() {
+    replay("rollouts.md", |node, number| match number {
+        1 => traffic(node, 0..200, [5, 5]),
+        2 => {
+            // Under 1,000 events are one request, so the guard sees all of them or none.
+            traffic(node, 200..440, [8, 0]);
+            wait_for(node, "the rollback", |change| change["receipt"].is_object());
+        }
+        _ => {}
+    });
+}
