@@ -1,0 +1,36 @@
+// Guards and stuck changes on the flag's page.
+
+import { expect } from '@playwright/test';
+import { test } from './fixtures.js';
+
+test('a guard says what it lacks, and a stopped change says why', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.call('changes', [{ op: 'put', kind: 'metric', key: 'ok', value: { kind: 'conversion' } }]);
+  await ui.open('flags/checkout/releases');
+  await ui.fill('Steps (%)', '10, 100');
+  await ui.click('Add metric guard');
+  await ui.choose('Guard metric', 'ok');
+  await ui.fill('Tolerated loss', '12');
+  await ui.inspect('guard-form');
+  await ui.click('Start rollout');
+  await ui.sees('It rolls back if ok falls.');
+  await ui.confirm('Start');
+  await ui.sees('no exposure has arrived at this step');
+
+  const [{ value: { timeline } }] = (await cluster.call('pending-changes')).items;
+  const events = Array.from({ length: 400 }, (_, n) => {
+    const subject = { id: `u${n}`, subject_key: `u${n}` };
+    const exposure = { ...subject, flag: 'checkout', variant: n % 2 ? 'on' : 'off', experiment: `rollout-${timeline[0].version}` };
+    return n % 4 < 2 ? [exposure, { ...subject, metric: 'ok' }] : [exposure];
+  });
+  await cluster.call('environments/staging/events', { events: events.flat() });
+  await cluster.call('environments/staging/flags/checkout:enable?at=2999-01-05T09:00:00Z', {});
+  await page.reload();
+  await ui.sees(/could still be .* worse, and 100% of traffic allows 12%; about .* more subjects/);
+  await ui.inspect('guard-waiting');
+
+  await ui.click('Abort');
+  await ui.confirm('Abort');
+  await expect(page.locator('.activity')).toContainText(/Suspended: enable checkout.*was taken back/);
+  await ui.inspect('stopped-change');
+});
