@@ -73,6 +73,7 @@ pub(crate) struct MemberSample {
     /// By environment.
     pub(crate) events: Vec<(String, EventStatus)>,
     pub(crate) dropped_exposures: u64,
+    pub(crate) events_copied: f64,
     /// One for each pending change that has one.
     pub(crate) obstacles: Vec<Obstacle>,
 }
@@ -269,7 +270,7 @@ impl Page {
         );
         self.one(
             "pennon_failure_tolerance",
-            "Voters that can still fail without loss of quorum, as this node sees it; negative \
+            "Voters that can still fail without loss of quorum or events, as this node sees it; negative \
              without quorum",
             sample.failure_tolerance as f64,
         );
@@ -297,6 +298,11 @@ impl Page {
             }
         }
         dropped.inc_by(member.dropped_exposures);
+        self.one(
+            "pennon_events_copied_ratio",
+            "How far this node has copied the events that were accepted without it; 1 once it has all",
+            member.events_copied,
+        );
         let page = &mut self.0;
         page.register("pennon_events_retained", "Stored events", retained);
         page.register("pennon_events_limit", "Maximum stored events", limit);

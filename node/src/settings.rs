@@ -142,7 +142,7 @@ pub struct Given {
     #[arg(long, env = "PENNON_SNAPSHOT_EVERY", value_name = "N")]
     pub snapshot_every: Option<u64>,
 
-    /// Maximum events per second that this node accepts; above it, clients are asked to retry later
+    /// Maximum events per second that this node accepts for each environment; above it, clients are asked to retry later
     /// [default: 20000]
     #[arg(long, env = "PENNON_EXPOSURES_RATE", value_name = "N")]
     pub exposures_rate: Option<u32>,

@@ -237,6 +237,9 @@ pub fn recover(
     let mut file = snapshots.create(version.get(), &header_of(&machine, &membership)?)?;
     write_records(&machine, &history, file.encoder())?;
     file.finish()?;
+    if let Source::Node(disk) = source {
+        crate::exposures::copy_files(disk.as_ref(), to.as_ref())?;
+    }
     let identity = Identity::new(
         Some(first.cluster.get()),
         first.node,

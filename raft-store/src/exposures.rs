@@ -21,7 +21,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,7 @@ pub use reading::{Cursor, EventPage, Select, Usage};
 use book::Book;
 use records::{Chunk, Meta};
 use shelf::Shelf;
+pub(crate) use shelf::copy_files;
 
 /// Most events that one read returns, whatever limit it asks for.
 pub const PAGE_LEN_MAX: usize = 1_000;
@@ -212,6 +213,8 @@ pub struct Exposures {
     readable: AtomicU64,
     /// Held by whoever writes, from the first look at the book until all is durable.
     writing: Mutex<Writing>,
+    /// That of `writing`, for health checks, which must not wait for a sync.
+    failed: Arc<OnceLock<String>>,
     book: Mutex<Book>,
     exchange: Mutex<exchange::State>,
     shelf: Shelf,
@@ -222,7 +225,7 @@ struct Writing {
     /// Chunks that nobody reads any more.
     forgotten: Vec<u64>,
     /// Why nothing is stored any more.
-    failed: Option<String>,
+    failed: Arc<OnceLock<String>>,
     closed: bool,
 }
 
@@ -230,7 +233,7 @@ impl Writing {
     /// # Errors
     /// When nothing is stored any more.
     fn check(&self) -> io::Result<()> {
-        match &self.failed {
+        match self.failed.get() {
             Some(why) => Err(io::Error::other(why.clone())),
             None if self.closed => {
                 let why = "the store is closed";
@@ -242,7 +245,7 @@ impl Writing {
 
     fn fail(&mut self, why: &io::Error) {
         tracing::error!(%why, "exposures: storage is disabled until the node restarts");
-        self.failed = Some(format!("storing failed: {why}"));
+        self.failed.get_or_init(|| format!("storing failed: {why}"));
     }
 }
 
@@ -278,6 +281,7 @@ impl Exposures {
         let mut runs = meta.runs;
         runs.push((options.run, next));
         runs.drain(..runs.len().saturating_sub(RUNS_MAX));
+        let failed = Arc::<OnceLock<String>>::default();
         let store = Self {
             options,
             opened: (now, meta.ran_ms),
@@ -285,9 +289,10 @@ impl Exposures {
             readable: AtomicU64::new(next),
             writing: Mutex::new(Writing {
                 forgotten,
-                failed: None,
+                failed: failed.clone(),
                 closed: false,
             }),
+            failed,
             exchange: Mutex::new(exchange::State::new(
                 book.readers.clone(),
                 records::checkpoints(&shelf)?,
@@ -621,7 +626,7 @@ impl Exposures {
 
     /// What went wrong, if nothing is stored any more because of that.
     pub fn failed(&self) -> Option<String> {
-        lock(&self.writing).failed.clone()
+        self.failed.get().cloned()
     }
 
     /// Lets go of the files. Later calls fail.
@@ -668,4 +673,24 @@ impl From<Batch> for Input {
 /// Nothing that holds one of these locks can leave half a change behind.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::disk::MemoryDisk;
+
+    #[test]
+    fn a_health_check_does_not_wait_for_a_write() {
+        let opened = Exposures::open(
+            Arc::new(MemoryDisk::new()),
+            ExposureOptions::default(),
+            Duration::ZERO,
+        );
+        let store = Arc::new(opened.unwrap().0);
+        let (checked, (sender, answer)) = (store.clone(), std::sync::mpsc::channel());
+        let _writing = lock(&store.writing);
+        std::thread::spawn(move || sender.send(checked.failed()));
+        assert_eq!(answer.recv_timeout(Duration::from_secs(60)), Ok(None));
+    }
 }

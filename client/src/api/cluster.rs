@@ -38,7 +38,7 @@ exhaustive_api_types! {
         /// The feature level that every member supports.
         #[serde(default)]
         feature_level: u32,
-        /// How many more voters can fail before writes stop. Negative without a quorum.
+        /// How many more voters can fail before writes stop or events are lost. Negative without a quorum.
         failure_tolerance: i64,
         /// `healthy`, or a description of the problem.
         verdict: String,

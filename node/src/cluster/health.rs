@@ -1,17 +1,86 @@
-//! Probes the members once a second, for metrics and autopilot.
+//! The one definition of a sound member, for the status, readiness, metrics, autopilot and membership commands; and the
+//! probes that look at the members once a second.
 
+use std::fmt;
 use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use pennon_raft_store::raft::MemberStatus;
+use pennon_evaluator::Version;
+use pennon_raft_store::level::GUARDS;
+use pennon_raft_store::raft::{MemberStatus, Vote};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::membership::Membership;
+use super::status::tolerance;
+use crate::exposures::sharing::Sharing;
+use crate::peer::PeerStatus;
+use crate::peer::messages::EventCopy;
 
 /// The time between two rounds, and the longest wait for a response.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// A member that lacks changes and has not been fresh for this long is not merely catching up with the latest write.
+const STALE_MAX_MS: u64 = 10_000;
+
+/// What a member lacks to survive the loss of another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shortfall {
+    Unreachable,
+    /// By so many versions.
+    Behind(u64),
+    /// It has copied this percentage.
+    Copying(u8),
+    EventsUnknown,
+}
+
+impl fmt::Display for Shortfall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreachable => write!(f, "is unreachable"),
+            Self::Behind(versions) => write!(f, "is {versions} versions behind"),
+            Self::Copying(percent) => write!(f, "is copying events ({percent}%)"),
+            Self::EventsUnknown => write!(f, "did not say whether it has the events"),
+        }
+    }
+}
+
+impl Shortfall {
+    fn of_events(copy: Option<EventCopy>) -> Option<Self> {
+        match copy {
+            Some(EventCopy::Complete) => None,
+            Some(EventCopy::Percent(percent)) => Some(Self::Copying(percent)),
+            None => Some(Self::EventsUnknown),
+        }
+    }
+
+    /// Judges a member by what it said. `version` is one that the cluster had before it was asked.
+    pub(super) fn of(
+        said: Option<&PeerStatus>,
+        copy: Option<EventCopy>,
+        version: Version,
+    ) -> Option<Self> {
+        let Some(said) = said else {
+            return Some(Self::Unreachable);
+        };
+        if said.version < version && said.staleness_ms.is_none_or(|ms| ms > STALE_MAX_MS) {
+            return Some(Self::Behind(version.get() - said.version.get()));
+        }
+        // An older release cannot say.
+        Self::of_events(copy).filter(|_| said.feature_level >= GUARDS)
+    }
+}
+
+/// How many more voters may fail without a loss of quorum or of events. It is negative only without a quorum.
+pub(crate) fn failure_tolerance(
+    members: impl Iterator<Item = (Vote, Option<Shortfall>)> + Clone,
+) -> i64 {
+    let reachable = members
+        .clone()
+        .map(|(vote, lacks)| (vote, lacks != Some(Shortfall::Unreachable)));
+    let sound = members.map(|(vote, lacks)| (vote, lacks.is_none()));
+    tolerance(reachable).0.min(tolerance(sound).0.max(0))
+}
 
 /// One member in one round.
 #[derive(Clone, Debug)]
@@ -20,36 +89,46 @@ pub(crate) struct Probe {
     /// How many versions it is behind this node; `None` if it is unreachable.
     pub(crate) lag: Option<u64>,
     pub(crate) has_health_error: bool,
+    pub(crate) shortfall: Option<Shortfall>,
+}
+
+impl Probe {
+    pub(super) async fn of(sharing: &Sharing, member: MemberStatus, deadline: Instant) -> Self {
+        let version = sharing.raft.view().version();
+        if member.id == sharing.node {
+            return Self {
+                member,
+                lag: Some(0),
+                has_health_error: false,
+                shortfall: Shortfall::of_events(Some(sharing.copied())),
+            };
+        }
+        let (said, copy) = tokio::join!(
+            sharing.peers.status(&member, deadline),
+            sharing.copied_by(&member, deadline)
+        );
+        Self {
+            member,
+            lag: said
+                .as_ref()
+                .map(|said| version.get().saturating_sub(said.version.get())),
+            shortfall: Shortfall::of(said.as_ref(), copy, version),
+            has_health_error: said.is_some_and(|said| said.complaint.is_some()),
+        }
+    }
 }
 
 /// Publishes each round until the node stops. A learner probes only voters, because learners can be many.
 pub(crate) async fn probe(membership: Weak<Membership>, rounds: watch::Sender<Vec<Probe>>) {
     while let Some(here) = membership.upgrade() {
         let (deadline, members) = (Instant::now() + PROBE_INTERVAL, here.raft.status().members);
-        let version = here.raft.view().version().get();
         let is_voter = members
             .iter()
             .any(|one| one.id == here.node && one.vote.counts());
         let probed = members
             .into_iter()
             .filter(|one| is_voter || one.vote.counts() || one.id == here.node);
-        let probes = probed.map(async |member| {
-            if member.id == here.node {
-                return Probe {
-                    member,
-                    lag: Some(0),
-                    has_health_error: false,
-                };
-            }
-            let status = here.peers.status(&member, deadline).await;
-            Probe {
-                member,
-                lag: status
-                    .as_ref()
-                    .map(|status| version.saturating_sub(status.version.get())),
-                has_health_error: status.is_some_and(|status| status.complaint.is_some()),
-            }
-        });
+        let probes = probed.map(|member| Probe::of(&here.sharing, member, deadline));
         rounds.send_replace(join_all(probes).await);
         drop(here);
         sleep_until(deadline).await;

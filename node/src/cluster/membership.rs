@@ -1,7 +1,7 @@
 //! Members that come and go: a learner is taken in, gets a vote, loses it, leaves.
 //!
 //! What must hold: a change is made by the leader alone, one after the other, and never when the voters that
-//! would be left could not decide anything; who gets a vote has caught up; a name stands for one member. What
+//! would be left could not decide anything; who gets a vote has the log and the events; a name stands for one member. What
 //! was begun is ended, whoever gives up waiting for it, and by the next leader if the one that began it is gone.
 //!
 //! Left out: forming a cluster (`cluster/bootstrap.rs`).
@@ -16,7 +16,10 @@ use pennon_raft_store::raft::{
 };
 use tokio::time::{Instant, timeout_at};
 
+use super::autopilot;
+use super::health::Probe;
 use crate::clock::Clock;
+use crate::exposures::sharing::Sharing;
 pub use crate::peer::messages::MembershipError;
 use crate::peer::{PeerClient, PeerError};
 use crate::settings::is_everywhere;
@@ -47,7 +50,10 @@ pub(crate) struct Membership {
     pub(crate) peers: PeerClient,
     pub(crate) confirm: Confirm,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) sharing: Arc<Sharing>,
     pub(crate) autopilot: bool,
+    /// Whether it was started with `--learner`.
+    pub(crate) is_learner: bool,
     /// By voter: when another node last asked to join under its name.
     pub(crate) successors: Mutex<BTreeMap<u64, Instant>>,
 }
@@ -234,6 +240,7 @@ impl Membership {
             return Err(MembershipError::Refused(refused));
         } else if change == MemberChange::Promote {
             self.check_answers(status, node).await?;
+            self.check_sound(status, node).await?;
         } else if takes_vote(status, node, &change) {
             self.check_quorum_without(status, node).await?;
             if node == self.node {
@@ -267,6 +274,41 @@ impl Membership {
         last.is_some_and(|last| last.at >= newest && !last.is_member)
     }
 
+    /// Whether autopilot is going to give this node a vote that the cluster lacks.
+    pub(crate) fn awaits_vote(&self) -> bool {
+        if !self.autopilot || self.is_learner {
+            return false;
+        }
+        let members = self.raft.status().members;
+        let voters = Vec::from_iter(
+            members
+                .iter()
+                .filter(|one| one.vote.counts())
+                .map(|one| one.id),
+        );
+        let is_short = |target: u32| voters.len() < target as usize;
+        !voters.contains(&self.node)
+            && autopilot::config(&self.raft.view())
+                .voters
+                .is_some_and(is_short)
+    }
+
+    /// Whether another process with this node id answers at the stored address. Then `claimed` is a copy of its directory.
+    pub(crate) async fn runs_elsewhere(&self, node: u64, claimed: &Member) -> bool {
+        let members = self.raft.status().members;
+        let stored = members
+            .iter()
+            .find(|one| one.id == node && one.member.peer != claimed.peer);
+        let Some(stored) = stored else {
+            return false;
+        };
+        let hello = self
+            .peers
+            .hello(&stored.member, Instant::now() + ALIVE_MAX)
+            .await;
+        hello.is_some_and(|hello| hello.node == node && hello.member != *claimed)
+    }
+
     /// Has the leader store where this node is; false when that did not work, for now.
     pub(crate) async fn store_member(&self, member: Member, within: Duration) -> bool {
         let status = self.raft.status();
@@ -280,7 +322,16 @@ impl Membership {
                         .announce(leader, self.node, &member, within)
                         .await
                 }
-                None => false,
+                // A new leader calls the old address, so this node would never hear of it.
+                None => {
+                    let others = status
+                        .members
+                        .iter()
+                        .filter(|one| one.id != self.node && one.vote.counts());
+                    let told =
+                        others.map(|other| self.peers.announce(other, self.node, &member, within));
+                    join_all(told).await.contains(&true)
+                }
             }
         };
         tokio::time::timeout(within, done).await.unwrap_or(false)
@@ -420,6 +471,20 @@ impl Membership {
                 target.member.name
             ))),
         }
+    }
+
+    /// A voter without the events would count toward a majority that is supposed to hold them. (I10)
+    async fn check_sound(&self, status: &Status, node: u64) -> Result<(), MembershipError> {
+        let Some(target) = status.members.iter().find(|member| member.id == node) else {
+            return Ok(());
+        };
+        let probe = Probe::of(&self.sharing, target.clone(), Instant::now() + ALIVE_MAX).await;
+        probe.shortfall.map_or(Ok(()), |shortfall| {
+            let name = &target.member.name;
+            Err(MembershipError::Refused(format!(
+                "{name} {shortfall}: promote it after it has caught up"
+            )))
+        })
     }
 
     /// A node that knows less than the cluster would have to stop at once.

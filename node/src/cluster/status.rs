@@ -12,8 +12,10 @@ use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::raft::{Change, Role, Vote};
 use tokio::time::Instant;
 
-use crate::peer::{PeerClient, PeerStatus};
-use crate::store::replica::Replica;
+use super::autopilot;
+use super::health::{Shortfall, failure_tolerance};
+use crate::exposures::sharing::Sharing;
+use crate::peer::PeerStatus;
 
 /// One member as `/v1/cluster` shows it.
 #[derive(Clone, Debug)]
@@ -47,7 +49,7 @@ pub struct ClusterView {
     pub version: Version,
     /// The feature level of the cluster at that version.
     pub level: u32,
-    /// How many more voters may fail before writes stop.
+    /// How many more voters may fail before writes stop or events are lost.
     pub failure_tolerance: i64,
     /// One sentence: healthy, or what is wrong.
     pub verdict: String,
@@ -59,18 +61,21 @@ pub struct ClusterView {
 
 /// Asks every member how it is.
 pub(crate) async fn cluster_view(
-    replica: &Replica,
-    peers: &PeerClient,
+    sharing: &Sharing,
     own_status: impl Fn() -> PeerStatus,
     within: Duration,
 ) -> ClusterView {
-    let status = replica.raft.status();
+    let (status, version) = (sharing.raft.status(), sharing.raft.view().version());
     let deadline = Instant::now() + within;
     let members = join_all(status.members.iter().map(|member| async {
-        let said = match member.id == replica.node {
-            true => Some(own_status()),
-            false => peers.status(member, deadline).await,
+        let said = async {
+            match member.id == sharing.node {
+                true => Some(own_status()),
+                false => sharing.peers.status(member, deadline).await,
+            }
         };
+        let (said, copy) = tokio::join!(said, sharing.copied_by(member, deadline));
+        let shortfall = Shortfall::of(said.as_ref(), copy, version);
         let role = match (
             said.as_ref().map(|said| said.role.as_str()),
             member.vote.is_held(),
@@ -80,7 +85,7 @@ pub(crate) async fn cluster_view(
             // Who does not answer was perhaps the leader; now it leads nobody that we can see.
             (_, true) => Role::Follower,
         };
-        MemberView {
+        let view = MemberView {
             id: member.id,
             name: member.member.name.clone(),
             api: member.member.api.clone(),
@@ -88,13 +93,16 @@ pub(crate) async fn cluster_view(
             role,
             vote: member.vote,
             said,
-        }
+        };
+        (view, shortfall)
     }))
     .await;
-    let (failure_tolerance, verdict) = verdict(status.leader, &members);
-    let view = replica.raft.view();
+    let (members, shortfalls): (Vec<_>, Vec<_>) = members.into_iter().unzip();
+    let view = sharing.raft.view();
+    let target = autopilot::config(&view).voters;
+    let (failure_tolerance, verdict) = verdict(status.leader, &members, &shortfalls, target);
     ClusterView {
-        cluster: replica.raft.cluster(),
+        cluster: sharing.raft.cluster(),
         leader: status.leader,
         term: status.term,
         version: view.version(),
@@ -119,19 +127,54 @@ pub(crate) fn tolerance(members: impl Iterator<Item = (Vote, bool)> + Clone) -> 
     before.min(after)
 }
 
+/// What keeps a cluster with a quorum from being healthy.
+fn defects(
+    members: &[MemberView],
+    shortfalls: &[Option<Shortfall>],
+    target: Option<u32>,
+) -> Vec<String> {
+    let mut found = Vec::new();
+    let silent = members.iter().filter(|member| member.said.is_none());
+    let silent = Vec::from_iter(silent.map(|member| member.name.as_str()));
+    found.extend((!silent.is_empty()).then(|| format!("no response from {}", silent.join(", "))));
+    let voters = members
+        .iter()
+        .filter(|member| member.vote == Vote::Voter)
+        .count();
+    let missed = target.filter(|target| voters < *target as usize);
+    found.extend(missed.map(|target| format!("{voters} of {target} voters")));
+    // What a learner lacks matters once it is needed as a voter.
+    let needed = members
+        .iter()
+        .zip(shortfalls)
+        .filter(|(member, _)| member.vote.counts() || missed.is_some());
+    found.extend(needed.filter_map(|(member, shortfall)| {
+        let shortfall = shortfall.filter(|one| *one != Shortfall::Unreachable)?;
+        Some(format!("{} {shortfall}", member.name))
+    }));
+    found
+}
+
 /// How many more voters may fail, and one sentence for people.
-fn verdict(leader: Option<u64>, members: &[MemberView]) -> (i64, String) {
-    let (tolerance, alive, voters) = tolerance(
+fn verdict(
+    leader: Option<u64>,
+    members: &[MemberView],
+    shortfalls: &[Option<Shortfall>],
+    target: Option<u32>,
+) -> (i64, String) {
+    let (_, alive, voters) = tolerance(
         members
             .iter()
             .map(|member| (member.vote, member.said.is_some())),
     );
     let quorum = voters / 2 + 1;
-    let silent: Vec<_> = members
-        .iter()
-        .filter(|member| member.said.is_none())
-        .map(|member| member.name.as_str())
-        .collect();
+    let tolerance = failure_tolerance(
+        members
+            .iter()
+            .map(|member| member.vote)
+            .zip(shortfalls.iter().copied()),
+    );
+    let defects = defects(members, shortfalls, target);
     let mut by_version: BTreeMap<Version, u128> = BTreeMap::new();
     let differs = members
         .iter()
@@ -161,10 +204,10 @@ fn verdict(leader: Option<u64>, members: &[MemberView]) -> (i64, String) {
         )
     } else if leader.is_none() {
         "no leader; an election is in progress".into()
-    } else if !silent.is_empty() {
+    } else if !defects.is_empty() {
         format!(
-            "degraded: no response from {}; {tolerance} more may fail",
-            silent.join(", ")
+            "degraded: {}; {tolerance} more may fail",
+            defects.join("; ")
         )
     } else {
         "healthy".into()
@@ -196,6 +239,37 @@ mod tests {
             role: Role::Follower,
             vote,
             said,
+        }
+    }
+
+    fn verdict(leader: Option<u64>, members: &[MemberView]) -> (i64, String) {
+        let shortfalls = members
+            .iter()
+            .map(|one| Shortfall::of(one.said.as_ref(), None, Version::ZERO));
+        super::verdict(leader, members, &Vec::from_iter(shortfalls), None)
+    }
+
+    #[test]
+    fn a_voter_counts_only_with_the_log_and_the_events() {
+        let voters = [1, 2, 3].map(|id| member(id, Vote::Voter, true));
+        for (shortfall, target, tolerance, expected) in [
+            (None, 3, 1, "healthy"),
+            (None, 5, 1, "degraded: 3 of 5 voters; 1 more may fail"),
+            (
+                Some(Shortfall::Copying(40)),
+                3,
+                0,
+                "degraded: n3 is copying events (40%); 0 more may fail",
+            ),
+            (
+                Some(Shortfall::Behind(34)),
+                3,
+                0,
+                "degraded: n3 is 34 versions behind; 0 more may fail",
+            ),
+        ] {
+            let found = super::verdict(Some(1), &voters, &[None, None, shortfall], Some(target));
+            assert_eq!(found, (tolerance, expected.into()));
         }
     }
 

@@ -381,7 +381,7 @@ impl Core {
     /// Asks every member how it is, at most for `within`.
     pub async fn cluster_view(&self, within: Duration) -> ClusterView {
         let own_status = || peer_handler::own_status(self);
-        cluster_view(&self.replica, &self.peers, own_status, within).await
+        cluster_view(&self.sharing, own_status, within).await
     }
 
     /// Changes what a member is, through the leader, wherever it is.

@@ -171,6 +171,12 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
                 .await
                 .map_err(unreadable)
         }
+        "events-copied" => {
+            let (cluster, node): (ClusterId, u64) = codec::decode(FORMAT, body).map_err(bad)?;
+            ours(cluster)?;
+            let copied = Some(core.sharing.copied_soon().await).filter(|_| node == core.node());
+            codec::encode(FORMAT, &copied).map_err(bad)
+        }
         "events-evicted" => {
             let (cluster, environment): (ClusterId, String) =
                 codec::decode(FORMAT, body).map_err(bad)?;
@@ -197,6 +203,13 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
         "announce" => {
             let call: Announcement = codec::decode(FORMAT, body).map_err(bad)?;
             ours(call.cluster)?;
+            if core
+                .membership
+                .runs_elsewhere(call.node, &call.member)
+                .await
+            {
+                return codec::encode(FORMAT, &false).map_err(bad);
+            }
             core.peers.learn(&core.status().members, &call.member);
             let stored = timeout(
                 WAIT_MAX,

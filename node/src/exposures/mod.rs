@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::Clock;
 
 pub(crate) mod json;
+pub(crate) mod progress;
 mod quorum;
 pub(crate) mod rate;
 pub(crate) mod recorder;
@@ -32,7 +33,7 @@ pub(crate) mod usage;
 
 use rate::Rate;
 
-/// Events taken from clients a second, unless told otherwise.
+/// Events taken from the clients of an environment a second, unless told otherwise.
 pub const RATE_DEFAULT: u32 = 20_000;
 
 /// Events held per environment, unless told otherwise.
@@ -81,8 +82,9 @@ struct Waiting {
 pub struct Collector {
     store: Arc<OnceLock<Result<Arc<Exposures>, String>>>,
     queue: mpsc::Sender<Waiting>,
-    rate: Mutex<Rate>,
-    browser_rate: u32,
+    /// Events a second, for each environment.
+    rate: u32,
+    rates: Mutex<BTreeMap<String, Rate>>,
     browsers: Mutex<BTreeMap<String, Rate>>,
     requests: Semaphore,
     /// Whether a majority said which period it is.
@@ -132,8 +134,8 @@ impl Collector {
         Self {
             store,
             queue,
-            rate: Mutex::new(Rate::new(rate)),
-            browser_rate: rate / BROWSER_DIVISOR,
+            rate,
+            rates: Mutex::default(),
             browsers: Mutex::default(),
             requests: Semaphore::new(REQUESTS_MAX),
             ready: watch::channel(false).0,
@@ -166,8 +168,13 @@ impl Collector {
     ///
     /// # Errors
     /// `Busy` when there are too many.
-    pub(crate) fn admit(&self, now: Duration) -> Result<SemaphorePermit<'_>, ExposureError> {
-        self.rate().admit(now).map_err(ExposureError::Busy)?;
+    pub(crate) fn admit(
+        &self,
+        environment: &str,
+        now: Duration,
+    ) -> Result<SemaphorePermit<'_>, ExposureError> {
+        self.with_rate(environment, |rate| rate.admit(now))
+            .map_err(ExposureError::Busy)?;
         let permit = self.requests.try_acquire();
         permit.map_err(|_| ExposureError::Busy(Duration::ZERO))
     }
@@ -182,7 +189,7 @@ impl Collector {
         let mut browsers = self.browsers.lock().unwrap_or_else(PoisonError::into_inner);
         let rate = browsers
             .entry(environment.into())
-            .or_insert_with(|| Rate::new(self.browser_rate));
+            .or_insert_with(|| Rate::new(self.rate / BROWSER_DIVISOR));
         rate.admit(now).map_err(ExposureError::Busy)?;
         rate.count(events, now);
         Ok(())
@@ -204,12 +211,17 @@ impl Collector {
     }
 
     /// Counts what was let in, whatever became of it.
-    pub(crate) fn count(&self, events: usize, now: Duration) {
-        self.rate().count(events.max(1), now);
+    pub(crate) fn count(&self, environment: &str, events: usize, now: Duration) {
+        self.with_rate(environment, |rate| rate.count(events.max(1), now));
     }
 
-    fn rate(&self) -> std::sync::MutexGuard<'_, Rate> {
-        self.rate.lock().unwrap_or_else(PoisonError::into_inner)
+    fn with_rate<T>(&self, environment: &str, work: impl FnOnce(&mut Rate) -> T) -> T {
+        let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
+        work(
+            rates
+                .entry(environment.into())
+                .or_insert_with(|| Rate::new(self.rate)),
+        )
     }
 
     /// Has a batch stored, if there is room for it.

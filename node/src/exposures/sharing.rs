@@ -18,15 +18,17 @@ use pennon_raft_store::level::EXPERIMENTS;
 use pennon_raft_store::raft::{Blocking, Member, MemberStatus, Raft};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::progress::Progress;
 use super::quorum::is_majority;
 use super::retention::Retention;
 use super::{Collector, ExposureError};
 use crate::clock::Clock;
 use crate::peer::PeerClient;
 use crate::peer::messages::{
-    FORMAT, Held, HoldCall, Missed, MissedCall, OldCounts, decoded, encoded,
+    EventCopy, FORMAT, Held, HoldCall, Missed, MissedCall, OldCounts, decoded, encoded,
 };
 use crate::store::read_index::Confirm;
 
@@ -37,6 +39,9 @@ const PAUSE_FIRST: Duration = Duration::from_millis(100);
 
 /// Longest wait for one answer.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// How long a node that has just started may take for its first round before it says that it is still copying.
+const FIRST_ROUND_MAX: Duration = Duration::from_millis(500);
 
 /// Pages read from one member before it is somebody else's turn.
 const PAGES_MAX: usize = 16;
@@ -53,6 +58,7 @@ pub(crate) struct Sharing {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) blocking: Blocking,
     pub(crate) exposures: Collector,
+    pub(crate) progress: watch::Sender<Progress>,
 }
 
 impl Sharing {
@@ -77,6 +83,31 @@ impl Sharing {
             .filter(|member| member.vote.counts())
             .map(|member| member.id)
             .collect()
+    }
+
+    /// How far this node has copied the events that were accepted without it.
+    pub(crate) fn copied(&self) -> EventCopy {
+        self.progress.borrow().report()
+    }
+
+    /// The same, after a moment's wait for the copy to complete.
+    pub(crate) async fn copied_soon(&self) -> EventCopy {
+        let mut progress = self.progress.subscribe();
+        let complete = progress.wait_for(|now| now.report() == EventCopy::Complete);
+        let _ = tokio::time::timeout(FIRST_ROUND_MAX, complete).await;
+        self.copied()
+    }
+
+    /// The same of any member; `None` without an answer.
+    pub(crate) async fn copied_by(
+        &self,
+        member: &MemberStatus,
+        deadline: Instant,
+    ) -> Option<EventCopy> {
+        match member.id == self.node {
+            true => Some(self.copied_soon().await),
+            false => self.peers.events_copied(member, deadline).await,
+        }
     }
 
     /// Runs blocking work on the store; `None` while it is unusable.
@@ -285,6 +316,8 @@ impl Sharing {
                     .await
                     .ok()?;
             }
+            self.progress
+                .send_modify(|progress| progress.note(member.id, next.at, end));
             if next.at >= end {
                 return Some(true);
             }
@@ -358,6 +391,8 @@ pub(crate) async fn copy(sharing: Weak<Sharing>) {
         let Some(here) = sharing.upgrade() else {
             return;
         };
+        // Until then, the members may be those of long ago.
+        let is_current = here.confirm.fresh_at().is_some();
         let members = here.raft.status().members;
         if here.store().is_ok() {
             let votes = |id| {
@@ -370,7 +405,12 @@ pub(crate) async fn copy(sharing: Weak<Sharing>) {
             let copied = others.map(|member| async {
                 Some((member.id, here.sync_with(member, &mut None).await?))
             });
-            for (member, is_complete) in join_all(copied).await.into_iter().flatten() {
+            let round = Vec::from_iter(join_all(copied).await.into_iter().flatten());
+            if is_current {
+                here.progress
+                    .send_modify(|progress| progress.on_round(here.node, &members, &round));
+            }
+            for (member, is_complete) in round {
                 heard.insert(member);
                 if !is_complete {
                     pause = PAUSE_FIRST;
@@ -381,12 +421,15 @@ pub(crate) async fn copy(sharing: Weak<Sharing>) {
             let knows_budgets = here.confirm.fresh_at().is_some();
             if knows_budgets {
                 retention.apply(&here).await;
-            } else {
+            }
+            if !is_current {
                 pause = PAUSE_FIRST;
             }
             if knows_budgets && is_majority(&members, &heard) {
                 here.exposures.set_ready();
             }
+        } else {
+            pause = PAUSE_FIRST;
         }
         drop(here);
         sleep(pause).await;

@@ -20,8 +20,9 @@ use super::forward::Outbox;
 use super::line::Called;
 use super::lines::Lines;
 use super::messages::{
-    Announcement, AppliedCall, FORMAT, Hello, Invitation, Judgement, MemberCall, MembershipError,
-    PeerStatus, ReceiptsCall, Reign, Roll, RollCall, Said, SpaceReport, Tally, TallyQuery, Written,
+    Announcement, AppliedCall, EventCopy, FORMAT, Hello, Invitation, Judgement, MemberCall,
+    MembershipError, PeerStatus, ReceiptsCall, Reign, Roll, RollCall, Said, SpaceReport, Tally,
+    TallyQuery, Written,
 };
 use super::transport::{Http, PeerError, post, read_answer};
 use crate::auth::AdminTokens;
@@ -299,6 +300,19 @@ impl PeerClient {
         let answer = timeout_at(deadline, post(&self.http, &address, path, body));
         let late = |_| PeerError::Unanswered("deadline exceeded".into());
         answer.await.map_err(late)?
+    }
+
+    /// How far a member has copied the events; `None` without an answer, as from release 0.2.0.
+    pub(crate) async fn events_copied(
+        &self,
+        member: &MemberStatus,
+        deadline: Instant,
+    ) -> Option<EventCopy> {
+        let (to, body) = (self.address(&member.member), (self.cluster, member.id));
+        call(&self.http, &to, "events-copied", &body, deadline)
+            .await
+            .ok()
+            .flatten()
     }
 
     /// Whether a member answers.

@@ -75,6 +75,13 @@ pub struct PeerStatus {
     pub feature_level: u32,
 }
 
+/// How far a node has copied the events that were accepted without it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum EventCopy {
+    Complete,
+    Percent(u8),
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Announcement {
     pub(crate) cluster: ClusterId,

@@ -385,6 +385,18 @@ impl Shared {
                 .iter()
                 .find(|member| member.id == core.node());
             let known = entry.is_none_or(|entry| entry.member == self.member);
+            if !known
+                && core
+                    .membership
+                    .runs_elsewhere(core.node(), &self.member)
+                    .await
+            {
+                return format!(
+                    "this data directory is a copy of that of {}, which is running; to add a node, give it an \
+                     empty directory and its own --name, and to rehearse a restore, use pennon recover",
+                    self.options.name
+                );
+            }
             if status.leader.is_none() {
                 for address in &self.options.join {
                     match self.greeter.hello(address, FORMATION_MAX).await {
@@ -392,7 +404,8 @@ impl Shared {
                         Err(why) => self.note_stranger(&why),
                     }
                 }
-            } else if !known && core.store_member(self.member.clone(), FORMATION_MAX).await {
+            }
+            if !known && core.store_member(self.member.clone(), FORMATION_MAX).await {
                 tracing::info!(api = %self.member.api, peer = %self.member.peer, "updated this node's addresses in the cluster");
             }
             if core.membership.is_removed().await {
@@ -535,6 +548,7 @@ impl Shared {
             clock: clock(),
             blocking,
             exposures,
+            progress: watch::Sender::default(),
         });
         Core {
             name: self.options.name.clone(),
@@ -550,7 +564,9 @@ impl Shared {
                 peers: peers.clone(),
                 confirm,
                 clock: clock(),
+                sharing: sharing.clone(),
                 autopilot: self.autopilot,
+                is_learner: self.options.learner,
                 successors: Mutex::default(),
             }),
             probes: watch::Sender::default(),

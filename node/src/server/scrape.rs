@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::cluster::{autopilot, status};
+use crate::cluster::autopilot;
+use crate::cluster::health::failure_tolerance;
 use crate::http::App;
 use crate::http::health::{self, PURPOSES};
 use crate::metrics::{MemberSample, Sample, Source};
+use crate::peer::messages::EventCopy;
 
 impl Source for Arc<App> {
     fn sample(&self) -> Sample {
@@ -22,13 +24,16 @@ impl Source for Arc<App> {
                     .iter()
                     .map(|probe| (probe.member.clone(), probe.lag))
                     .collect(),
-                failure_tolerance: status::tolerance(
+                failure_tolerance: failure_tolerance(
                     core.probes
                         .borrow()
                         .iter()
-                        .map(|probe| (probe.member.vote, probe.lag.is_some())),
-                )
-                .0,
+                        .map(|probe| (probe.member.vote, probe.shortfall)),
+                ),
+                events_copied: match core.sharing.copied() {
+                    EventCopy::Complete => 1.0,
+                    EventCopy::Percent(percent) => f64::from(percent) / 100.0,
+                },
                 voter_target: autopilot::config(&core.view()).voters,
                 streams: core.hub().streams(),
                 events: core.exposures().store().map_or(Vec::new(), |store| {

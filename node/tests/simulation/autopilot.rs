@@ -114,6 +114,54 @@ async fn each_voter_in_turn_loses_its_volume_and_replaces_itself() {
     cluster.stop().await;
 }
 
+async fn verdict(cluster: &Cluster) -> String {
+    leader(cluster).await.cluster_view(SECOND).await.verdict
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_gets_no_vote_and_the_cluster_is_not_healthy_before_it_has_the_events() {
+    let mut cluster = three().await;
+    set(&cluster, 3).await;
+    crate::exposures::take(&*leader(&cluster).await, 0..500)
+        .await
+        .unwrap();
+    for at in 0..3 {
+        wipe(&mut cluster, at).await;
+        // Enough for the log, but events leave twice the minimum free.
+        cluster.disks[at].set_capacity(Some(pennon_node::settings::MIN_FREE_DEFAULT / 2 * 3));
+        start(&mut cluster, at, false).await;
+        tokio::time::sleep(30 * SECOND).await;
+        let said = verdict(&cluster).await;
+        assert!(
+            said.contains(&format!("n{at} is copying events (0%)"))
+                && said.contains("2 of 3 voters"),
+            "{said}"
+        );
+        let (core, promote) = (
+            cluster.core(at).await,
+            pennon_raft_store::raft::MemberChange::Promote,
+        );
+        let refused = core
+            .change_member(core.node(), promote, WITHIN)
+            .await
+            .unwrap_err();
+        assert!(refused.to_string().contains("copying events"), "{refused}");
+
+        cluster.disks[at].set_capacity(None);
+        members(&cluster, "N0 N1 N2").await;
+        assert_eq!(verdict(&cluster).await, "healthy");
+        assert_eq!(
+            core.exposures()
+                .store()
+                .unwrap()
+                .usage("production")
+                .retained,
+            500
+        );
+    }
+    cluster.stop().await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn five_shrink_to_three_and_grow_again_with_their_old_volumes() {
     let mut cluster = five().await;

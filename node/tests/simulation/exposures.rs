@@ -24,7 +24,10 @@ fn events(numbers: std::ops::Range<u64>) -> Vec<Exposure> {
     numbers.map(event).collect()
 }
 
-async fn take(core: &Core, numbers: std::ops::Range<u64>) -> Result<Vec<bool>, ExposureError> {
+pub(crate) async fn take(
+    core: &Core,
+    numbers: std::ops::Range<u64>,
+) -> Result<Vec<bool>, ExposureError> {
     let said = core.take_exposures(events(numbers), None, WITHIN).await?;
     Ok(said
         .into_iter()

@@ -523,6 +523,47 @@ async fn nodes_whose_addresses_all_changed_find_each_other_again() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_killed_leader_rejoins_from_a_new_address() {
+    let (mut cluster, leader, core) = Cluster::written().await;
+    drop(core);
+    cluster.network.cut(&format!("n{leader}"), true);
+    cluster.nodes[leader].take().unwrap().shutdown().await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let options = NodeOptions {
+        join: (0..3).map(peer).collect(),
+        expect: 3,
+        ..NodeOptions::single(format!("n{leader}"))
+    };
+    cluster.start_at("elsewhere", leader, options).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert!(cluster.core(leader).await.confirmed(WITHIN).await.is_ok());
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_of_a_running_voter_stops_and_does_not_take_its_place() {
+    let (mut cluster, leader, core) = Cluster::written().await;
+    let original = (leader + 1) % 3;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    cluster.disks.push(cluster.disks[original].copy());
+    cluster.nodes.push(None);
+    let options = NodeOptions {
+        join: (0..3).map(peer).collect(),
+        expect: 3,
+        ..NodeOptions::single(format!("n{original}"))
+    };
+    cluster.start_at("rehearsal", 3, options).await;
+    let copy = cluster.nodes[3].take().unwrap();
+    let why = tokio::time::timeout(WITHIN, copy.failed()).await.unwrap();
+    assert!(why.contains("is a copy"), "{why}");
+    copy.shutdown().await;
+    let mut members = core.status().members.into_iter();
+    assert!(members.all(|one| !one.member.peer.starts_with("rehearsal")));
+    assert_eq!(core.cluster_view(WITHIN).await.verdict, "healthy");
+    cluster.stop().await;
+}
+
 /// What the leader sends goes by what it knew when it began to lead.
 #[tokio::test(start_paused = true)]
 async fn a_node_that_moves_again_and_again_is_found_by_one_leader() {

@@ -26,6 +26,8 @@ async fn leader_gone_after(turns: usize, change: MemberChange) -> u64 {
         found.map_or(Vote::None, |member| member.vote)
     };
 
+    // A promotion first waits for the events.
+    tokio::time::sleep(Duration::from_secs(2)).await;
     let follower = cluster.core((leader + 1) % 3).await;
     let before = follower.status().last_log;
     let asked = tokio::spawn({

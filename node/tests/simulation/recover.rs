@@ -106,6 +106,7 @@ async fn a_survivor_goes_on_as_a_new_cluster_and_clients_go_with_it() {
     let (before, history) = (objects(&core.view()), history_of(&core).await);
     let digest = core.view().digest();
     assert!(core.status().snapshot.is_some(), "a snapshot and a log");
+    crate::exposures::take(&core, 0..10).await.unwrap();
     // All stop; the disk of one is left.
     for node in &mut cluster.nodes {
         node.take().unwrap().shutdown().await;
@@ -126,6 +127,10 @@ async fn a_survivor_goes_on_as_a_new_cluster_and_clients_go_with_it() {
     );
     assert_eq!(history_of(&core).await, history);
     assert!(core.view().version() >= made.version);
+    assert_eq!(
+        crate::exposures::take(&core, 9..11).await,
+        Ok(vec![false, true])
+    );
     // The client, which has been there all the time, goes on with it (I6).
     let version = version_of(&core.write(flag_on(10), WITHIN).await.unwrap());
     client.wait_for(version, WITHIN).await.unwrap();

@@ -385,6 +385,18 @@ pub(super) fn set_aside(disk: &dyn Disk) -> io::Result<()> {
 }
 
 /// The numbers of the files, oldest first. What has another name is not ours.
+/// Copies the files of a closed shelf to a disk that has none, durably.
+pub(crate) fn copy_files(from: &dyn Disk, to: &dyn Disk) -> io::Result<()> {
+    to.create_dir_all(DIRECTORY)?;
+    for path in files_in(from)?.into_iter().map(path) {
+        let bytes = read_whole(&*from.open(&path, Open::Existing)?, FILE_LEN_MAX)?;
+        let copy = to.open(&path, Open::CreateNew)?;
+        copy.write_at(&bytes, 0)?;
+        copy.sync_all()?;
+    }
+    sync_names(to)
+}
+
 fn files_in(disk: &dyn Disk) -> io::Result<Vec<u64>> {
     let names = names_in(disk)?;
     let numbers = names.iter().filter_map(|name| {

@@ -441,6 +441,13 @@ fn told(
     first: &FirstNode,
     recovered: Recovered,
 ) -> Result<(), Failure> {
+    terminal.note(match command.backup {
+        Some(_) => {
+            "warning: a backup has no events, so running experiments lose their subjects so far. Tokens that were \
+             revoked after the backup work again; revoke them once more."
+        }
+        None => "warning: writes and events that this survivor had not received are lost.",
+    });
     if !terminal.is_table() {
         return terminal.value(&json!({
             "cluster_id": first.cluster.to_string(),

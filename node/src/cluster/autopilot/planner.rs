@@ -24,7 +24,7 @@ pub(super) struct Observation {
     pub(super) name: String,
     pub(super) is_voter: bool,
     pub(super) is_reachable: bool,
-    /// A learner that has caught up, is healthy, and was not started with `--learner`.
+    /// A learner that has the log and the events, is healthy, and was not started with `--learner`.
     pub(super) is_spare: bool,
     /// A node with another id asks to join under its name.
     pub(super) has_successor: bool,

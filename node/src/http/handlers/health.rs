@@ -11,6 +11,7 @@ use pennon_client::api;
 use pennon_evaluator::{Environment, Freshness, judge};
 use pennon_raft_store::machine::View;
 
+use crate::cluster::health::Shortfall;
 use crate::core::Core;
 use crate::http::App;
 use crate::http::framework::answer::{Answer, Decided, millis_up};
@@ -18,6 +19,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::metrics::CONTENT_TYPE;
+use crate::peer::messages::EventCopy;
 
 /// How far past the staleness bound a node still calls itself ready: readiness that flickers with
 /// every election moves clients about for nothing.
@@ -65,6 +67,15 @@ pub(crate) fn look(app: &App, purpose: &str) -> Looked {
     let view = core.view();
     if core.status().leader.is_none() && !matches!(purpose, "evaluate" | "stream" | "ofrep") {
         reasons.push("no leader is known".to_owned());
+    }
+    if purpose == "everything" && core.membership.awaits_vote() {
+        reasons.push(match core.sharing.copied() {
+            EventCopy::Percent(percent) => format!(
+                "this node awaits its vote, and {}",
+                Shortfall::Copying(percent)
+            ),
+            EventCopy::Complete => "this node awaits its vote".to_owned(),
+        });
     }
     if purpose == "write" {
         reasons.extend(core.shortage().map(|shortage| shortage.to_string()));

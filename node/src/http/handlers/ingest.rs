@@ -43,8 +43,6 @@ pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Pro
             .map_err(|why| refused(&why)),
         false => Ok(()),
     };
-    charge_browser(0)?;
-    let _permit = collector.admit(core.now()).map_err(|why| refused(&why))?;
     let tried = call
         .header(TRIED_FOR)?
         .map(|text| duration(text, Duration::MAX))
@@ -56,6 +54,10 @@ pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Pro
         WAIT_DEFAULT,
     )
     .await?;
+    charge_browser(0)?;
+    let _permit = collector
+        .admit(environment.as_str(), core.now())
+        .map_err(|why| refused(&why))?;
     let parser = Parser {
         environment: environment.as_str().into(),
         now_ms: core.sharing.time_ms(),
@@ -71,7 +73,7 @@ pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Pro
         .as_ref()
         .map_or(call.body.len() / EVENT_LEN, Vec::len);
     charge_browser(len.max(call.body.len() / (10 * EVENT_LEN)))?;
-    collector.count(len, core.now());
+    collector.count(environment.as_str(), len, core.now());
     let mut parsed: Vec<Parsed> = parsed?;
 
     let catalog = |view| Catalog {
