@@ -20,6 +20,14 @@ pub(crate) struct Course<'a> {
     pub(crate) before: Option<Policy>,
 }
 
+/// The circumstances in which a rollout is taken back.
+#[derive(Clone, Copy)]
+pub(crate) struct TakenBack {
+    /// False if someone else disabled the flag since.
+    pub(crate) owns_switch: bool,
+    pub(crate) by_guard: bool,
+}
+
 /// Sets the fields of a rollout that follow from the flag and its policy.
 pub(crate) fn prepare(ramp: &mut Ramp, flag: &Flag, policy: Option<&Policy>) -> Result<(), Fault> {
     ramp.from_percent = None;
@@ -336,26 +344,27 @@ impl Course<'_> {
         }
     }
 
-    /// Undoes the steps of a policy that [is in](Self::is_in) this one. `owns_switch` is false if someone else disabled
-    /// the flag since.
+    /// Undoes the steps of a policy that [is in](Self::is_in) this one.
     pub(crate) fn take_back(
         &self,
         policy: &mut Policy,
         step: usize,
         flag: &Flag,
-        owns_switch: bool,
+        cause: TakenBack,
     ) {
         let absent = Policy::serving(flag.on_variant(), false);
         let before = self.before.as_ref().unwrap_or(&absent);
         let (rule, default) = self.owned(step);
         replace_rule(policy, rule.as_ref(), self.replaced().cloned());
         let is_retargeted = serves_more(policy, before, &flag.off_variant);
-        if !before.enabled && owns_switch && !is_retargeted {
+        let off_is_control = flag.off_variant == self.ramp.control;
+        if !before.enabled && cause.owns_switch && !is_retargeted && off_is_control {
             policy.enabled = false;
         }
         if default.is_some() {
-            // The default of a disabled flag was not served, and must not be now.
-            let would_launch = !before.enabled && (policy.enabled || is_retargeted);
+            // The default of a disabled flag was not served, and must not be now, or after proven harm by the next enable.
+            let would_launch =
+                !before.enabled && (policy.enabled || is_retargeted || cause.by_guard);
             policy.default = match would_launch {
                 true => Serve::Variant(self.ramp.control.clone()),
                 false => before.default.clone(),

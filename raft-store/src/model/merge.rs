@@ -80,8 +80,10 @@ fn merge_lists(base: &Value, edited: &Value, current: &Value) -> Option<Value> {
         return None;
     }
     for (at, item) in edited.iter().enumerate().filter(|(_, item)| is_new(item)) {
-        // A new item follows its predecessor; a changed one keeps its place.
+        // A new item goes last if it was last, or else follows its predecessor; a changed one keeps its place.
+        let is_appended = at >= base.len() && edited.starts_with(base);
         let place = match at {
+            _ if is_appended => merged.len(),
             0 => 0,
             _ => merged.iter().position(|one| **one == edited[at - 1])? + 1,
         };
@@ -112,6 +114,7 @@ mod tests {
     fn separate_changes_merge_and_overlapping_ones_conflict() {
         for case in [
             json!([[1], [1, 2], [3, 1], [3, 1, 2]]),
+            json!([[1], [1, 2], [1, 3], [1, 3, 2]]),
             json!([[1, 2], [1], [1, 2, 3], [1, 3]]),
             json!([[1], [2], [3, 1], [3, 2]]),
             json!([[1], [2], [3], null]),

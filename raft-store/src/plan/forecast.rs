@@ -7,7 +7,7 @@ use pennon_evaluator::document::{Document, Policy};
 use serde_json::{Value, json};
 
 use super::approvals::parsed;
-use super::flag_of;
+use super::{flag_of, pending::members};
 use crate::machine::Machine;
 use crate::model::command::{ObjectId, ObjectKind};
 use crate::model::course::{self, Course};
@@ -29,6 +29,8 @@ pub(super) type Changes<'a> = BTreeMap<&'a str, &'a PendingChange>;
 pub(super) enum Expecting {
     Approved,
     AlsoRequested,
+    /// Also those that are paused or suspended.
+    AllScheduled,
 }
 
 /// What one of two changes of an object does to the other.
@@ -77,9 +79,13 @@ impl<'a> Forecast<'a> {
         match write.op {
             _ if write.only_disables() => Some(self.switched(current, false)),
             PendingOp::Enable | PendingOp::Disable => Some(self.switched(current, true)),
-            PendingOp::Members => Some(current.clone()),
+            PendingOp::Members => members::fits(write, current).then(|| current.clone()),
             PendingOp::Delete => (write.before == *current).then_some(Value::Null),
-            PendingOp::Put => merge(&self.base(write, current), &write.value, current),
+            PendingOp::Put => {
+                let base = self.base(write, current);
+                merge(&base, &write.value, current)
+                    .filter(|after| !launches_other_default(write, &base, after))
+            }
             PendingOp::Rollout => self.stepped(change, current),
         }
     }
@@ -104,7 +110,16 @@ impl<'a> Forecast<'a> {
             ObjectKind::Policy => {
                 let flag = flag_of(self.machine, self.object).ok();
                 let known = flag.zip(Policy::from_json(current).ok());
-                known.map_or(Value::Null, |(flag, policy)| absent_policy(&flag, &policy))
+                known.map_or(Value::Null, |(flag, policy)| {
+                    // The author of a first rule has not chosen a default, so one that is served by now stays.
+                    let start = Policy::serving(&flag.off_variant, false);
+                    let is_first_rule = |edited: Policy| !edited.enabled && edited != start;
+                    match policy.enabled && Policy::from_json(&write.value).is_ok_and(is_first_rule)
+                    {
+                        true => start.to_json(),
+                        false => absent_policy(&flag, &policy),
+                    }
+                })
             }
             _ => Value::Null,
         }
@@ -169,9 +184,10 @@ impl<'a> Forecast<'a> {
                 change.timeline.first().map(|created| created.version),
             )
         });
-        let (mut effects, mut last_ms) = (BTreeMap::new(), None);
+        let (mut effects, mut last_ms, today) = (BTreeMap::new(), None, current.clone());
         for (key, change) in order {
             let followed = || {
+                self.after(change, &today)?;
                 let next = self.following(change, &current);
                 self.after(
                     &next.filter(|_| is_earlier(last_ms, change.at_ms))?,
@@ -185,9 +201,9 @@ impl<'a> Forecast<'a> {
             let will_run = match change.state {
                 PendingState::Active => true,
                 PendingState::AwaitingApproval => {
-                    expecting == Expecting::AlsoRequested && change.at_ms.is_some()
+                    expecting != Expecting::Approved && change.at_ms.is_some()
                 }
-                _ => false,
+                _ => expecting == Expecting::AllScheduled && change.at_ms.is_some(),
             };
             if will_run {
                 (current, last_ms) = (after.clone(), change.at_ms);
@@ -195,6 +211,20 @@ impl<'a> Forecast<'a> {
             effects.insert(*key, PendingEffect { before, after });
         }
         effects
+    }
+
+    /// The changes that can run at their turn. Some can only then, because they build on an earlier one.
+    pub(super) fn in_sequence<'c>(self, changes: &Changes<'c>, current: &Value) -> Vec<&'c str> {
+        let effects = self.effects(changes, current.clone(), Expecting::AllScheduled);
+        effects.into_keys().collect()
+    }
+
+    /// Whether the next step of a change can run now, or at its turn.
+    pub(super) fn fits(self, key: &str, change: &PendingChange) -> bool {
+        let (mut changes, current) = (self.changes(), self.stored());
+        changes.insert(key, change);
+        self.after(change, &current).is_some()
+            || self.in_sequence(&changes, &current).contains(&key)
     }
 
     /// Whether the approval of a change covers this result: it is what was shown, or the flag is off. The steps of a
@@ -264,11 +294,18 @@ impl<'a> Forecast<'a> {
             return found;
         }
         let current = self.stored();
+        let in_sequence = self.in_sequence(&self.changes(), &current);
+        let builds_on_others =
+            |key: &str, one| in_sequence.contains(&key) && self.after(one, &current).is_none();
         for (other_key, other) in &changes {
             let can_precede =
                 |a: &PendingChange, b: &PendingChange| b.step > 0 || !is_earlier(b.at_ms, a.at_ms);
-            let [ours, theirs] = [(change, *other), (*other, change)]
-                .map(|(a, b)| self.clash(a, b, &current).filter(|_| can_precede(a, b)));
+            let pairs = [(change, *other, *other_key), (*other, change, key)];
+            let [ours, theirs] = pairs.map(|(first, second, second_key)| {
+                let clash = self.clash(first, second, &current);
+                clash
+                    .filter(|_| can_precede(first, second) && !builds_on_others(second_key, second))
+            });
             let clash = match (ours, theirs) {
                 (Some(_), Some(_)) => Some(Clash::Excludes),
                 (None, Some(Clash::Ends)) => Some(Clash::Lapses),
@@ -288,6 +325,16 @@ impl<'a> Forecast<'a> {
         }
         found
     }
+}
+
+/// Whether a put that enables a flag and says for whom would end with a default that its author did not see.
+fn launches_other_default(write: &PendingWrite, base: &Value, after: &Value) -> bool {
+    let [Ok(mut base), Ok(edited), Ok(after)] = [base, &write.value, after].map(Policy::from_json)
+    else {
+        return false;
+    };
+    base.enabled = true;
+    write.enables() && base != edited && after.default != edited.default
 }
 
 /// Whether both are scheduled, and the first for an earlier time.

@@ -3,6 +3,7 @@
 //! A kill switch, a rollback or the revocation of the author suspends them. A conflicting write or a closed window makes
 //! them lapse. An approval is void once it does not cover what the change would do.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use super::{Authority, Decided, Draft};
 use crate::model::command::{Expected, ObjectId, ObjectKind, Origin, Refusal, Write};
 use crate::model::level::Planted;
 use crate::model::request::{Operation, Request};
-use crate::model::values::{PendingChange, PendingState};
+use crate::model::values::{PendingChange, PendingOp, PendingState, PendingWrite};
 
 /// The other open changes, as far as they were looked at.
 struct Others<'a> {
@@ -53,6 +54,18 @@ pub(super) fn update(
     }
     let own = authority.pending.map(|(_, change)| change);
     let own_objects = Vec::from_iter(own.into_iter().flat_map(PendingChange::objects));
+    if own.is_some_and(|own| !own.state.is_open()) {
+        // Others may have built on it.
+        for object in own_objects
+            .iter()
+            .filter(|one| one.kind() == ObjectKind::Policy && !values.contains_key(one))
+        {
+            others.lapse_conflicting(
+                object,
+                draft.machine.object(object).map(|found| &*found.value),
+            );
+        }
+    }
     let mut stopped = others.disabled(request, &values);
     stopped.extend(own_objects.iter().filter(|_| authority.is_rollback));
     for policy in stopped {
@@ -126,25 +139,36 @@ impl<'a> Others<'a> {
     fn lapse_conflicting(&mut self, object: &ObjectId, value: Option<&str>) {
         let machine = &self.draft.machine;
         let own_ms = self.authority.pending.and_then(|(_, own)| own.at_ms);
-        let (forecast, mut now) = (Forecast { machine, object }, None);
-        self.each_on(object, |other| {
-            if forecast
-                .write(&other.change)
-                .is_none_or(|write| !write.is_bound())
-            {
-                return;
-            }
-            let now = now.get_or_insert_with(|| parsed(value));
-            if forecast.after(&other.change, now).is_some() {
-                return;
-            }
-            match forecast.following(&other.change, now) {
-                Some(next) if is_earlier(own_ms, next.at_ms) => other.change = next,
-                _ => other.lapse(format!(
-                    "another change wrote the same part of the {object}"
-                )),
-            }
+        if machine.pending_on(object).next().is_none() {
+            return;
+        }
+        let (forecast, now) = (
+            Forecast { machine, object },
+            LazyCell::new(|| parsed(value)),
+        );
+        let changes = self.as_they_will_be(forecast);
+        let in_sequence = LazyCell::new(|| forecast.in_sequence(&changes, &now));
+        let misfits = changes.iter().filter(|(key, change)| {
+            let can_conflict =
+                |write: &PendingWrite| write.is_bound() || write.op == PendingOp::Members;
+            forecast.write(change).is_some_and(can_conflict)
+                && forecast.after(change, &now).is_none()
+                && !in_sequence.contains(key)
         });
+        let misfits = Vec::from_iter(misfits.map(|(key, _)| Arc::<str>::from(*key)));
+        let why = match value == machine.object(object).map(|found| &*found.value) {
+            true => format!("it builds on a change of the {object} that will not run"),
+            false => format!("another change wrote the same part of the {object}"),
+        };
+        for key in misfits {
+            let Some(other) = self.open(&key) else {
+                continue;
+            };
+            match forecast.following(&other.change, &now) {
+                Some(next) if is_earlier(own_ms, next.at_ms) => other.change = next,
+                _ => other.lapse(why.clone()),
+            }
+        }
     }
 
     /// The policies that are turned off, or are told to be although they are.

@@ -4,6 +4,7 @@
 //! happens once, after its approval and before any cancellation or suspension, whichever node leads.
 
 mod creation;
+pub(super) mod members;
 mod steps;
 
 use std::collections::BTreeSet;
@@ -329,7 +330,7 @@ impl Transition<'_> {
     }
 
     fn resume(&mut self, author: Author) -> Result<(), Refused> {
-        if let Err(object) = self.next_step() {
+        if let Some(object) = self.misfit() {
             return Err(self.blocked(format!(
                 "no longer fits the {object}; restore that first, or cancel the change"
             )));

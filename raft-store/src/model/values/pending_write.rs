@@ -24,7 +24,8 @@ pub struct PendingWrite {
     /// The new value, or the edit of a segment's members.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub value: Value,
-    /// The value that a put, a deletion or a rollout was made against. A put changes only the parts that differ from it.
+    /// The value that it was made against. A put changes only the parts that differ from it. Of an edit of members, only
+    /// the exclusions that it lifts.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub before: Value,
     /// Of a policy: what its approver was shown or, without an approval, what it did.

@@ -6,15 +6,16 @@ use pennon_evaluator::Fault;
 use pennon_evaluator::document::{Document, Policy};
 use serde_json::json;
 
-use super::{Decision, Transition, invalid};
+use super::{Decision, Transition, invalid, members};
 use crate::model::command::{ObjectId, ObjectKind, Refusal};
 use crate::model::course;
 use crate::model::level::GUARDS;
 use crate::model::request::Rejection;
 use crate::model::values::{
-    Approver, Metric, MetricKind, PendingScope, PendingState, Ramp, StoredValue,
+    Approver, Metric, MetricKind, PendingOp, PendingScope, PendingState, Ramp, StoredValue,
 };
 use crate::plan::approvals::{Approved, parsed};
+use crate::plan::forecast::Forecast;
 use crate::plan::{Draft, Refused, flag_of};
 
 /// The open changes of one object at most, which bounds the work of a kill switch.
@@ -25,7 +26,12 @@ impl Transition<'_> {
         self.change.check().map_err(invalid)?;
         let (machine, objects) = (&self.draft.machine, Vec::from_iter(self.change.objects()));
         for (write, object) in self.change.writes.iter_mut().zip(&objects) {
-            if write.is_bound() {
+            // The author of a policy may name the value that it will have by then.
+            let has_base =
+                write.op == PendingOp::Put && write.is_of_policy() && !write.before.is_null();
+            if write.op == PendingOp::Members {
+                write.before = members::base(Forecast { machine, object }, write);
+            } else if write.is_bound() && !has_base {
                 write.before = parsed(machine.object(object).map(|found| &*found.value));
             }
             if machine.pending_on(object).count() >= PER_OBJECT_MAX {
@@ -74,9 +80,21 @@ impl Transition<'_> {
         }
         self.show_expected();
         self.check_size(json!(self.change).to_string().len())?;
+        if let Some(object) = self.misfit() {
+            return Err(self.blocked(format!(
+                "conflicts with a change of the {object} since its base was read"
+            )));
+        }
         // What could not be applied now is refused now.
+        let unmerged = |_| {
+            self.change
+                .writes
+                .iter()
+                .filter_map(|write| write.asked(&write.value))
+                .collect()
+        };
         self.decide(
-            self.next_step().unwrap_or_default(),
+            self.next_step().unwrap_or_else(unmerged),
             Approved::Everywhere,
             false,
         )?;
@@ -116,7 +134,7 @@ fn prepare_rollout(
                 "{key} is a rate from 0 to 1, so its absolute tolerance must be below 1; \
                  a relative one is a percentage"
             );
-            return Err(invalid(Fault::new("/guards", why)).into());
+            return Err(invalid(Fault::new("/tolerate_absolute", why)).into());
         }
         definitions.insert(key, metric);
     }

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::{Decision, Transition, put};
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
+use crate::model::course::TakenBack;
 use crate::model::level::{GUARDS, Planted};
 use crate::model::request::{Rejection, RequestedWrite};
 use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite};
@@ -43,6 +44,14 @@ impl Transition<'_> {
         self.effects().map(|effects| self.writes(&effects))
     }
 
+    /// An object that its next step fits neither now nor after the changes that are scheduled before it.
+    pub(super) fn misfit(&self) -> Option<ObjectId> {
+        self.effects().err()?;
+        let machine = &self.draft.machine;
+        let mut objects = self.change.objects();
+        objects.find(|object| !Forecast { machine, object }.fits(self.id.key(), &self.change))
+    }
+
     fn writes(&self, effects: &[PendingEffect]) -> Vec<RequestedWrite> {
         let change = &self.change;
         let all = change
@@ -52,6 +61,12 @@ impl Transition<'_> {
             .filter(|_| !change.is_at_last_step());
         let mut writes =
             Vec::from_iter(all.filter_map(|(write, effect)| write.asked(&effect.after)));
+        // A flag that was deleted meanwhile must not keep the others on.
+        let exists = |write: &RequestedWrite| flag_of(&self.draft.machine, &write.object).is_ok();
+        let is_new = self.draft.machine.pending(self.id.key()).is_none();
+        if change.only_disables() && !is_new {
+            writes.retain(exists);
+        }
         if let (Some(ramp), Some(policy), 0) =
             (&change.rollout, change.objects().next(), change.step)
             && let Some(environment) = policy.environment().filter(|_| !ramp.metrics().is_empty())
@@ -143,11 +158,7 @@ impl Transition<'_> {
             self.show_expected();
             return self.save();
         }
-        let (mut writes, unapplied) = (self.writes(&effects), self.change.clone());
-        if self.change.only_disables() {
-            // A flag that was deleted meanwhile must not keep the others on.
-            writes.retain(|write| flag_of(&self.draft.machine, &write.object).is_ok());
-        }
+        let (writes, unapplied) = (self.writes(&effects), self.change.clone());
         self.advance(effects);
         let approved = match self.change.approved_by {
             _ if self.is(Planted::SkipsApproval) => Approved::Everywhere,
@@ -228,7 +239,13 @@ impl Transition<'_> {
         let is_unknown = was == PendingState::Suspended && change.writes[0].shown.is_none();
         let (mut next, step) = (current.clone(), change.step - 1);
         match was.is_open() && course.is_in(&current, step) {
-            true => course.take_back(&mut next, step, &flag, !change.was_disabled && !is_unknown),
+            true => {
+                let cause = TakenBack {
+                    owns_switch: !change.was_disabled && !is_unknown,
+                    by_guard: change.state == PendingState::RolledBack,
+                };
+                course.take_back(&mut next, step, &flag, cause);
+            }
             false => course.remove_rule(&mut next, step),
         }
         let decide = |next: &Policy, written: &Value| {

@@ -144,6 +144,32 @@ fn an_abort_restores_the_earlier_default() {
 }
 
 #[test]
+fn enabling_a_flag_after_its_rollback_does_not_serve_the_variant() {
+    for has_policy in [true, false] {
+        let mut cluster = cluster("{}");
+        cluster.set(DISABLED);
+        if !has_policy {
+            cluster.written(vec![delete(policy("f"))]);
+        }
+        let key = cluster.start(guarded(&[10, 100]));
+        cluster.act(&key, roll_back());
+        cluster.written(vec![switch("f", true)]);
+        assert_eq!(cluster.served().len(), 0);
+    }
+}
+
+#[test]
+fn a_rollback_serves_the_control_although_the_off_variant_has_changed() {
+    let mut cluster = cluster("{}");
+    cluster.set(DISABLED);
+    let key = cluster.start(guarded(&[10, 100]));
+    let swapped = FLAG.replace(r#""off_variant":"off""#, r#""off_variant":"on""#);
+    cluster.written(vec![put(flag("f"), &swapped)]);
+    cluster.act(&key, roll_back());
+    assert_eq!(cluster.served().len(), 0);
+}
+
+#[test]
 fn a_rollback_works_although_the_earlier_default_is_gone() {
     let mut cluster = cluster("{}");
     let three = FLAG.replace(r#""on":true"#, r#""on":true,"old":true"#);

@@ -141,3 +141,111 @@ fn roles_are_checked_again_when_a_change_runs() {
     assert_eq!(cluster.step(&key), Suspended);
     assert_eq!(&*cluster.machine.object(&flag("new")).unwrap().value, FLAG);
 }
+
+fn with_rules(enabled: bool, default: &str, countries: &[&str]) -> Value {
+    let rule = |country| json!({"when": [{"attribute": "country", "op": "in", "values": [country]}], "serve": {"variant": "off"}});
+    json!({"enabled": enabled, "default": {"variant": default}, "rules": Value::from_iter(countries.iter().map(rule))})
+}
+
+fn put_policy(value: &Value) -> AskedWrite {
+    put(policy("f"), &value.to_string())
+}
+
+impl Cluster {
+    /// Schedules an edit of the value that the policy is expected to have by then.
+    fn schedule_onto(&mut self, day: u64, base: &Value, value: &Value) -> String {
+        let mut write = PendingWrite::of(&put_policy(value));
+        write.before = base.clone();
+        let mut change = PendingChange::default();
+        change.authors.push(author("ann"));
+        change.writes.push(write);
+        change.at_ms = Some(day * DAY_MS);
+        self.created(vec![
+            PendingAction::Create(change.into()).on("new", Expected::Any),
+        ])
+    }
+}
+
+#[test]
+fn appended_rules_keep_their_order() {
+    let mut cluster = cluster("{}");
+    cluster.set(&with_rules(true, "on", &["FR"]).to_string());
+    let keys = [(1, "DE"), (2, "US")].map(|(day, country)| {
+        cluster.schedule(day, put_policy(&with_rules(true, "on", &["FR", country])))
+    });
+    assert_eq!(keys.map(|key| cluster.step(&key)), [Applied; 2]);
+    assert_eq!(
+        cluster.policy_now(),
+        with_rules(true, "on", &["FR", "DE", "US"])
+    );
+}
+
+#[test]
+fn a_first_rule_keeps_the_default_of_a_flag_that_was_enabled_since() {
+    let mut cluster = cluster("{}");
+    cluster.written(vec![delete(policy("f"))]);
+    let key = cluster.schedule(1, put_policy(&with_rules(false, "off", &["DE"])));
+    cluster.written(vec![switch("f", true)]);
+    assert_eq!(cluster.step(&key), Applied);
+    assert_eq!(cluster.policy_now()["default"], json!({"variant": "on"}));
+}
+
+#[test]
+fn a_launch_with_its_own_targeting_lapses_if_the_default_changes() {
+    let mut cluster = cluster("{}");
+    cluster.set(&with_rules(false, "off", &[]).to_string());
+    let key = cluster.schedule(1, put_policy(&with_rules(true, "off", &["DE"])));
+    cluster.set(&with_rules(false, "on", &[]).to_string());
+    assert_eq!(cluster.state(&key), Lapsed);
+}
+
+#[test]
+fn an_edit_can_build_on_an_earlier_one_and_lapses_without_it() {
+    for is_cancelled in [false, true] {
+        let [today, monday, friday] =
+            ["FR", "DE", "US"].map(|country| with_rules(false, "on", &[country]));
+        let mut cluster = cluster("{}");
+        cluster.set(&today.to_string());
+        let first = cluster.schedule(1, put_policy(&monday));
+        let second = cluster.schedule_onto(5, &monday, &friday);
+        cluster.written(vec![switch("f", true)]);
+        cluster.act(&second, PendingAction::Pause);
+        assert_eq!(
+            cluster.act(&second, PendingAction::Resume(author("ann"))),
+            Active
+        );
+        if is_cancelled {
+            cluster.act(&first, PendingAction::Cancel);
+            assert_eq!(cluster.state(&second), Lapsed);
+        } else {
+            assert_eq!([first, second].map(|key| cluster.step(&key)), [Applied; 2]);
+            assert_eq!(cluster.policy_now(), with_rules(true, "on", &["US"]));
+        }
+    }
+}
+
+fn members(action: MemberAction) -> AskedWrite {
+    let ids = vec!["b".into()];
+    AskedWrite {
+        ask: Ask::members(&MemberEdit { action, ids }),
+        ..delete(segment("s"))
+    }
+}
+
+#[test]
+fn an_addition_lapses_after_a_new_exclusion_or_the_deletion_of_its_segment() {
+    for write in [members(MemberAction::Exclude), delete(segment("s"))] {
+        let mut cluster = cluster("{}");
+        let key = cluster.schedule(1, members(MemberAction::Add));
+        cluster.written(vec![write]);
+        assert_eq!(cluster.state(&key), Lapsed);
+    }
+}
+
+#[test]
+fn an_addition_lifts_an_exclusion_that_was_scheduled_before_it() {
+    let mut cluster = cluster("{}");
+    let keys = [(1, MemberAction::Exclude), (2, MemberAction::Add)]
+        .map(|(day, action)| cluster.schedule(day, members(action)));
+    assert_eq!(keys.map(|key| cluster.step(&key)), [Applied; 2]);
+}
