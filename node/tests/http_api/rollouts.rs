@@ -35,9 +35,13 @@ async fn cluster() -> (Node, Api) {
 
 impl<'a> Rollout<'a> {
     async fn start(admin: &'a Holder<'a>, metric: Value, steps: &[u32]) -> Self {
+        let request = json!({"steps": steps, "every_seconds": 1, "metric": "m"});
+        Self::request(admin, metric, request).await
+    }
+
+    async fn request(admin: &'a Holder<'a>, metric: Value, request: Value) -> Self {
         let put = json!([{"op": "put", "kind": "metric", "key": "m", "value": metric}]);
         admin.post("/v1/changes", put).await.ok();
-        let request = json!({"steps": steps, "every_seconds": 1, "metric": "m"});
         let started = admin
             .post(&format!("{PROD}/flags/f:rollout"), request)
             .await
@@ -227,6 +231,27 @@ async fn a_browser_token_steers_only_a_guard_that_allows_it() {
         );
         node.shutdown().await;
     }
+}
+
+#[tokio::test]
+async fn errors_that_a_guard_ignores_are_not_taken_for_no_errors() {
+    let (node, api) = cluster().await;
+    let admin = admin(&api).await;
+    let metric = json!({"kind": "conversion", "direction": "decrease"});
+    let request = json!({"steps": [5, 100], "every_seconds": 3_600, "guards": [{"metric": "m", "tolerate_absolute": 0.5}]});
+    let mut rollout = Rollout::request(&admin, metric, request).await;
+    rollout.send(&admin, pairs(200, 0, 0)).await;
+    assert_eq!(rollout.guard().await["verdict"], "safe");
+    let browser = issue(&admin, NewToken::browser("prod"), json!({})).await;
+    let crash = json!({"events": [{"id": "crash", "subject_key": "s2", "metric": "m"}]});
+    browser.post(&format!("{PROD}/events"), crash).await.ok();
+    let guard = rollout.guard().await;
+    assert_eq!(guard["verdict"], "no_data");
+    assert!(
+        guard["text"].as_str().unwrap().contains("browser"),
+        "{guard}"
+    );
+    node.shutdown().await;
 }
 
 #[tokio::test]

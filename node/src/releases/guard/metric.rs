@@ -16,6 +16,9 @@ use crate::experiments::statistics::{self, Sample, sequential_errors};
 /// The total sample size at which the bound is tightest. It is below that of experiments, for the sake of early steps.
 const TUNING: f64 = 2_000.0;
 
+/// The subjects of each group from which a conversion can prove harm.
+const HARM_SUBJECTS_MIN: u64 = 50;
+
 /// The control and the variant.
 pub(super) type Arms = [Sample; 2];
 
@@ -100,7 +103,12 @@ impl Terms {
             MetricDirection::Increase => Ordering::Less,
             MetricDirection::Decrease => Ordering::Greater,
         };
-        statistics::decide(control, variant, tests, self.subjects_min) == Ok(worse)
+        // A careful minimum for steps must not keep a broken variant live. The test has its own check for few conversions.
+        let subjects_min = self.subjects_min.min(match self.kind {
+            MetricKind::Conversion => HARM_SUBJECTS_MIN,
+            _ => statistics::SUBJECTS_MIN,
+        });
+        statistics::decide(control, variant, tests, subjects_min) == Ok(worse)
     }
 
     /// Whether the data shows that the variant loses less than `loss`.
@@ -289,7 +297,7 @@ impl Terms {
     fn loss(&self, loss: f64) -> String {
         match (self.tolerance, self.kind) {
             (Tolerance::Relative(_), _) => format!("{}%", amount((loss * 1e3).round() / 10.0)),
-            (_, MetricKind::Conversion) => format!("{} points", amount(100.0 * loss)),
+            (_, MetricKind::Conversion) => format!("{}pp", amount(100.0 * loss)),
             _ => amount(loss),
         }
     }
@@ -386,6 +394,16 @@ mod tests {
         };
         let arms = [values(300, &[]), values(300, &[(300.0, 1.0)])];
         assert_eq!(errors.decide(&observed(arms)), Harm);
+    }
+
+    #[test]
+    fn a_rollback_does_not_wait_for_the_subjects_that_a_step_needs() {
+        let careful = Terms {
+            subjects_min: 5_000,
+            ..CONVERSION
+        };
+        assert_eq!(careful.decide(&converting(1_000, [900, 0])), Harm);
+        assert_eq!(CONVERSION.decide(&converting(130, [130, 0])), Harm);
     }
 
     #[test]

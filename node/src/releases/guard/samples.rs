@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_evaluator::SUBJECT_KEY;
 use pennon_evaluator::document::{Policy, Rule};
-use pennon_evaluator::{SUBJECT_KEY, TokenKind};
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::exposures::Exposures;
+use pennon_raft_store::exposures::{Body, Exposures, Select};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::values::{
     ExperimentConfig, ExperimentPhase, Metric, MetricKind, PendingChange, PhaseSums, Ramp,
@@ -135,9 +135,53 @@ impl<'a> Watched<'a> {
         let mut readings = Vec::new();
         for group in [closed, open].into_iter().filter(|group| !group.is_empty()) {
             let summed = self.sum(core, &group).await?;
-            readings.extend((0..group.len()).map(|column| self.judge(&summed, column)));
+            for (column, (key, metric)) in group.iter().enumerate() {
+                let mut reading = self.judge(&summed, column);
+                let is_silent = summed
+                    .step
+                    .cohorts
+                    .iter()
+                    .all(|cohort| cohort.sums[column][1] == 0.0);
+                if is_silent
+                    && !metric.browser_events
+                    && reading.verdict != GuardVerdict::Harm
+                    && let ignored @ 1.. = self.browser_outcomes(core, key).await?
+                {
+                    reading.verdict = GuardVerdict::NoData;
+                    reading.text = format!(
+                        "its only outcomes are {ignored} from browser tokens, which the metric does not allow; \
+                         report them from a server, or abort and start again with a metric that has --browser-events"
+                    );
+                }
+                readings.push(reading);
+            }
         }
         Ok(readings)
+    }
+
+    /// The outcomes of a metric that browser tokens have reported since the rollout began.
+    async fn browser_outcomes(&self, core: &Core, key: &str) -> Result<u64, String> {
+        let environment = self
+            .experiment
+            .environment()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        let (store, key, since_ms) = (
+            self.store.clone(),
+            key.to_owned(),
+            self.config.phases[0].started_ms,
+        );
+        let counted = core.compute(move || {
+            let mut count = 0;
+            let scanned = store.scan(&environment, Select::Outcomes, store.end(), |event| {
+                let is_of_metric =
+                    matches!(event.body, Body::Outcome { metric, .. } if metric == key);
+                count +=
+                    u64::from(is_of_metric && event.is_from_browser() && event.time_ms >= since_ms);
+            });
+            scanned.map(|()| count).map_err(|why| why.to_string())
+        });
+        counted.await.flatten()
     }
 
     async fn sum(&self, core: &Core, metrics: &[(String, Metric)]) -> Result<Summed, String> {
@@ -240,13 +284,6 @@ impl<'a> Watched<'a> {
         let finding = terms.decide(&observed);
         let text = terms.explain(finding, &observed, self.names());
         let mut reading = Reading::new(key, finding.verdict(), text);
-        let has_browsers = self
-            .view
-            .tokens()
-            .any(|token| token.kind == TokenKind::Browser);
-        if reading.verdict == GuardVerdict::NoData && has_browsers && !metric.browser_events {
-            reading.text += "; the metric does not allow events from browser tokens";
-        }
         let environment = self.experiment.environment().map_or("", |key| key.as_str());
         if self.store.evicted(environment).until_ms >= self.config.phases[0].started_ms {
             reading.text +=
