@@ -19,6 +19,8 @@ api_types! {
         value?: Value as "Map<String, Value>",
         /// The version the object must have; 0 if it must not exist.
         expected_version?: Version as "schema::Version",
+        /// For a scheduled `put` of a policy: the value that was edited, if it is not the current one.
+        base?: Value as "Map<String, Value>",
     }
 
     /// An object and its value.
@@ -51,6 +53,7 @@ impl Change {
             object,
             value,
             expected_version,
+            base: None,
         }
     }
 }

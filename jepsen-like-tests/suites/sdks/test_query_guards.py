@@ -82,8 +82,8 @@ def is_rolled_back(change):
     [("sum(rate(errors[5m])", "parse error"), ("errors[5m]", "instant vector")],
 )
 def test_a_rejected_query_refuses_the_start(world, query, said):
-    until(lambda: "400" in world.start("rejected", guard("("), check=False).stderr)
-    refused = world.start("rejected", guard(query), check=False)
+    until(lambda: "400" in world.start("rejected", guard("("), codes=range(9)).stderr)
+    refused = world.start("rejected", guard(query), codes=range(9))
     assert refused.returncode == 1 and said in refused.stderr
     assert world.cluster.request("GET", "/v1/environments/production/policies/rejected")[0] == 404
 
@@ -120,7 +120,7 @@ def test_a_lost_password_is_loud_between_steps_and_recovers(world):
     (cluster.folder / "password").write_text("wrong")
     try:
         assert "401" in world.reaches("locked", lambda change: change.get("blind"))["blind"]
-        doctor = cluster.run("doctor", check=False)
+        doctor = cluster.run("doctor", codes=range(9))
         assert doctor.returncode == 7 and "is blind" in doctor.stdout
         assert 'stuck{state="blind"} 1' in cluster.request("GET", "/metrics")[1]
         until(lambda: "401" in (cluster.folder / "n1.log").read_text())

@@ -265,7 +265,7 @@ impl Failure {
                  PENNON_URL. To start a local cluster: pennon dev",
             ),
             _ if error.slug() == "approval-required" => {
-                failure.hint("Add --request-approval. An admin can use --override --reason TEXT.")
+                failure.hint("Add --request-approval, except to a restore. An admin can use --override --reason TEXT.")
             }
             // Another token of the same person would not help.
             (Exit::Denied, _) if error.to_string().contains("their own change") => failure,

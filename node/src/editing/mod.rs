@@ -45,6 +45,8 @@ pub(crate) enum EditError {
     Missing(ObjectId),
     #[error("the {0} may not be written")]
     Forbidden(ObjectId),
+    #[error("promoting needs read access to the {0}")]
+    Unreadable(ObjectId),
     #[error("{0} {1}; nothing was changed")]
     Conflict(ObjectId, &'static str),
     #[error("the leader would refuse it")]

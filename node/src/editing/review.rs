@@ -186,7 +186,7 @@ impl Editor {
         let from = EnvironmentKey::try_from(edit.from.as_str()).map_err(invalid)?;
         let source = ObjectId::policy(from.clone(), edit.flag.as_str());
         if !self.caller.may_see(&source) {
-            return Err(EditError::Forbidden(source)); // I12
+            return Err(EditError::Unreadable(source)); // I12
         }
         self.check_exists(&ObjectId::environment_object(from.shared()))?;
         self.review(promote::promote(&self.view, &source, &target, edit)?)

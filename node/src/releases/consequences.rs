@@ -1,14 +1,16 @@
 //! The warnings about what a write does to pending changes and to other flags. Pure.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use pennon_evaluator::document::{Policy, is_enabled};
+use pennon_evaluator::document::{Document, Policy, is_enabled};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{StateKey, StateKind, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Draft, Operation, RequestedWrite};
-use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
+use pennon_raft_store::values::{PendingChange, PendingState, Ramp, StoredValue};
+use serde_json::Value;
 
 use crate::auth::Caller;
 use crate::stored::document;
@@ -84,6 +86,75 @@ pub(crate) fn turned_on(view: &Machine, policy: &ObjectId) -> Vec<Warning> {
     warnings.collect()
 }
 
+/// The keys of the visible changes that are going to enable a policy.
+fn enables<'a>(
+    view: &'a Machine,
+    caller: &'a Caller,
+    policy: &'a ObjectId,
+) -> impl Iterator<Item = &'a Arc<str>> {
+    let open = view.pending_on(policy).filter(move |(key, change)| {
+        let mut writes = change.writes.iter();
+        change.step == 0
+            && caller.may_see(&ObjectId::pending(&***key)) // I12
+            && writes.any(|write| write.key == policy.key() && write.enables())
+    });
+    open.map(|(key, _)| key)
+}
+
+/// The pending enables whose audience depends on a segment or a prerequisite. Their approval covers only their own policy.
+pub(super) fn widened(view: &Machine, caller: &Caller, object: &ObjectId) -> Vec<Warning> {
+    let kind = match object.kind() {
+        _ if view.unfinished().next().is_none() => return Vec::new(),
+        ObjectKind::Policy => StateKind::Flag,
+        ObjectKind::Segment => StateKind::Segment,
+        _ => return Vec::new(),
+    };
+    let (Some(environment), Ok(used)) = (object.environment(), StateKey::new(kind, object.key()))
+    else {
+        return Vec::new();
+    };
+    let (mut users, mut unvisited) = (BTreeSet::new(), vec![&used]);
+    while let Some(next) = unvisited.pop() {
+        unvisited.extend(
+            view.users_of(environment, next)
+                .filter(|user| users.insert(*user)),
+        );
+    }
+    let mut found = Vec::new();
+    for flag in users
+        .iter()
+        .filter(|user| user.kind() == StateKind::Flag)
+        .map(|user| user.key())
+    {
+        let policy = ObjectId::policy(environment.clone(), flag);
+        found.extend(enables(view, caller, &policy).map(|key| {
+            warning(format!("pending change {key} will enable {flag}, which depends on the {object}; this changes who gets it then"))
+        }));
+    }
+    found
+}
+
+/// The rules of ended rollouts that a restore brings back.
+pub(crate) fn unguarded(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
+    let warnings = writes.iter().filter_map(|write| {
+        let Operation::Put(text) = &write.operation else {
+            return None;
+        };
+        let may_have_rule = write.object.kind() == ObjectKind::Policy && text.contains("rollout-");
+        let restored = may_have_rule.then(|| Policy::parse(text).ok())??;
+        let current = document::<Policy>(before, &write.object).map_or(Vec::new(), |policy| policy.rules);
+        let mut new = restored.rules.iter().filter(|rule| !current.contains(rule));
+        new.any(Ramp::has_written).then(|| {
+            warning(format!(
+                "the {} gets the rule of a rollout that has moved on or ended, so no guard will roll it back; \
+                 remove the rule and start a rollout",
+                write.object
+            ))
+        })
+    });
+    warnings.take(WARNINGS_MAX).collect()
+}
+
 /// What follows from writes, as far as the state before them tells.
 pub(crate) fn foreseen(
     before: &Machine,
@@ -102,7 +173,40 @@ pub(crate) fn foreseen(
                 == Some(true)
         };
         let is_visible = |key: &str| caller.may_see(&ObjectId::pending(key)); // I12
+        if *operation != Operation::Enable(false) {
+            found.extend(widened(before, caller, object));
+        }
+        if matches!(operation, Operation::Put(text) if object.kind() == ObjectKind::Policy && is_enabled(text) == Some(false))
+        {
+            let enables = enables(before, caller, object);
+            found.extend(enables.map(|key| {
+                warning(format!(
+                    "pending change {key} will enable {} with this targeting",
+                    object.key()
+                ))
+            }));
+        }
         match (object.kind(), operation) {
+            (ObjectKind::Environment, Operation::Put(text))
+                if !before.requires_approval(object.key()) =>
+            {
+                let is_gated = serde_json::from_str::<Value>(text)
+                    .is_ok_and(|value| value["require_approval"] == true);
+                let stalled = before.unfinished().filter(|(key, change)| {
+                    is_gated
+                        && change.state.is_open()
+                        && !change.needs_approval
+                        && !change.only_disables()
+                        && change.environments.iter().any(|name| name == object.key())
+                        && is_visible(key)
+                });
+                found.extend(stalled.map(|(key, change)| {
+                    warning(format!(
+                        "pending change {key} ({}) will wait for an approval when it is due",
+                        change.summary()
+                    ))
+                }));
+            }
             (ObjectKind::Policy, Operation::Enable(true)) => {
                 let open = before.pending_on(object).filter(|(key, _)| is_visible(key));
                 let suspended = open.filter(|(_, change)| change.state == PendingState::Suspended);
@@ -142,8 +246,10 @@ pub(crate) fn foreseen(
 }
 
 /// Whether a write can remove something that a pending change needs.
-pub(crate) fn can_break(write: &RequestedWrite) -> bool {
-    write.operation == Operation::Delete || write.object.kind() == ObjectKind::Flag
+pub(crate) fn can_break(before: &Machine, write: &RequestedWrite) -> bool {
+    let is_contested = matches!(write.operation, Operation::Put(_))
+        && before.pending_on(&write.object).next().is_some();
+    write.operation == Operation::Delete || write.object.kind() == ObjectKind::Flag || is_contested
 }
 
 /// The pending changes that name one of these objects, and can no longer be applied.

@@ -77,7 +77,9 @@ impl Review<'_> {
                     "  The rest of the policy was not recorded".into(),
                 ]
             }
-            (PendingOp::Members, ..) => member_lines(MemberEdit::deserialize(&write.value).ok()?),
+            (PendingOp::Members, ..) => {
+                member_lines(MemberEdit::deserialize(&write.value).ok()?, &write.before)
+            }
             _ => return Some(diff::of(&object, &write.before, &write.value)),
         };
         Some(diff::with_lines(&object, lines))
@@ -95,6 +97,12 @@ impl Review<'_> {
             disabled
                 .filter_map(PendingWrite::object)
                 .flat_map(|id| consequences::turned_on(view, &id)),
+        );
+        let edited = change.writes.iter().filter(|write| !write.only_disables());
+        found.extend(
+            edited
+                .filter_map(PendingWrite::object)
+                .flat_map(|id| consequences::widened(view, self.caller, &id)),
         );
         if let Some(ramp) = &change.rollout {
             found.extend(wording::warnings(
@@ -117,6 +125,12 @@ impl Review<'_> {
                     object.key()
                 ));
             }
+        }
+        if change.only_disables()
+            && change.at_ms.is_some()
+            && change.state == PendingState::AwaitingApproval
+        {
+            note("this disable does not run until it is approved; without the request for approval, it always does".into());
         }
         if let Some(why) = Draft::on(view).why_inapplicable(self.key) {
             note(format!("it cannot be applied now: {why}"));
@@ -198,7 +212,9 @@ impl Review<'_> {
     }
 }
 
-fn member_lines(mut edit: MemberEdit) -> Vec<String> {
+/// `before` has the exclusions that the edit lifts.
+fn member_lines(mut edit: MemberEdit, before: &Value) -> Vec<String> {
+    let mut lifted = Segment::from_json(before).unwrap_or_default();
     let removes = edit.action == MemberAction::Remove;
     if removes {
         edit.action = MemberAction::Add;
@@ -206,8 +222,11 @@ fn member_lines(mut edit: MemberEdit) -> Vec<String> {
     let mut listed = Segment::default();
     listed.edit_members(&edit);
     match removes {
-        true => Outline::from(listed).diff(&Outline::default()),
-        false => Outline::default().diff(&listed.into()),
+        true => {
+            lifted.included = listed.included;
+            Outline::from(lifted).diff(&Outline::default())
+        }
+        false => Outline::from(lifted).diff(&listed.into()),
     }
 }
 

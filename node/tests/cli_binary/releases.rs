@@ -203,3 +203,76 @@ fn disabling_a_negated_prerequisite_says_what_it_turns_on() {
         node.run(line).exits(0).complains("turns fallback on");
     }
 }
+
+#[test]
+fn a_scheduled_edit_starts_from_the_changes_that_are_scheduled_before_it() {
+    let node = with_flag();
+    node.run("flag rollout f -e e on=10 --bucket-by org --at 2999-01-05T09:00Z")
+        .exits(0);
+    node.run("flag rollout f -e e on=50 --at 2999-01-06T09:00Z")
+        .exits(0)
+        .prints("+ Default: serve 50% on / 50% off (bucket_by org)");
+    node.run("flag rollout f -e e on=100 --at 2999-01-07T09:00Z")
+        .exits(0);
+    node.run("flag target f u1 -e e --serve off").exits(0);
+    let changes = node.run("schedule list").exits(0);
+    assert_eq!(changes.out.matches("scheduled for").count(), 3);
+}
+
+#[test]
+fn a_write_names_the_pending_changes_that_it_affects() {
+    let node = with_flag();
+    node.run("segment add staff -e e u").exits(0);
+    node.run("flag create g").exits(0);
+    node.run_with("rule add g -e e --serve on --when", &["in_segment staff"])
+        .exits(0);
+    for line in [
+        "flag enable g -e e --at 2999-01-05T09:00Z",
+        "flag target f u1 -e e --serve on --at 2999-01-05T09:00Z",
+    ] {
+        node.run(line).exits(0);
+    }
+    for (line, warning) in [
+        (
+            "segment add staff -e e v",
+            "will enable g, which depends on",
+        ),
+        (
+            "segment add staff -e e w --request-approval",
+            "will enable g, which depends on",
+        ),
+        (
+            "flag rollout g -e e on=100",
+            "will enable g with this targeting",
+        ),
+        (
+            "flag target f u1 -e e --serve off",
+            "can no longer be applied",
+        ),
+        (
+            "flag disable f -e e --request-approval --at 2999-01-06T09:00Z",
+            "does not run until it is approved",
+        ),
+        (
+            r#"env put e --value {"require_approval":true}"#,
+            "will wait for an approval",
+        ),
+    ] {
+        node.run(line).exits(0).complains(warning);
+    }
+}
+
+#[test]
+fn a_restore_names_the_rule_of_a_rollout_that_it_brings_back() {
+    let (node, directory) = (with_flag(), tempfile::tempdir().unwrap());
+    let backup = directory.path().join("backup");
+    node.run("flag create g").exits(0);
+    node.run("rollout start g -e e --steps 50,100 --every 1h")
+        .exits(0);
+    node.run_with("backup", &[backup.to_str().unwrap()])
+        .exits(0);
+    node.run("rollout abort g -e e").exits(0);
+    node.run_with("restore --yes", &[backup.to_str().unwrap()])
+        .exits(0)
+        .complains("no guard will roll it back");
+}

@@ -2,6 +2,7 @@
 
 pub(crate) mod flag;
 pub(crate) mod rule;
+mod scheduled;
 pub(crate) mod segment;
 
 use clap::Args;
@@ -83,7 +84,7 @@ impl ReviewArgs {
             }
             body["warnings"] = json!(preview.warnings);
             if terminal.is_table() {
-                if self.why.is_scheduled() {
+                if self.why.is_scheduled() && !preview.diffs.is_empty() {
                     terminal.line("If it were applied now:")?;
                 }
                 print_review(terminal, &preview)?;
@@ -141,13 +142,7 @@ impl ReviewArgs {
             ];
         }
         match preview.changes.is_empty() && self.why.is_scheduled() && !self.dry_run {
-            true => Err(Failure::new(
-                Exit::Failure,
-                "nothing was scheduled: the edit does not change the current value",
-            )
-            .hint(
-                "To undo a scheduled change at a later time, schedule this after that one has run.",
-            )),
+            true => Err(scheduled::unchanged()),
             false => Ok(()),
         }
     }
@@ -192,6 +187,10 @@ impl ReviewArgs {
         mut notes: Vec<Warning>,
     ) -> Result<(), Failure> {
         let (base, mut targeting) = policy.read(asking).await?;
+        let expected = scheduled::expected(asking, policy, &self.why, &base).await?;
+        if let Some(expected) = &expected {
+            targeting.policy = document(expected)?;
+        }
         if let Edit::Rollout { rule: None, .. } = edit {
             let namesake = Place::new(ObjectKind::Segment, Some(&policy.scope.env), &policy.flag);
             targeting.shares_salt = !read_or_null(asking, &namesake).await?.is_null();
@@ -200,6 +199,10 @@ impl ReviewArgs {
             targeting.is_unlaunched = policy.was_never_enabled(asking).await?;
         }
         notes.extend(targeting.apply(edit).map_err(|why| policy.failure(why))?);
+        if let Some(expected) = expected {
+            let values = [targeting.policy.to_json_like(&expected), expected];
+            return self.schedule(asking, policy, values, summary, notes).await;
+        }
         let value = targeting.policy.to_json_like(&base);
         let request = draft(&policy.place(), base, value);
         self.save_noting(asking, request, summary, &notes).await

@@ -469,6 +469,12 @@ impl ReasonArgs {
         self.at.is_some()
     }
 
+    /// The scheduled time, in Unix milliseconds.
+    pub(crate) fn at_ms(&self) -> Option<u64> {
+        let time: jiff::Timestamp = self.at.as_ref()?.parse().ok()?;
+        time.as_millisecond().try_into().ok()
+    }
+
     /// Whether the write becomes a pending change.
     pub(crate) fn is_deferred(&self) -> bool {
         self.at.is_some() || self.request_approval

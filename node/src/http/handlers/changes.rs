@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pennon_client::api;
+use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, WriteResult};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use serde_json::{Map, Value};
 
-use super::objects;
 use super::write::{self, Submitted};
+use super::{objects, pending};
 use crate::http::framework::access;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
@@ -26,13 +27,14 @@ use pennon_evaluator::json_kind;
 /// Faults named in one answer at most.
 const FAULTS_MAX: usize = 100;
 
-const FIELDS: [&str; 6] = [
+const FIELDS: [&str; 7] = [
     "op",
     "kind",
     "environment",
     "key",
     "value",
     "expected_version",
+    "base",
 ];
 
 const NAMED_FIELDS: [&str; 4] = ["kind", "environment", "key", "value"];
@@ -43,7 +45,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         let message = "is not supported for change sets; set expected_version on each item";
         return Err(Problem::in_header("If-Match", message));
     }
-    let writes = read_body(&call, writes).await?;
+    let ChangeSet { writes, bases } = read_body(&call, change_set).await?;
     let mut objects = writes.iter().map(|write| &write.object).enumerate();
     if let Some((at, object)) = objects.find(|(_, object)| !call.caller.may_write(object)) {
         return Err(access::refused_write(&call.caller, at, object)); // I12
@@ -54,6 +56,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         .map(|write| write.operation == Operation::Delete)
         .collect();
     let submitted = match call.param("restore") {
+        _ if !bases.is_empty() => return pending::defer_edits(&call, writes, bases).await,
         Some("true") => restore_part(&call, writes).await?,
         _ => write::submit(&call, writes, None, true).await?,
     };
@@ -126,8 +129,15 @@ fn shown(result: &WriteResult, deleted: bool) -> api::ChangeWritten {
     })
 }
 
-/// Reads the list of writes.
-fn writes(body: Value) -> Result<Vec<RequestedWrite>, Vec<Fault>> {
+/// The body of a change set.
+#[derive(Debug, Default)]
+struct ChangeSet {
+    writes: Vec<RequestedWrite>,
+    /// The values that were edited, by the index of the write.
+    bases: BTreeMap<usize, Value>,
+}
+
+fn change_set(body: Value) -> Result<ChangeSet, Vec<Fault>> {
     let items = match body {
         Value::Array(items) if items.is_empty() => {
             return Err(vec![Fault::new(
@@ -143,11 +153,11 @@ fn writes(body: Value) -> Result<Vec<RequestedWrite>, Vec<Fault>> {
             )]);
         }
     };
-    let (mut writes, mut faults) = (Vec::with_capacity(items.len()), Vec::new());
+    let (mut set, mut faults) = (ChangeSet::default(), Vec::new());
     let mut first: BTreeMap<ObjectId, usize> = BTreeMap::new();
     for (at, item) in items.into_iter().enumerate() {
         match Item::read(at, item) {
-            Ok(write) => {
+            Ok((write, base)) => {
                 if let Some(first) = first.insert(write.object.clone(), at) {
                     let message = format!(
                         "{} is written twice in one change set, first by item {first}",
@@ -155,7 +165,8 @@ fn writes(body: Value) -> Result<Vec<RequestedWrite>, Vec<Fault>> {
                     );
                     faults.push(Fault::new(format!("/{at}"), message));
                 }
-                writes.push(write);
+                set.writes.push(write);
+                set.bases.extend(base.map(|base| (at, base)));
             }
             Err(of_item) => faults.extend(of_item),
         }
@@ -164,7 +175,7 @@ fn writes(body: Value) -> Result<Vec<RequestedWrite>, Vec<Fault>> {
         }
     }
     if faults.is_empty() {
-        Ok(writes)
+        Ok(set)
     } else {
         Err(faults)
     }
@@ -252,14 +263,28 @@ impl Item {
         }
     }
 
-    fn read(at: usize, item: Value) -> Result<RequestedWrite, Vec<Fault>> {
+    fn read(at: usize, item: Value) -> Result<(RequestedWrite, Option<Value>), Vec<Fault>> {
         let mut item = Self::open(&format!("/{at}"), item, &FIELDS)?;
         let object = item.object();
         let operation = item.operation();
         let expected = item.expected();
+        let base = item.fields.remove("base");
+        let is_policy = object
+            .as_ref()
+            .is_some_and(|one| one.kind() == ObjectKind::Policy);
+        let is_edit = is_policy && matches!(operation, Some(Operation::Put(_)));
+        if base
+            .as_ref()
+            .is_some_and(|base| !is_edit || Policy::from_json(base).is_err())
+        {
+            item.fault(
+                "base",
+                "must be a policy, and is allowed only in a put of one",
+            );
+        }
         match (object, operation) {
             (Some(object), Some(operation)) if item.faults.is_empty() => {
-                Ok(RequestedWrite::new(object, operation, expected))
+                Ok((RequestedWrite::new(object, operation, expected), base))
             }
             _ => Err(item.faults),
         }
@@ -368,7 +393,7 @@ mod tests {
     use serde_json::json;
 
     fn pointers(body: Value) -> Vec<String> {
-        writes(body)
+        change_set(body)
             .unwrap_err()
             .into_iter()
             .map(|fault| fault.pointer)
@@ -382,7 +407,7 @@ mod tests {
             {"op": "delete", "kind": "policy", "environment": "e", "key": "f", "expected_version": 7},
             {"op": "delete", "kind": "environment", "key": "e"},
         ]);
-        let read = writes(body).unwrap();
+        let read = change_set(body).unwrap().writes;
         assert_eq!(read[0].object, ObjectId::flag("a/b"));
         assert_eq!(read[0].operation, Operation::Put(r#"{"z":1,"a":2}"#.into()));
         let expected: Vec<_> = read.iter().map(|write| write.expected).collect();

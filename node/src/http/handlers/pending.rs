@@ -1,5 +1,6 @@
 //! Pending changes over HTTP. This module checks who asks; the leader checks everything else.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -7,6 +8,7 @@ use pennon_client::api;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Fault, TokenRole, Version};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Refusal};
+use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{
@@ -38,16 +40,56 @@ pub(super) fn is_deferred(call: &Call) -> bool {
     call.param("at").is_some() || call.param("approval") == Some("request")
 }
 
-/// Stores a change set as a pending change.
-pub(super) async fn defer(call: &Call, writes: Vec<RequestedWrite>) -> Result<Answer, Problem> {
-    let change = build!(PendingChange {
+/// Schedules a change set in which some policies were edited as they will be by then.
+pub(super) async fn defer_edits(
+    call: &Call,
+    writes: Vec<RequestedWrite>,
+    bases: BTreeMap<usize, Value>,
+) -> Result<Answer, Problem> {
+    if call.param("at").is_none() || call.param("restore") == Some("true") {
+        return Err(Problem::parameter(
+            "at",
+            "is required for a write with a base, which a restore cannot have",
+        ));
+    }
+    // An older leader would replace the bases with the current values.
+    require_level(call, GUARDS).await?;
+    write::check(call, &writes).await?;
+    defer(call, writes, bases).await
+}
+
+async fn require_level(call: &Call, needs: u32) -> Result<(), Problem> {
+    let core = call.core()?;
+    if core.view().level() >= needs {
+        return Ok(());
+    }
+    let confirmed = core.confirmed(call.wait()?).await;
+    match confirmed.map_err(|why| Problem::read(&why))?.level() {
+        level if level < needs => Err(Problem::refusal(
+            &Refusal::NotEnabled { needs, level },
+            false,
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Stores a change set as a pending change. `bases` are by the index of the write.
+pub(super) async fn defer(
+    call: &Call,
+    writes: Vec<RequestedWrite>,
+    bases: BTreeMap<usize, Value>,
+) -> Result<Answer, Problem> {
+    let mut change = build!(PendingChange {
         writes: writes.iter().map(PendingWrite::deferred).collect()
     });
+    for (at, base) in bases {
+        change.writes[at].before = base;
+    }
     let preconditions = writes
         .into_iter()
         .filter(|write| write.expected != Expected::Any)
         .map(|write| RequestedWrite::new(write.object, Operation::Rely, write.expected));
-    Ok(create(call, change, preconditions.collect())
+    Ok(create(call, change, preconditions.collect(), Vec::new())
         .await?
         .with_status(StatusCode::ACCEPTED))
 }
@@ -58,21 +100,8 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
     let object = ObjectId::policy(call.environment()?, call.flag()?.shared());
     write::authorize(&call, std::slice::from_ref(&object)).await?;
     // An older leader could not read the request.
-    let (needs, level) = (ramp.level(), call.core()?.view().level());
-    if level < needs {
-        let view = call
-            .core()?
-            .confirmed(call.wait()?)
-            .await
-            .map_err(|why| Problem::read(&why))?;
-        if view.level() < needs {
-            return Err(Problem::refusal(
-                &Refusal::NotEnabled { needs, level },
-                false,
-            ));
-        }
-    }
-    try_queries(&call, &ramp).await?;
+    require_level(&call, ramp.level()).await?;
+    let notes = try_queries(&call, &ramp).await?;
     let change = build!(PendingChange {
         writes: vec![PendingWrite::new(&object, PendingOp::Rollout, Value::Null)],
         rollout: Some(ramp)
@@ -80,11 +109,12 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
     let precondition = call
         .expected()?
         .map(|expected| RequestedWrite::new(object, Operation::Rely, expected));
-    create(&call, change, Vec::from_iter(precondition)).await
+    create(&call, change, Vec::from_iter(precondition), notes).await
 }
 
 /// Refuses a query that can never guard anything. After an outage of Prometheus, the first step waits instead.
-async fn try_queries(call: &Call, ramp: &Ramp) -> Result<(), Problem> {
+async fn try_queries(call: &Call, ramp: &Ramp) -> Result<Vec<Warning>, Problem> {
+    let mut notes = Vec::new();
     let refused = |why: String| Err(Problem::faults(&[Fault::new("/query", why)]));
     for guard in ramp.all_guards().filter(|guard| guard.query.is_some()) {
         let Some(server) = &call.app.integrations.prometheus else {
@@ -94,8 +124,15 @@ async fn try_queries(call: &Call, ramp: &Ramp) -> Result<(), Problem> {
         if reading.verdict == GuardVerdict::Rejected {
             return refused(reading.sentence());
         }
+        if reading.verdict == GuardVerdict::NoData {
+            let message = format!(
+                "{}; check the query, unless its series appear with the first step",
+                reading.sentence()
+            );
+            notes.push(Warning::new("rollout", message));
+        }
     }
-    Ok(())
+    Ok(notes)
 }
 
 /// What a committed write did to pending changes. `implied` are those that it rewrote, and `breaking` its objects that one
@@ -136,6 +173,7 @@ async fn create(
     call: &Call,
     mut change: PendingChange,
     mut writes: Vec<RequestedWrite>,
+    notes: Vec<Warning>,
 ) -> Result<Answer, Problem> {
     if call.param("ack").is_some_and(|ack| ack != "committed") {
         return Err(Problem::parameter(
@@ -162,10 +200,14 @@ async fn create(
     change.approved_by = write::is_override(call).then(|| author.actor.clone());
     change.authors.push(author);
     writes.push(PendingAction::Create(change.into()).into_write("new", Expected::Any));
-    commit(call, writes).await
+    commit(call, writes, notes).await
 }
 
-async fn commit(call: &Call, writes: Vec<RequestedWrite>) -> Result<Answer, Problem> {
+async fn commit(
+    call: &Call,
+    writes: Vec<RequestedWrite>,
+    notes: Vec<Warning>,
+) -> Result<Answer, Problem> {
     let core = call.core()?;
     let before = core.view();
     let request = Request::new(writes, write::origin(call)?);
@@ -211,7 +253,7 @@ async fn commit(call: &Call, writes: Vec<RequestedWrite>) -> Result<Answer, Prob
             change: &change,
             now_ms,
         };
-        Some([review.warnings(), ended].concat())
+        Some([review.warnings(), ended, notes].concat())
     });
     let warnings = warnings.await.ok().flatten();
     Ok(Answer::json(
@@ -297,7 +339,12 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
             }
         }
     };
-    commit(&call, vec![action.into_write(object.key(), expected)]).await
+    commit(
+        &call,
+        vec![action.into_write(object.key(), expected)],
+        Vec::new(),
+    )
+    .await
 }
 
 pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {

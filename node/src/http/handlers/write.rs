@@ -128,12 +128,12 @@ pub(crate) async fn submit(
 ) -> Result<Submitted, Problem> {
     let (core, deadline) = (call.core()?, Instant::now() + timeout(call)?);
     let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
-    authorize(call, &written).await?;
-    check_limits(call, &writes).await?;
-    check_webhooks(call, &writes)?;
+    check(call, &writes).await?;
     if pending::is_deferred(call) {
         return match onto {
-            None => pending::defer(call, writes).await.map(Submitted::Deferred),
+            None => pending::defer(call, writes, Default::default())
+                .await
+                .map(Submitted::Deferred),
             Some(_) => Err(Problem::parameter(
                 "approval",
                 "a restore cannot be scheduled or approved; override the requirement instead",
@@ -141,8 +141,14 @@ pub(crate) async fn submit(
         };
     }
     let review = onto.is_none().then(|| Review::begin(core, &writes));
-    let foreseen = consequences::foreseen(&core.view(), &call.caller, &writes);
-    let breaking = writes.iter().filter(|write| consequences::can_break(write));
+    let before = core.view();
+    let mut foreseen = consequences::foreseen(&before, &call.caller, &writes);
+    if onto.is_some() {
+        foreseen.extend(consequences::unguarded(&before, &writes));
+    }
+    let breaking = writes
+        .iter()
+        .filter(|write| consequences::can_break(&before, write));
     let breaking = Vec::from_iter(breaking.map(|write| write.object.clone()));
     let mut request = Request::new(writes, origin(call)?);
     request.onto = onto;
@@ -176,6 +182,17 @@ pub(crate) async fn submit(
         delivery,
         warnings,
     })))
+}
+
+/// Checks what the leader does not.
+pub(super) async fn check(call: &Call, writes: &[RequestedWrite]) -> Result<(), Problem> {
+    authorize(
+        call,
+        &Vec::from_iter(writes.iter().map(|write| write.object.clone())),
+    )
+    .await?;
+    check_limits(call, writes).await?;
+    check_webhooks(call, writes)
 }
 
 pub(super) fn is_override(call: &Call) -> bool {

@@ -70,7 +70,10 @@ fn overridden(set: &[&Line], lines: &[Line]) -> Option<Event> {
     event.data = json!({
         "version": version,
         "actor": origin.actor,
-        "summary": format!("change the {}", set[0].change.object),
+        "summary": match set.len() - 1 {
+            0 => format!("change the {}", set[0].change.object),
+            more => format!("change the {}, and {more} more", set[0].change.object),
+        },
         "detail": origin.stated_reason(),
         "state": "applied",
         "environments": environments,

@@ -1,0 +1,116 @@
+//! Edits a policy as the changes that are scheduled before the edit will leave it.
+
+use pennon_client::api::Preview;
+use pennon_evaluator::EnvironmentKey;
+use pennon_evaluator::lint::Warning;
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::merge::merge;
+use pennon_raft_store::values::{PendingChange, PendingWrite};
+use serde_json::{Value, json};
+
+use super::{PolicyArgs, ReviewArgs, print_review, read};
+use crate::cli::commands::pending;
+use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::failure::{Exit, Failure};
+use crate::cli::remote::connection::Asking;
+use crate::cli::remote::place::Place;
+use crate::present::diff;
+
+/// The value that the policy will have at the time of the edit, if that is not the `current` one.
+pub(super) async fn expected(
+    asking: &Asking,
+    policy: &PolicyArgs,
+    why: &ReasonArgs,
+    current: &Value,
+) -> Result<Option<Value>, Failure> {
+    let Some(at_ms) = why.at_ms() else {
+        return Ok(None);
+    };
+    let is_earlier = |change: &PendingChange| {
+        change.state.is_open()
+            && change.rollout.is_none()
+            && change.at_ms.is_some_and(|ms| ms <= at_ms)
+    };
+    let mut earlier = pending::find(asking, is_earlier).await?;
+    earlier.sort_by_key(|(_, change)| change.at_ms);
+    let object = Some(policy.object()?);
+    let writes = earlier.iter().flat_map(|(_, change)| &change.writes);
+    let effects = writes
+        .filter(|write| PendingWrite::object(write) == object)
+        .filter_map(|write| write.shown.as_ref());
+    let expected = effects.fold(current.clone(), |value, effect| {
+        merge(&effect.before, &effect.after, &value).unwrap_or(value)
+    });
+    Ok(Some(expected).filter(|expected| expected != current && !expected.is_null()))
+}
+
+pub(super) fn unchanged() -> Failure {
+    Failure::new(
+        Exit::Failure,
+        "nothing was scheduled: the edit does not change the value at that time",
+    )
+}
+
+impl PolicyArgs {
+    fn object(&self) -> Result<ObjectId, Failure> {
+        let environment = EnvironmentKey::try_from(self.scope.env.as_str());
+        Ok(ObjectId::policy(
+            environment.map_err(|why| Failure::usage(why.to_string()))?,
+            self.flag.as_str(),
+        ))
+    }
+}
+
+impl ReviewArgs {
+    /// Reviews and schedules the edit of an [`expected`] value. The node's preview knows only the present.
+    pub(super) async fn schedule(
+        &self,
+        asking: &Asking,
+        policy: &PolicyArgs,
+        [value, base]: [Value; 2],
+        summary: &str,
+        mut warnings: Vec<Warning>,
+    ) -> Result<(), Failure> {
+        if value == base {
+            return Err(unchanged());
+        }
+        if !self.subjects.is_empty() {
+            warnings.push(Warning::new(
+                "note",
+                "test subjects are not evaluated for an edit that follows other scheduled changes"
+                    .into(),
+            ));
+        }
+        let environment = read(
+            asking,
+            &Place::new(ObjectKind::Environment, None, &policy.scope.env),
+        )
+        .await?;
+        let diff = diff::of(&policy.object()?, &base, &value);
+        let mut change = json!(diff.object);
+        (change["op"], change["value"], change["base"]) = ("put".into(), value, base);
+        let preview = build!(Preview {
+            changes: vec![change],
+            diffs: vec![diff],
+            warnings,
+            protected: Vec::from_iter(
+                (environment["protected"] == true).then(|| policy.scope.env.clone())
+            )
+        });
+        let terminal = &asking.terminal;
+        if terminal.is_table() {
+            terminal.line("After the changes that are scheduled before it:")?;
+            print_review(terminal, &preview)?;
+        }
+        match (self.dry_run, terminal.is_table()) {
+            (true, true) => terminal.line("dry run: nothing was changed"),
+            (true, false) => terminal.value(&json!(preview)),
+            (false, _) => {
+                let why = self.confirm(&preview, false)?.or(summary.into());
+                write::post(asking, &preview.changes.into(), &why)
+                    .await
+                    .map(drop)
+            }
+        }
+    }
+}
