@@ -41,7 +41,7 @@ impl LogAdapter {
     }
 
     /// Runs one log operation and waits until it is durable.
-    async fn durable(&self, start: impl FnOnce(&dyn LogStore, Done)) -> io::Result<()> {
+    pub(crate) async fn durable(&self, start: impl FnOnce(&dyn LogStore, Done)) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
         start(
             self.store.as_ref(),

@@ -3,6 +3,7 @@
 mod adapter;
 pub mod dice;
 pub mod raft;
+mod reversion;
 mod rpc;
 pub(crate) mod state_machine;
 pub(crate) mod types;

@@ -28,13 +28,14 @@ use tokio::time::Instant;
 
 use crate::changes::Changes;
 use crate::consensus::adapter::LogAdapter;
+use crate::consensus::reversion::{Acknowledged, contradiction};
 use crate::consensus::rpc::{
     Envelope, Network, SnapshotChunk, SnapshotReply, decode, encode, wire,
 };
 use crate::consensus::state_machine::{
     Shared, SnapshotFile, StateMachine, header_of, read_meta, write_records,
 };
-use crate::consensus::types::{Payload, RaftEntry, RaftVote, TypeConfig, log_id};
+use crate::consensus::types::{Payload, RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
 use crate::history::History;
 use crate::machine::{Answer, View};
 use crate::model::command::ClusterId;
@@ -187,6 +188,9 @@ pub struct Raft {
     turns: Arc<Mutex<()>>,
     /// When entries or a heartbeat came last.
     heard: Arc<std::sync::Mutex<Option<Instant>>>,
+    acknowledged: Arc<Acknowledged>,
+    /// Why this node cannot follow its leader.
+    contradicted: watch::Sender<Option<String>>,
 }
 
 /// A snapshot on its way in.
@@ -242,7 +246,9 @@ impl Raft {
         let (machine, views) = opening?;
         let shared = machine.shared();
         let adapter = LogAdapter::new(log.clone());
+        let acknowledged = Arc::<Acknowledged>::default();
         let network = Network {
+            acknowledged: acknowledged.clone(),
             cluster,
             node,
             transport,
@@ -266,6 +272,8 @@ impl Raft {
             receiving,
             turns: Arc::default(),
             heard: Arc::default(),
+            acknowledged,
+            contradicted: watch::Sender::default(),
         })
     }
 
@@ -476,10 +484,38 @@ impl Raft {
     /// Waits until the core stops by itself and says why.
     pub async fn stopped(&self) -> String {
         let mut statuses = self.statuses.clone();
-        match statuses.wait_for(|status| status.fatal.is_some()).await {
-            Ok(status) => status.fatal.clone().unwrap_or_default(),
-            Err(_) => "the raft core has stopped".into(),
+        let mut contradicted = self.contradicted.subscribe();
+        let why = tokio::select! {
+            status = statuses.wait_for(|status| status.fatal.is_some()) => status.ok().and_then(|status| status.fatal.clone()),
+            why = contradicted.wait_for(Option::is_some) => why.ok().and_then(|why| why.clone()),
+        };
+        why.unwrap_or_else(|| "the raft core has stopped".into())
+    }
+
+    /// How often this node, as a leader, has found that a member lost entries that it had acknowledged.
+    pub fn reversions(&self) -> u64 {
+        self.acknowledged.reversions()
+    }
+
+    /// Refuses a leader whose log, of which these are ids, contradicts what this node has applied; then for good.
+    fn check_agrees(
+        &self,
+        leader: &RaftVote,
+        ids: impl Iterator<Item = RaftLogId>,
+    ) -> Result<(), String> {
+        let applied = self.views.borrow().applied();
+        let found = applied.and_then(|applied| contradiction(applied, ids.map(|id| log_id(&id))));
+        // A deposed leader may have entries that were never committed.
+        let is_current = || {
+            self.log
+                .state()
+                .vote
+                .is_none_or(|vote| vote.term <= leader.leader_id.term)
+        };
+        if let Some(why) = found.filter(|_| is_current()) {
+            self.contradicted.send_replace(Some(why));
         }
+        self.contradicted.borrow().clone().map_or(Ok(()), Err)
     }
 
     /// Answers one message of a peer.
@@ -491,7 +527,13 @@ impl Raft {
             Rpc::Append => {
                 *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
                 let request: wire::AppendRequest = self.open(body)?.1;
-                let request = request.without_later_commit().into();
+                let request = request.without_later_commit();
+                let ids = request.entries.iter().map(|entry| entry.log_id);
+                self.check_agrees(
+                    &request.vote,
+                    ids.chain(request.prev_log_id).chain(request.leader_commit),
+                )?;
+                let request = request.into();
                 self.check_room(&request, body.len() as u64)?;
                 let result = self.inner.append_entries(request).await;
                 respond(result.map(wire::AppendResponse::from))
@@ -618,10 +660,18 @@ impl Raft {
             }
         });
         let (meta, snapshot) = stored.await.map_err(|why| why.to_string())??;
+        self.check_agrees(&chunk.vote, meta.last_log_id.into_iter())?;
         let installed = self
             .inner
             .install_full_snapshot(chunk.vote, Snapshot { meta, snapshot })
             .await;
+        // openraft skips a snapshot of entries that it knows to be committed, and answers although they may not be durable
+        // here yet. The log answers calls in order. (I9)
+        let flushed = LogAdapter::new(self.log.clone());
+        flushed
+            .durable(|log, done| log.append(Vec::new(), done))
+            .await
+            .map_err(|why| why.to_string())?;
         installed
             .map(|response| SnapshotReply::Done(response.vote))
             .map_err(|why| why.to_string())
@@ -664,6 +714,8 @@ fn config(cluster: ClusterId, options: &RaftOptions) -> io::Result<Config> {
         // openraft would pause for a second, by which a kill switch is later when a partition ends.
         backoff: format!("{heartbeat_ms}ms ...{}ms", 2 * heartbeat_ms),
         enable_pre_vote: Some(true),
+        // Otherwise a member whose log went back would never be sent anything again. See `reversion.rs`.
+        allow_log_reversion: Some(true),
         // A leader without a quorum falls silent for a while, so that those who can reach each
         // other elect one who has it.
         quorum_loss_probe_interval: Some(2 * options.election_max.as_millis() as u64 + 1),

@@ -28,6 +28,7 @@ use tokio::time::Instant;
 use self::pipeline::Answers;
 use crate::consensus::adapter::Settled;
 use crate::consensus::raft::Member;
+use crate::consensus::reversion::Acknowledged;
 use crate::consensus::state_machine::{Blocking, SnapshotFile};
 use crate::consensus::types::{CommittedLeaderId, RaftVote, TypeConfig};
 use crate::model::command::ClusterId;
@@ -188,6 +189,7 @@ pub(crate) struct Network {
     pub(crate) transport: Arc<dyn PeerTransport>,
     pub(crate) blocking: Blocking,
     pub(crate) settled: Settled,
+    pub(crate) acknowledged: Arc<Acknowledged>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -249,9 +251,36 @@ impl Peer {
         deadline: Duration,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = wire::AppendRequest::from(request).without_later_commit();
+        let (acknowledged, to, term) = (
+            &self.network.acknowledged,
+            self.envelope.to,
+            request.vote.leader_id.term,
+        );
+        let last = request
+            .entries
+            .last()
+            .map(|entry| entry.log_id)
+            .or(request.prev_log_id);
+        // Before the request leaves, because responses can overtake each other.
+        let had_previous = request
+            .prev_log_id
+            .is_some_and(|id| acknowledged.includes(to, term, id.index));
         let response: wire::AppendResponse = self
             .rpc(Rpc::Append, RPCTypes::AppendEntries, &request, deadline)
             .await?;
+        match (&response, last) {
+            (wire::AppendResponse::Success, Some(last)) => acknowledged.note(to, term, last.index),
+            (wire::AppendResponse::Conflict, _)
+                if had_previous && acknowledged.note_reversion(to) =>
+            {
+                tracing::warn!(
+                    member = self.member.name,
+                    "a member has lost entries that it acknowledged, and is sent them again; \
+                     never restore a data directory from an older copy"
+                );
+            }
+            _ => {}
+        }
         Ok(response.into())
     }
 

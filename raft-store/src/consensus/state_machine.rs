@@ -485,6 +485,15 @@ pub(crate) fn write_records<W: io::Write>(
     for record in machine.records() {
         out.push(&record_bytes(&record)?)?;
     }
+    for deleted in &machine.deletions {
+        out.push(
+            &[
+                DELETIONS_TAG,
+                &codec::encode(1, &deleted).map_err(io::Error::other)?,
+            ]
+            .concat(),
+        )?;
+    }
     history.for_each_up_to(machine.version().get(), &mut |line: HistoryRecord| {
         let line = SnapshotRecord::History(line.object, line.version, line.body);
         out.push(&record_bytes(&line)?)
@@ -548,8 +557,11 @@ pub(crate) fn load_machine(
     let mut machine = Machine::from_head(head).with_features(features);
     for record in reader.records() {
         match parse_record(&record.map_err(io::Error::other)?)? {
-            SnapshotRecord::History(..) => break, // The machine's records come first.
-            record => machine.load(record),
+            Record::Released(SnapshotRecord::History(..)) => break, // The machine's records come first.
+            Record::Released(record) => machine.load(record),
+            Record::Deletions(environment, count) => {
+                machine.deletions.insert(environment, count);
+            }
         }
         check_level(&machine)?; // Before what a release of that level may have put behind it.
     }
@@ -566,11 +578,13 @@ pub(crate) fn refill(
             .map_err(io::Error::other)
             .and_then(|bytes| parse_record(&bytes));
         match record {
-            Ok(SnapshotRecord::History(object, version, body)) => Some(Ok(HistoryRecord {
-                object,
-                version,
-                body,
-            })),
+            Ok(Record::Released(SnapshotRecord::History(object, version, body))) => {
+                Some(Ok(HistoryRecord {
+                    object,
+                    version,
+                    body,
+                }))
+            }
             Ok(_) => None,
             Err(error) => Some(Err(error)),
         }
@@ -584,9 +598,24 @@ fn record_bytes(record: &SnapshotRecord) -> io::Result<Vec<u8>> {
         .map_err(io::Error::other)
 }
 
-fn parse_record(bytes: &Bytes) -> io::Result<SnapshotRecord> {
+/// A record of a snapshot. [`SnapshotRecord`] is released, and cannot gain variants.
+enum Record {
+    Released(SnapshotRecord),
+    /// How often an environment was deleted; from feature level 8.
+    Deletions(pennon_evaluator::EnvironmentKey, u32),
+}
+
+/// Stands in place of the variant of a [`SnapshotRecord`].
+const DELETIONS_TAG: &[u8] = &[0xff; 4];
+
+fn parse_record(bytes: &Bytes) -> io::Result<Record> {
+    if let Some(body) = bytes.strip_prefix(DELETIONS_TAG) {
+        let (environment, count) = codec::decode(1, body).map_err(io::Error::other)?;
+        return Ok(Record::Deletions(environment, count));
+    }
     codec::bincode_options(bytes.len())
         .deserialize(bytes)
+        .map(Record::Released)
         .map_err(io::Error::other)
 }
 
