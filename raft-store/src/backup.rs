@@ -16,6 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::Membership;
 use pennon_evaluator::Version;
@@ -25,6 +26,7 @@ use crate::consensus::state_machine::{
     apply_to, head_of, header_of, load_machine, refill, write_records,
 };
 use crate::consensus::types::{StoredMembership, from_log, raft_log_id};
+use crate::exposures::{ExposureOptions, Exposures, Loss, LossCause};
 use crate::history::{History, HistoryOptions, Keep, MemoryHistory};
 use crate::machine::Machine;
 use crate::model::command::{ClusterId, Expected, ObjectId};
@@ -237,9 +239,7 @@ pub fn recover(
     let mut file = snapshots.create(version.get(), &header_of(&machine, &membership)?)?;
     write_records(&machine, &history, file.encoder())?;
     file.finish()?;
-    if let Source::Node(disk) = source {
-        crate::exposures::copy_files(disk.as_ref(), to.as_ref())?;
-    }
+    recover_events(source, to, first, machine.time_ms())?;
     let identity = Identity::new(
         Some(first.cluster.get()),
         first.node,
@@ -251,6 +251,29 @@ pub fn recover(
         old_version,
         version,
     })
+}
+
+/// Keeps a survivor's events. It may have missed some since its last change, at `changed_ms`; a backup has none.
+fn recover_events(
+    source: &Source<'_>,
+    to: &Arc<dyn Disk>,
+    first: &FirstNode,
+    changed_ms: u64,
+) -> io::Result<()> {
+    if let Source::Node(disk) = source {
+        crate::exposures::copy_files(disk.as_ref(), to.as_ref())?;
+    }
+    let options = ExposureOptions {
+        run: first.node,
+        ..ExposureOptions::default()
+    };
+    let (store, damage) = Exposures::open(to.clone(), options, Duration::ZERO)?;
+    let since_ms = match (source, damage) {
+        (Source::Node(_), None) => changed_ms.min(first.unix_ms),
+        _ => 0,
+    };
+    store.record_loss(&Loss::new(LossCause::Recovery, since_ms, first.unix_ms));
+    store.save(Duration::ZERO)
 }
 
 /// The state of a stopped node: its newest snapshot and everything in its log after it.

@@ -32,15 +32,18 @@ mod book;
 mod event;
 mod exchange;
 mod last_used;
+mod losses;
 mod partition;
 mod reading;
 mod records;
+mod retention;
 mod shelf;
 
 pub use book::{Budget, Counted, PERIODS, Stored};
 pub use event::{Body, Event, parse_time};
 pub use exchange::{Checkpoint, Evicted, Offer};
 pub use last_used::LastUsed;
+pub use losses::{Loss, LossCause};
 pub use reading::{Cursor, EventPage, Select, Usage};
 
 use book::Book;
@@ -215,10 +218,14 @@ pub struct Exposures {
     writing: Mutex<Writing>,
     /// That of `writing`, for health checks, which must not wait for a sync.
     failed: Arc<OnceLock<String>>,
+    is_configured: OnceLock<IsConfigured>,
     book: Mutex<Book>,
     exchange: Mutex<exchange::State>,
     shelf: Shelf,
 }
+
+/// Whether the names in an event are those of a flag or a metric that exists.
+type IsConfigured = Box<dyn Fn(&Event) -> bool + Send + Sync>;
 
 #[derive(Debug, Default)]
 struct Writing {
@@ -293,6 +300,7 @@ impl Exposures {
                 closed: false,
             }),
             failed,
+            is_configured: OnceLock::new(),
             exchange: Mutex::new(exchange::State::new(
                 book.readers.clone(),
                 records::checkpoints(&shelf)?,
@@ -349,6 +357,9 @@ impl Exposures {
                 changes.push(records::reader(node, next)?);
             }
             let enter = |(period, event): &mut (Option<u64>, Event)| {
+                if let (None, Some(is_configured)) = (&period, self.is_configured.get()) {
+                    book.admit_names(event, is_configured);
+                }
                 let stored = match first_ms {
                     Some(first_ms) => book.enter_again(event, first_ms, ran_ms),
                     None => book.enter(event, *period, ran_ms),
@@ -381,6 +392,16 @@ impl Exposures {
         lock(&self.book).is_isolated = true;
     }
 
+    /// Exempts the events that pass this test from the limit on distinct names. Only the first call counts.
+    pub fn always_admit(&self, is_configured: impl Fn(&Event) -> bool + Send + Sync + 'static) {
+        self.is_configured.get_or_init(|| Box::new(is_configured));
+    }
+
+    /// Whether an environment still takes events with names that are new and not configured.
+    pub fn has_room_for_names(&self, environment: &str) -> bool {
+        lock(&self.book).has_room_for_names(environment)
+    }
+
     /// Whether the store was [isolated](Exposures::isolate).
     pub fn is_isolated(&self) -> bool {
         lock(&self.book).is_isolated
@@ -392,19 +413,6 @@ impl Exposures {
             events: self.options.events_max,
             age: self.options.held_min,
         }
-    }
-
-    /// Sets the budgets of the environments, evicts expired events and saves checkpoints. Call it periodically on an
-    /// isolated store.
-    ///
-    /// # Errors
-    /// As [`Exposures::store`].
-    pub fn maintain(&self, budgets: Vec<(String, Budget)>, now: Duration) -> io::Result<()> {
-        lock(&self.book).budgets = budgets
-            .into_iter()
-            .map(|(name, budget)| (name.into(), budget))
-            .collect();
-        self.update(now, Book::expire)
     }
 
     fn update(&self, now: Duration, change: impl FnOnce(&mut Book, u64)) -> io::Result<()> {
@@ -627,6 +635,11 @@ impl Exposures {
     /// What went wrong, if nothing is stored any more because of that.
     pub fn failed(&self) -> Option<String> {
         self.failed.get().cloned()
+    }
+
+    /// The damage that a read has found. Opening the store again sets its files aside.
+    pub fn damage(&self) -> Option<String> {
+        self.shelf.damage.get().cloned()
     }
 
     /// Lets go of the files. Later calls fail.

@@ -172,6 +172,8 @@ pub struct Machine {
     tokens: OrdMap<Arc<str>, Option<Arc<Token>>>,
     large: large::LargeValues,
     releases: releases::Releases,
+    /// How often each environment was deleted, from feature level 8.
+    pub(crate) deletions: OrdMap<EnvironmentKey, u32>,
 }
 
 /// The replicated scalars of a machine, as a snapshot stores them.
@@ -218,6 +220,7 @@ impl Machine {
             tokens: OrdMap::new(),
             large: OrdMap::new(),
             releases: releases::Releases::default(),
+            deletions: OrdMap::new(),
         }
     }
 
@@ -294,7 +297,11 @@ impl Machine {
         batch: Batch,
         changes: &mut Vec<Change>,
     ) -> Vec<Outcome> {
-        self.time_ms = self.time_ms.max(batch.time_ms);
+        // From that level on the leader decides, so that it can correct a time that was far ahead.
+        self.time_ms = match self.level >= crate::level::GUARDS {
+            true => batch.time_ms,
+            false => self.time_ms.max(batch.time_ms),
+        };
         batch
             .items
             .into_iter()
@@ -434,12 +441,28 @@ impl Machine {
         old.map(|object| object.version)
     }
 
+    /// Rises when an environment is deleted, and when it is created again. The events of earlier epochs are void.
+    pub fn event_epoch(&self, environment: &str) -> u32 {
+        let Ok(key) = EnvironmentKey::try_from(environment) else {
+            return 0;
+        };
+        let deletions = self.deletions.get(&key).copied().unwrap_or(0);
+        let is_deleted = !self.environments.contains_key(&key);
+        deletions
+            .saturating_mul(2)
+            .saturating_sub(is_deleted.into())
+    }
+
     /// Forgets an environment with whatever is still in it. The leader refuses to delete one that
     /// is not empty; a hostile entry must not leave a digest that no snapshot can reproduce (I11).
     fn drop_environment(&mut self, environment: &EnvironmentKey) {
         let Some(gone) = self.environments.remove(environment) else {
             return;
         };
+        if self.level >= crate::level::GUARDS {
+            let count = self.deletions.entry(environment.clone()).or_default();
+            *count = count.saturating_add(1);
+        }
         for (key, state) in &gone.states {
             self.digest.remove(state.encoded.hash());
             self.set_user(environment, key, &state.uses, &[]);

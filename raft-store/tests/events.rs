@@ -288,3 +288,53 @@ fn check_reader(steps: Vec<(i32, usize, usize, u64)>) {
     assert!(gap || seen.len() as u64 == made, "{} of {made}", seen.len());
     assert!(!gap || stores[0].usage("e").evicted > 0);
 }
+
+fn from_browser(n: u64) -> Event {
+    let mut event = event("e", n);
+    event.set_from_browser();
+    event
+}
+
+#[test]
+fn browser_events_have_their_own_budget_and_evict_none_of_a_server() {
+    let store = isolated(1);
+    take(&store, (0..50).map(|n| event("e", n)));
+    let stored = take(&store, (100..5_000).map(from_browser));
+    assert_eq!(
+        stored.iter().filter(|one| one.period().is_some()).count(),
+        800
+    );
+    assert_eq!(
+        (store.usage("e").retained, store.usage("e").evicted),
+        (850, 0)
+    );
+}
+
+#[test]
+fn browser_events_alone_evict_each_other() {
+    let store = isolated(1);
+    assert!(
+        take(&store, (0..5_000).map(from_browser))
+            .iter()
+            .all(|one| one.period().is_some())
+    );
+    assert_eq!(store.usage("e").retained, 800);
+}
+
+#[test]
+fn large_events_are_limited_by_their_bytes() {
+    let store = isolated(1);
+    let subject_key = "s".repeat(1_000);
+    take(
+        &store,
+        (0..800).map(|n| Event {
+            subject_key: subject_key.as_str().into(),
+            ..event("e", n)
+        }),
+    );
+    assert!(
+        (150..=250).contains(&store.usage("e").retained),
+        "{:?}",
+        store.usage("e")
+    );
+}

@@ -341,6 +341,17 @@ impl Token {
         }
     }
 
+    /// Whether it has at least the editor role in some environment.
+    pub fn is_editor_anywhere(&self) -> bool {
+        match self.kind {
+            TokenKind::Admin => true,
+            TokenKind::Writer => {
+                !self.has_roles() || self.roles.values().any(|role| *role >= TokenRole::Editor)
+            }
+            TokenKind::Server | TokenKind::Browser => false,
+        }
+    }
+
     /// Whether it has roles of its own.
     pub fn has_roles(&self) -> bool {
         !self.roles.is_empty()

@@ -27,7 +27,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::Place;
 use super::event::{Event, IdHash, Stamp};
-use super::partition::{Extent, Head, Partition, counted, tally_key};
+use super::partition::{EVENT_BYTES, Extent, Head, Partition, counted, epoch, tally_key};
 use super::records::Chunk;
 
 /// Periods held. One is under way, so that events are held for seven at least.
@@ -39,8 +39,8 @@ pub(super) const CHUNK_LEN_MAX: usize = 128;
 /// Bytes in a chunk at most, unless a single event has more: whoever wants one event reads all of its chunk.
 const CHUNK_BYTES_MAX: usize = 16 << 10;
 
-/// Different variants, flags and experiments that are counted in one environment, and in all together. They are never
-/// forgotten, and clients name them: one that makes names up spoils its own environment alone.
+/// Different variants, flags and experiments that are counted in one environment, and in all together. Clients name them,
+/// so beyond these only names that are configured are taken.
 const COUNTED_HERE_MAX: usize = 10_000;
 const COUNTED_MAX: usize = 100_000;
 
@@ -80,7 +80,8 @@ pub enum Stored {
     Held(u64),
     /// Its period is not held any more: it may have been counted, and was not taken.
     Late,
-    /// There are as many different variants as are counted, in its environment or in all, and it is of another one.
+    /// There are as many different variants as are counted, in its environment or in all, and it is of another one. Or it
+    /// is from a browser token, and their budget is full.
     Uncounted,
 }
 
@@ -104,6 +105,10 @@ pub struct Budget {
 }
 
 impl Budget {
+    pub(super) fn bytes(self) -> u64 {
+        self.events.saturating_mul(EVENT_BYTES)
+    }
+
     fn period_ms(self) -> u64 {
         u64::try_from(self.age.as_millis() / u128::from(PERIODS - 1)).unwrap_or(u64::MAX)
     }
@@ -116,7 +121,10 @@ type Redated = HashMap<(SmolStr, IdHash), u64>;
 #[derive(Debug)]
 pub(super) struct Book {
     default_budget: Budget,
-    pub(super) budgets: BTreeMap<SmolStr, Budget>,
+    /// `None` until they are set.
+    budgets: Option<BTreeMap<SmolStr, Budget>>,
+    /// Whether a lower budget or a deletion has evicted events, whose space is to be freed at once.
+    pub(super) has_shrunk: bool,
     pub(super) is_isolated: bool,
     /// The newest period that all partitions share.
     newest: u64,
@@ -139,7 +147,8 @@ impl Book {
     pub(super) fn new(events: u64, age: Duration) -> Self {
         Self {
             default_budget: Budget { events, age },
-            budgets: BTreeMap::new(),
+            budgets: None,
+            has_shrunk: false,
             is_isolated: false,
             newest: 0,
             next: 0,
@@ -164,10 +173,35 @@ impl Book {
     }
 
     pub(super) fn budget(&self, environment: &str) -> Budget {
-        *self
-            .budgets
-            .get(environment)
-            .unwrap_or(&self.default_budget)
+        let own = self.budgets.as_ref().and_then(|all| all.get(environment));
+        *own.unwrap_or(&self.default_budget)
+    }
+
+    /// Sets the budgets, and evicts what exceeds a lowered one. Otherwise periods end as they fill, on every node alike.
+    pub(super) fn set_budgets(&mut self, budgets: BTreeMap<SmolStr, Budget>, ran_ms: u64) {
+        let before = Vec::from_iter(
+            self.partitions
+                .keys()
+                .map(|name| (name.clone(), self.budget(name))),
+        );
+        let is_first = self.budgets.replace(budgets).is_none();
+        for (environment, before) in before {
+            let budget = self.budget(&environment);
+            let periods = self.partition(&environment).periods.values();
+            let is_lowered = match is_first {
+                // It was lowered while the store was closed, if no regular eviction would have left so many.
+                true => {
+                    periods.map(|period| period.ids.len() as u64).sum::<u64>() / 3 > budget.events
+                }
+                false => budget.events < before.events || budget.age < before.age,
+            };
+            while is_lowered && self.partition(&environment).exceeds(budget, ran_ms) {
+                let newest = self.partition(&environment).head.newest;
+                self.rise_one(&environment, newest + 1, ran_ms);
+            }
+            // Another node may have evicted first.
+            self.has_shrunk |= is_lowered;
+        }
     }
 
     pub(super) fn partition(&mut self, environment: &str) -> &mut Partition {
@@ -239,7 +273,7 @@ impl Book {
                 return Stored::Late;
             }
             (None, Some(period)) => period,
-            (None, None) => match self.has_room_for(event) {
+            (None, None) => match self.has_room_for(event) && !self.is_over_browser_budget(event) {
                 true => self.period_now(environment, ran_ms),
                 false => return Stored::Uncounted,
             },
@@ -248,9 +282,7 @@ impl Book {
             true => self.rise_one(environment, period, ran_ms),
             false => self.rise(period),
         }
-        let partition = self.partition(environment);
-        partition.hold(period, id, event.stamp(), ran_ms);
-        partition.count(tally_key(event), period);
+        self.partition(environment).add(period, id, event, ran_ms);
         self.entered.entry(period).or_default().push(event.clone());
         Stored::New(period)
     }
@@ -299,15 +331,44 @@ impl Book {
     }
 
     fn has_room_for(&self, event: &Event) -> bool {
+        let here = self.partitions.get(&event.environment);
+        here.is_some_and(|here| here.tallies.contains_key(&tally_key(event)))
+            || self.has_room_for_names(&event.environment)
+    }
+
+    pub(super) fn has_room_for_names(&self, environment: &str) -> bool {
         let all = || {
             self.partitions
                 .values()
                 .map(|one| one.tallies.len())
                 .sum::<usize>()
         };
-        self.partitions.get(&event.environment).is_none_or(|here| {
-            here.tallies.contains_key(&tally_key(event))
-                || here.tallies.len() < COUNTED_HERE_MAX && all() < COUNTED_MAX
+        self.partitions
+            .get(environment)
+            .is_none_or(|here| here.tallies.len() < COUNTED_HERE_MAX && all() < COUNTED_MAX)
+    }
+
+    /// Makes room for the names of an event, whatever the limit, if `is_configured` says so.
+    pub(super) fn admit_names(
+        &mut self,
+        event: &Event,
+        is_configured: impl FnOnce(&Event) -> bool,
+    ) {
+        if !self.has_room_for(event) && is_configured(event) {
+            self.partition(&event.environment)
+                .tallies
+                .entry(tally_key(event))
+                .or_default();
+        }
+    }
+
+    /// Anyone can send browser events, so they must not end the periods of a server's events. They get a budget of their own.
+    fn is_over_browser_budget(&self, event: &Event) -> bool {
+        let here = event
+            .is_from_browser()
+            .then(|| self.partitions.get(&event.environment));
+        here.flatten().map(Partition::load).is_some_and(|load| {
+            load.servers > 0 && load.browsers >= self.budget(&event.environment).bytes()
         })
     }
 
@@ -317,7 +378,9 @@ impl Book {
         let partition = self.partition(&event.environment);
         if let Some(held) = partition.periods.get_mut(&from) {
             held.ids.remove(&id);
+            held.load.remove(event);
         }
+        partition.periods.entry(to).or_default().load.add(event);
         let tally = partition.tallies.get_mut(&key);
         let count = tally.and_then(|tally| tally.held.get_mut(&from));
         // A client may have used one id twice, and the other one, of another variant, is what is counted.
@@ -345,7 +408,14 @@ impl Book {
             len += one
                 .periods
                 .get(&newest)
-                .map_or(0, |period| period.ids.len() as u64);
+                .map_or(0, |period| match period.load {
+                    // Older releases share these periods, and count events.
+                    _ if !self.is_isolated => period.ids.len() as u64,
+                    load if load.servers > 0 || one.load().servers > 0 => {
+                        load.servers / EVENT_BYTES
+                    }
+                    load => load.browsers / EVENT_BYTES,
+                });
             lasted_ms = lasted_ms.max(
                 one.head
                     .starts
@@ -397,7 +467,10 @@ impl Book {
         let partition = self.partition(environment);
         if newest > partition.head.newest {
             partition.head.starts.insert(newest, ran_ms);
+            let is_deleted =
+                epoch(newest) > epoch(partition.head.newest) && !partition.tallies.is_empty();
             let evicted = partition.rise(newest);
+            self.has_shrunk |= is_deleted;
             self.forget(evicted);
         }
     }
@@ -633,8 +706,7 @@ impl Book {
                     partition.hold(period, id, event.stamp(), chunk.ran_ms);
                 }
             } else if chunk.period >= partition.floor() {
-                partition.hold(chunk.period, id, event.stamp(), chunk.ran_ms);
-                partition.count(tally_key(event), chunk.period);
+                partition.add(chunk.period, id, event, chunk.ran_ms);
             }
         }
     }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::partition::epoch;
 use super::records::{self, Chunk};
 use super::shelf::Change;
 use super::{Counted, Cursor, Event, Exposures, PAGE_LEN_MAX, Place, lock};
@@ -72,7 +73,7 @@ pub(super) struct State {
     /// The first number, end and fingerprint of the latest chunks.
     recent: VecDeque<(u64, u64, u128)>,
     known: foldhash::HashSet<u128>,
-    checkpoints: BTreeMap<String, Checkpoint>,
+    pub(super) checkpoints: BTreeMap<String, Checkpoint>,
     unsaved: BTreeSet<String>,
 }
 
@@ -192,6 +193,9 @@ impl Exposures {
             }
             for one in evicted {
                 book.rise_one(&one.environment, one.newest, ran_ms);
+                if epoch(one.newest) < epoch(book.partition(&one.environment).head.newest) {
+                    continue;
+                }
                 book.merge(one.counts);
                 let head = &mut book.partition(&one.environment).head;
                 head.evicted_until_ms = head.evicted_until_ms.max(one.until_ms);

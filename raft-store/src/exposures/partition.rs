@@ -6,8 +6,48 @@ use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use super::book::{Counted, floor};
+use super::book::{Budget, Counted, floor};
 use super::event::{Body, Event, IdHash, Stamp};
+
+/// The periods of an epoch. The deletion of an environment begins the next one, which evicts all events and drops their
+/// counts. Nodes agree on that as they do on periods.
+pub(super) const EPOCH_PERIODS: u64 = 1 << 32;
+
+pub(super) fn epoch(period: u64) -> u64 {
+    period / EPOCH_PERIODS
+}
+
+/// The bytes that a budget allows for each event. A smaller one counts as this many.
+pub(super) const EVENT_BYTES: u64 = 256;
+
+/// How much of a budget events take, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Load {
+    pub(super) servers: u64,
+    pub(super) browsers: u64,
+}
+
+impl Load {
+    /// The part that an event adds to, and what it adds.
+    fn of(&mut self, event: &Event) -> (&mut u64, u64) {
+        let part = if event.is_from_browser() {
+            &mut self.browsers
+        } else {
+            &mut self.servers
+        };
+        (part, EVENT_BYTES.max(event.bytes() as u64))
+    }
+
+    pub(super) fn add(&mut self, event: &Event) {
+        let (part, bytes) = self.of(event);
+        *part += bytes;
+    }
+
+    pub(super) fn remove(&mut self, event: &Event) {
+        let (part, bytes) = self.of(event);
+        *part = part.saturating_sub(bytes);
+    }
+}
 
 /// The flag, variant and experiment of an exposure. Outcomes have an empty flag and their metric as the variant.
 pub(super) type TallyKey = (SmolStr, SmolStr, Option<SmolStr>);
@@ -50,6 +90,7 @@ pub(super) struct Head {
 #[derive(Debug, Default)]
 pub(super) struct Period {
     pub(super) ids: HashMap<IdHash, Stamp>,
+    pub(super) load: Load,
     latest_ms: u64,
 }
 
@@ -102,6 +143,34 @@ impl Partition {
         held.ids.insert(id, stamp);
     }
 
+    /// Holds and counts a new event.
+    pub(super) fn add(&mut self, period: u64, id: IdHash, event: &Event, ran_ms: u64) {
+        self.hold(period, id, event.stamp(), ran_ms);
+        self.count(tally_key(event), period);
+        self.periods.entry(period).or_default().load.add(event);
+    }
+
+    /// Of all retained periods.
+    pub(super) fn load(&self) -> Load {
+        let loads = self.periods.values().map(|period| period.load);
+        loads.fold(Load::default(), |sum, load| Load {
+            servers: sum.servers + load.servers,
+            browsers: sum.browsers + load.browsers,
+        })
+    }
+
+    /// Whether the oldest retained period is beyond a budget.
+    pub(super) fn exceeds(&self, budget: Budget, ran_ms: u64) -> bool {
+        let Some(oldest) = self.periods.keys().next() else {
+            return false;
+        };
+        let (load, ended_ms) = (self.load(), self.head.starts.range(oldest + 1..).next());
+        load.servers.max(load.browsers) > budget.bytes()
+            || ended_ms.is_some_and(|(_, ms)| {
+                u128::from(ran_ms.saturating_sub(*ms)) >= budget.age.as_millis()
+            })
+    }
+
     pub(super) fn count(&mut self, key: TallyKey, period: u64) {
         *self
             .tallies
@@ -131,6 +200,7 @@ impl Partition {
         if newest <= self.head.newest {
             return Vec::new();
         }
+        let is_new_epoch = epoch(newest) > epoch(self.head.newest);
         self.head.newest = newest;
         let (floor, head) = (self.floor(), &mut self.head);
         head.starts = head.starts.split_off(&floor);
@@ -143,6 +213,11 @@ impl Partition {
                 self.evicted += count;
                 self.folded.insert(key.clone());
             }
+        }
+        if is_new_epoch {
+            self.folded
+                .extend(std::mem::take(&mut self.tallies).into_keys());
+            (self.evicted, head.evicted_until_ms) = (0, 0);
         }
         let evicted = self.chunks.extract_if(.., |_, chunk| chunk.period < floor);
         evicted

@@ -107,7 +107,10 @@ impl Meta {
 pub(super) fn old_count(counted: &Counted, count: u64) -> io::Result<Change> {
     let mut key = vec![OLD];
     key.extend_from_slice(&counted.hash().to_be_bytes());
-    Ok((key, Some(encode(&(counted, count))?)))
+    Ok((
+        key,
+        (count > 0).then(|| encode(&(counted, count))).transpose()?,
+    ))
 }
 
 pub(super) fn reader(node: u64, next: Place) -> io::Result<Change> {

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound::{Excluded, Included};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::storage::disk::{Disk, DiskFile, Open, read_fully, read_whole};
 
@@ -55,6 +55,8 @@ pub(super) struct Shelf {
     /// Bytes after which a file is full.
     file_len: u64,
     state: Mutex<State>,
+    /// The first damage that a read has found.
+    pub(super) damage: OnceLock<String>,
 }
 
 #[derive(Default)]
@@ -62,6 +64,8 @@ struct State {
     is_closed: bool,
     /// The number of the next batch.
     next: u64,
+    /// The files before this one are to be rewritten, and take no more batches.
+    retired_below: u64,
     files: BTreeMap<u64, Segment>,
     keys: BTreeMap<Vec<u8>, Place>,
 }
@@ -102,6 +106,7 @@ impl Shelf {
             disk,
             file_len,
             state,
+            damage: OnceLock::new(),
         })
     }
 
@@ -130,10 +135,34 @@ impl Shelf {
             };
             from = Excluded(last.clone());
             for (key, value) in found {
-                if !f(&key, &value.read()?)? {
+                let visited = value.read().and_then(|value| f(&key, &value));
+                if !visited.inspect_err(|why| self.note(why))? {
                     return Ok(());
                 }
             }
+        }
+    }
+
+    fn note(&self, why: &io::Error) {
+        if why.kind() == io::ErrorKind::InvalidData {
+            self.damage
+                .get_or_init(|| format!("the event store is damaged: {why}"));
+        }
+    }
+
+    /// Has [`Shelf::compact`] rewrite all present files.
+    pub(super) fn retire(&self) -> io::Result<()> {
+        let mut state = self.lock()?;
+        state.retired_below = state.files.last_key_value().map_or(0, |(last, _)| last + 1);
+        Ok(())
+    }
+
+    /// Rewrites one retired file without what was removed from it. False if there is none, or no space.
+    pub(super) fn compact(&self) -> io::Result<bool> {
+        let mut state = self.lock()?;
+        match state.files.first_key_value() {
+            Some((oldest, _)) if *oldest < state.retired_below => self.rewrite_oldest(&mut state),
+            _ => Ok(false),
         }
     }
 
@@ -156,7 +185,9 @@ impl Shelf {
         let (bytes, values) = frame(state.next, changes)?;
         let last = state.files.last_key_value();
         let number = match last {
-            Some((number, last)) if last.len < self.file_len => *number,
+            Some((number, last)) if last.len < self.file_len && *number >= state.retired_below => {
+                *number
+            }
             _ => {
                 let number = last.map_or(1, |(number, _)| number + 1);
                 self.disk.create_dir_all(DIRECTORY)?;
@@ -188,9 +219,17 @@ impl Shelf {
         if state.files.len() < 2 || len < 2 * standing + 2 * self.file_len {
             return Ok(());
         }
-        let Some((&oldest, _)) = state.files.first_key_value() else {
-            return Ok(());
+        self.rewrite_oldest(state).map(drop)
+    }
+
+    /// Moves what stands in the oldest file to the end, and removes that file. False without the space for it.
+    fn rewrite_oldest(&self, state: &mut State) -> io::Result<bool> {
+        let Some((&oldest, file)) = state.files.first_key_value() else {
+            return Ok(false);
         };
+        if matches!(self.disk.free_bytes(), Ok(Some(free)) if free < 2 * file.standing) {
+            return Ok(false);
+        }
         let here = state.keys.iter().filter(|(_, place)| place.file == oldest);
         let here = here.filter_map(|(key, place)| Some((key.clone(), state.value(place)?)));
         let standing = here.map(|(key, value)| Ok((key, Some(value.read()?))));
@@ -201,7 +240,7 @@ impl Shelf {
         // What was removed in it was written in it or before: nothing that is older is left.
         state.files.remove(&oldest);
         self.disk.remove(&path(oldest))?;
-        self.disk.sync_dir(DIRECTORY)
+        self.disk.sync_dir(DIRECTORY).map(|()| true)
     }
 }
 
@@ -384,7 +423,6 @@ pub(super) fn set_aside(disk: &dyn Disk) -> io::Result<()> {
     disk.sync_dir(DIRECTORY)
 }
 
-/// The numbers of the files, oldest first. What has another name is not ours.
 /// Copies the files of a closed shelf to a disk that has none, durably.
 pub(crate) fn copy_files(from: &dyn Disk, to: &dyn Disk) -> io::Result<()> {
     to.create_dir_all(DIRECTORY)?;
@@ -397,6 +435,7 @@ pub(crate) fn copy_files(from: &dyn Disk, to: &dyn Disk) -> io::Result<()> {
     sync_names(to)
 }
 
+/// The numbers of the files, oldest first. What has another name is not ours.
 fn files_in(disk: &dyn Disk) -> io::Result<Vec<u64>> {
     let names = names_in(disk)?;
     let numbers = names.iter().filter_map(|name| {

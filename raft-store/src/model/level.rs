@@ -22,7 +22,7 @@
 //! | 5 | states of format 2, and the constructs that need it |
 //! | 6 | autopilot; token names, expiry, applications and rate limits; patches in the log and the history |
 //! | 7 | sign-ins and roles; approvals, pending changes and webhooks |
-//! | 8 | several guards, a watched last step, continued splits; browser events apart; approvers in the history |
+//! | 8 | several guards, a watched last step, continued splits; browser events apart; approvers in the history; event epochs; a time that can fall |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 

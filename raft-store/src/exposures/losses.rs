@@ -1,0 +1,133 @@
+//! Spans of time of which events may be missing for another reason than eviction.
+//!
+//! They are stored as checkpoints with reserved names, so they are saved and replicated as those are.
+
+use std::io;
+use std::time::Duration;
+
+use super::{Checkpoint, Exposures, lock};
+
+const PREFIX: &str = "lost ";
+/// A loss that follows another one within this time extends it, which bounds their number.
+const GAP_MAX_MS: u64 = 86_400_000;
+
+/// Why events may be missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LossCause {
+    /// The cluster was recovered from a backup or a survivor.
+    Recovery,
+    /// The experiment was restored from a backup, which has no events.
+    Restore,
+    /// The only copy of the events was damaged.
+    Damage,
+    /// Events of browser tokens were rejected, because their budget was full.
+    BrowserBudget,
+}
+
+impl LossCause {
+    const ALL: [Self; 4] = [
+        Self::Recovery,
+        Self::Restore,
+        Self::Damage,
+        Self::BrowserBudget,
+    ];
+
+    fn stored(self) -> &'static str {
+        match self {
+            Self::Recovery => "recovery",
+            Self::Restore => "restore",
+            Self::Damage => "damage",
+            Self::BrowserBudget => "browsers",
+        }
+    }
+}
+
+/// A span of time, in Unix milliseconds, of which events may be missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Loss {
+    /// Why.
+    pub cause: LossCause,
+    /// Its start; 0 for all that was before its end.
+    pub since_ms: u64,
+    /// Its end.
+    pub until_ms: u64,
+    /// Empty for all environments; else an environment, or that and an experiment, with a space between them.
+    scope: String,
+}
+
+impl Loss {
+    /// A loss in all environments.
+    pub fn new(cause: LossCause, since_ms: u64, until_ms: u64) -> Self {
+        let scope = String::new();
+        Self {
+            cause,
+            since_ms,
+            until_ms,
+            scope,
+        }
+    }
+
+    /// The same in one environment, and perhaps in one of its experiments.
+    #[must_use]
+    pub fn only(self, environment: &str, experiment: Option<&str>) -> Self {
+        let scope = experiment.map_or(environment.into(), |key| format!("{environment} {key}"));
+        Self { scope, ..self }
+    }
+
+    fn parse(name: &str, checkpoint: &Checkpoint) -> Option<Self> {
+        let mut parts = name.strip_prefix(PREFIX)?.splitn(3, ' ');
+        let word = parts.next()?;
+        Some(Self {
+            cause: LossCause::ALL
+                .into_iter()
+                .find(|cause| cause.stored() == word)?,
+            since_ms: parts.next()?.parse().ok()?,
+            until_ms: checkpoint.lost_until_ms?,
+            scope: parts.next()?.into(),
+        })
+    }
+}
+
+impl Exposures {
+    fn all_losses(&self) -> Vec<Loss> {
+        let state = lock(&self.exchange);
+        let checkpoints = state.checkpoints.iter();
+        checkpoints
+            .filter_map(|(name, checkpoint)| Loss::parse(name, checkpoint))
+            .collect()
+    }
+
+    /// The losses of an environment, and those of one of its experiments.
+    pub fn losses(&self, environment: &str, experiment: Option<&str>) -> Vec<Loss> {
+        let mut losses = self.all_losses();
+        losses.retain(|loss| match loss.scope.split_once(' ') {
+            Some((name, key)) => name == environment && Some(key) == experiment,
+            None => loss.scope.is_empty() || loss.scope == environment,
+        });
+        losses
+    }
+
+    /// Records a loss. It is saved with the next write, and copied by the other nodes.
+    pub fn record_loss(&self, loss: &Loss) {
+        let is_extended = |earlier: &Loss| {
+            (earlier.cause, &earlier.scope) == (loss.cause, &loss.scope)
+                && (earlier.since_ms..earlier.until_ms + GAP_MAX_MS).contains(&loss.since_ms)
+        };
+        let earlier = self.all_losses().into_iter().find(is_extended);
+        let since_ms = earlier.map_or(loss.since_ms, |earlier| earlier.since_ms);
+        let checkpoint = Checkpoint {
+            sequence: loss.until_ms,
+            lost_until_ms: Some(loss.until_ms),
+            ..Checkpoint::default()
+        };
+        let name = format!("{PREFIX}{} {since_ms} {}", loss.cause.stored(), loss.scope);
+        self.set_checkpoint(&name, &checkpoint);
+    }
+
+    /// Saves what was recorded.
+    pub(crate) fn save(&self, now: Duration) -> io::Result<()> {
+        self.update(now, |_, _| {})
+    }
+}

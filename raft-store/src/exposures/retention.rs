@@ -1,0 +1,76 @@
+//! Evicts the events that are too old, too many, or of a deleted environment, and frees their space.
+
+use std::io;
+use std::time::Duration;
+
+use super::book::Book;
+use super::partition::{EPOCH_PERIODS, epoch};
+use super::{Budget, Exposures, lock};
+
+impl Exposures {
+    /// Sets the budgets of the environments, evicts expired events and saves checkpoints. Call it periodically on an
+    /// isolated store. After a budget was lowered or an epoch begun, it rewrites the files, which takes a while.
+    ///
+    /// # Errors
+    /// As [`Exposures::store`], but it goes on until the disk is almost completely full.
+    pub fn maintain(&self, budgets: Vec<(String, Budget)>, now: Duration) -> io::Result<()> {
+        let budgets = budgets
+            .into_iter()
+            .map(|(name, budget)| (name.into(), budget));
+        self.evict(now, |book, ran_ms| {
+            book.set_budgets(budgets.collect(), ran_ms);
+            book.expire(ran_ms);
+        })?;
+        if lock(&self.book).has_shrunk {
+            while !lock(&self.writing).forgotten.is_empty() {
+                self.evict(now, |_, _| {})?;
+            }
+            lock(&self.book).has_shrunk = false;
+            self.shelf.retire()?;
+        }
+        // A file at a time, so that new events get their turn.
+        loop {
+            let mut writing = lock(&self.writing);
+            writing.check()?;
+            if !self.shelf.compact().inspect_err(|why| writing.fail(why))? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Whether an environment has reached an [epoch](crate::machine::Machine::event_epoch) here.
+    pub fn has_begun(&self, environment: &str, wanted: u32) -> bool {
+        let book = lock(&self.book);
+        let newest = book
+            .partitions
+            .get(environment)
+            .map_or(0, |one| one.head.newest);
+        epoch(newest) >= wanted.into()
+    }
+
+    /// Drops the events and counts that an environment has from earlier epochs. The store must be isolated.
+    ///
+    /// # Errors
+    /// As [`Exposures::maintain`].
+    pub fn begin_epoch(&self, environment: &str, epoch: u32, now: Duration) -> io::Result<()> {
+        self.evict(now, |book, ran_ms| {
+            book.rise_one(environment, u64::from(epoch) * EPOCH_PERIODS, ran_ms)
+        })
+    }
+
+    /// Writes a change that frees space. It is small, so it may use half of what is kept free.
+    fn evict(&self, now: Duration, change: impl FnOnce(&mut Book, u64)) -> io::Result<()> {
+        let mut writing = lock(&self.writing);
+        writing.check()?;
+        let space = &self.options.space;
+        if space
+            .free_bytes()
+            .is_some_and(|free| free < space.min_free() / 2)
+        {
+            self.check_space()?;
+        }
+        let mut book = lock(&self.book);
+        change(&mut book, self.ran_ms(now));
+        self.finish(&mut writing, book, Vec::new(), now)
+    }
+}
