@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use foldhash::{HashMap, HashSet};
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::exposures::{Body, Counted, Event, Exposures, Select};
+use pennon_raft_store::exposures::{Body, Counted, Event, Exposures, Loss, LossCause, Select};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{
     CohortSums, ExperimentConfig, Metric, MetricKind, PhaseSums, StoredValue,
@@ -33,6 +33,8 @@ pub(crate) struct Query {
     pub(crate) versions: Range<u64>,
     /// The start, or 0 for the first phase, which includes imported history.
     pub(crate) since_ms: u64,
+    /// The start, also of the first phase.
+    pub(crate) started_ms: u64,
     /// Later events are ignored.
     pub(crate) until_ms: u64,
     pub(crate) variants: Vec<String>,
@@ -198,7 +200,28 @@ pub(crate) fn local(store: &Exposures, query: &Query) -> io::Result<PhaseSums> {
         sums.incomplete
             .push("events of this experiment were evicted; see pennon events status".into());
     }
+    sums.incomplete
+        .extend(query.losses(store).iter().map(describe));
     Ok(sums)
+}
+
+/// What a loss means for results.
+pub(crate) fn describe(loss: &Loss) -> String {
+    let time = |ms: u64| {
+        let time = jiff::Timestamp::from_second((ms / 1_000) as i64);
+        time.map_or_else(|_| ms.to_string(), |time| time.to_string())
+    };
+    let span = match loss.since_ms {
+        0 => format!("before {}", time(loss.until_ms)),
+        since_ms => format!("from {} to {}", time(since_ms), time(loss.until_ms)),
+    };
+    let cause = match loss.cause {
+        LossCause::Recovery => "the cluster was recovered",
+        LossCause::Restore => "the experiment was restored from a backup",
+        LossCause::BrowserBudget => "the budget for browser events was full",
+        _ => "the event store was damaged",
+    };
+    format!("events {span} may be missing, because {cause}")
 }
 
 /// How long after the first exposure outcomes count.
@@ -246,6 +269,7 @@ impl Query {
             } else {
                 0
             },
+            started_ms: phase.started_ms,
             until_ms: phase.ended_ms.unwrap_or(u64::MAX),
             variants: phase.variants.clone(),
             metrics: metrics.collect::<Result<_, ObjectId>>()?,
@@ -275,6 +299,16 @@ impl Query {
             let at = self.variants.iter().position(|one| one == variant);
             (at.map_or(UNKNOWN, |at| at as i32), version)
         })
+    }
+
+    /// The losses that overlap the phase.
+    pub(crate) fn losses(&self, store: &Exposures) -> Vec<Loss> {
+        let mut losses = store.losses(&self.environment, Some(&self.experiment));
+        losses.retain(|loss| {
+            let is_ignored = self.skips_browsers && loss.cause == LossCause::BrowserBudget;
+            loss.until_ms >= self.started_ms && loss.since_ms <= self.until_ms && !is_ignored
+        });
+        losses
     }
 
     /// Whether evicted events with times up to `until_ms` may belong to the phase, whose first exposure was at `first_ms`.

@@ -10,7 +10,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use pennon_raft_store::disk::is_out_of_files;
@@ -23,6 +24,8 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::Clock;
 
 pub(crate) mod json;
+mod mending;
+pub(crate) mod names;
 pub(crate) mod progress;
 mod quorum;
 pub(crate) mod rate;
@@ -73,14 +76,21 @@ pub enum ExposureError {
 
 type Answer = Result<(Input, Vec<Stored>), ExposureError>;
 
+/// `None` while the store is being opened.
+type Opened = Option<Result<Arc<Exposures>, String>>;
+
 struct Waiting {
     batch: Input,
+    /// The store whose place in a peer's events it continues. It must not go into one that was opened since.
+    only_into: Option<Arc<Exposures>>,
     answer: oneshot::Sender<Answer>,
 }
 
 /// Takes exposures and knows how they are kept. Its tasks end with the node.
 pub struct Collector {
-    store: Arc<OnceLock<Result<Arc<Exposures>, String>>>,
+    store: watch::Sender<Opened>,
+    /// Whether damaged files were set aside, and nobody has looked yet.
+    was_reset: Arc<AtomicBool>,
     queue: mpsc::Sender<Waiting>,
     /// Events a second, for each environment.
     rate: u32,
@@ -92,47 +102,49 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// Opens the store by `open`, in the background, and takes up to `rate` events a second from then on.
+    /// Opens the store in the background, and takes up to `rate` events a second from then on. `open` is told how often it
+    /// was called before, and says whether it set damaged files aside.
     pub(crate) fn start(
-        open: impl Fn() -> io::Result<Exposures> + Clone + Send + 'static,
+        open: impl Fn(u64) -> io::Result<(Exposures, bool)> + Clone + Send + 'static,
         rate: u32,
         blocking: Blocking,
         clock: Arc<dyn Clock>,
         stop: CancellationToken,
     ) -> Self {
-        let (queue, waiting) = mpsc::channel(QUEUE_LEN_MAX);
-        let store = Arc::new(OnceLock::new());
-        let theirs = store.clone();
+        let (queue, mut waiting) = mpsc::channel(QUEUE_LEN_MAX);
+        let (store, was_reset) = (
+            watch::Sender::<Opened>::default(),
+            Arc::<AtomicBool>::default(),
+        );
+        let (current, resets) = (store.clone(), was_reset.clone());
         tokio::spawn(async move {
-            let opened = loop {
-                match blocking.run(open.clone()).await.flatten() {
-                    Err(why) if is_out_of_files(&why) && !stop.is_cancelled() => {
-                        tracing::warn!(%why, "cannot open the exposure store: too many open files; retrying");
-                        tokio::select! {
-                            () = sleep(FILES_PAUSE) => {}
-                            () = stop.cancelled() => {}
-                        }
-                    }
-                    opened => break opened,
-                }
-            };
-            let opened = opened.map(Arc::new).map_err(|why| {
-                tracing::error!(%why, "exposures cannot be stored on this node");
-                format!("exposures: {why}")
-            });
-            let opened = theirs.get_or_init(|| opened);
-            if let Ok(store) = opened {
-                tokio::select! {
-                    () = store_all(store, waiting, blocking, clock) => {}
-                    () = stop.cancelled() => {}
-                }
-                let store = store.clone();
+            for count in 0.. {
+                let open = open.clone();
+                let opened = open_patiently(move || open(count), blocking, &stop)
+                    .await
+                    .map(|(store, is_reset)| {
+                        resets.store(is_reset, Ordering::Relaxed);
+                        Arc::new(store)
+                    });
+                current.send_replace(Some(opened.clone()));
+                let Ok(store) = opened else { return };
+                let mut changes = current.subscribe();
+                let reopens = async { changes.wait_for(Option::is_none).await.is_ok() };
+                let goes_on = tokio::select! {
+                    () = store_all(&store, &mut waiting, blocking, clock.clone()) => false,
+                    reopens = reopens => reopens,
+                    () = stop.cancelled() => false,
+                };
                 // Nothing is lost when the process ends before this does.
                 let _ = blocking.run(move || store.close()).await;
+                if !goes_on {
+                    return;
+                }
             }
         });
         Self {
             store,
+            was_reset,
             queue,
             rate,
             rates: Mutex::default(),
@@ -147,7 +159,7 @@ impl Collector {
     /// # Errors
     /// `Unusable` while it is being opened, and when it could not be.
     pub fn store(&self) -> Result<Arc<Exposures>, ExposureError> {
-        match self.store.get() {
+        match &*self.store.borrow() {
             Some(Ok(store)) => Ok(store.clone()),
             Some(Err(why)) => Err(ExposureError::Unusable(why.clone())),
             None => Err(ExposureError::Unusable(
@@ -158,10 +170,16 @@ impl Collector {
 
     /// What is wrong with the store, in one sentence.
     pub(crate) fn complaint(&self) -> Option<String> {
-        match self.store.get()? {
-            Ok(store) => store.failed(),
+        match self.store.borrow().as_ref()? {
+            Ok(store) => store.failed().or_else(|| store.damage()),
             Err(why) => Some(why.clone()),
         }
+    }
+
+    /// Closes the store and opens it again, which sets damaged files aside.
+    fn reopen(&self) {
+        self.ready.send_replace(false);
+        self.store.send_replace(None);
     }
 
     /// Lets a request of a client in, before anything is made of what it says.
@@ -229,34 +247,78 @@ impl Collector {
         let (answer, answered) = oneshot::channel();
         let full = |_| ExposureError::Busy(Duration::ZERO);
         self.queue
-            .try_send(Waiting { batch, answer })
+            .try_send(Waiting {
+                batch,
+                only_into: None,
+                answer,
+            })
             .map_err(full)?;
         answered.await.unwrap_or_else(|_| Err(stopping()))
     }
 
-    /// The same, as soon as there is room.
-    async fn submit_in_turn(&self, batch: Input) -> Answer {
+    /// Has a batch that was copied for this store stored, as soon as there is room.
+    async fn submit_in_turn(&self, store: &Arc<Exposures>, batch: Input) -> Answer {
         let (answer, answered) = oneshot::channel();
-        let sent = self.queue.send(Waiting { batch, answer }).await;
+        let sent = self
+            .queue
+            .send(Waiting {
+                batch,
+                only_into: Some(store.clone()),
+                answer,
+            })
+            .await;
         sent.map_err(|_| stopping())?;
         answered.await.unwrap_or_else(|_| Err(stopping()))
+    }
+}
+
+/// Opens a store, and waits while no more files can be opened.
+async fn open_patiently<T: Send + 'static>(
+    open: impl Fn() -> io::Result<T> + Clone + Send + 'static,
+    blocking: Blocking,
+    stop: &CancellationToken,
+) -> Result<T, String> {
+    loop {
+        match blocking.run(open.clone()).await.flatten() {
+            Err(why) if is_out_of_files(&why) && !stop.is_cancelled() => {
+                tracing::warn!(%why, "cannot open the exposure store: too many open files; retrying");
+                stop.run_until_cancelled(sleep(FILES_PAUSE)).await;
+            }
+            Err(why) => {
+                tracing::error!(%why, "exposures cannot be stored on this node");
+                return Err(format!("exposures: {why}"));
+            }
+            Ok(opened) => return Ok(opened),
+        }
     }
 }
 
 /// Stores what waits, all that is there together: what a batch costs is mostly the same for few events as for many.
 async fn store_all(
     store: &Arc<Exposures>,
-    mut queue: mpsc::Receiver<Waiting>,
+    queue: &mut mpsc::Receiver<Waiting>,
     blocking: Blocking,
     clock: Arc<dyn Clock>,
 ) {
+    let is_for_here = |waiting: &Waiting| {
+        waiting
+            .only_into
+            .as_ref()
+            .is_none_or(|wanted| Arc::ptr_eq(wanted, store))
+    };
     while let Some(first) = queue.recv().await {
+        if !is_for_here(&first) {
+            continue;
+        }
         let began = Instant::now();
         let mut len = first.batch.events.len();
         let (mut batches, mut answers) = (vec![first.batch], vec![first.answer]);
         while len < BATCH_LEN_MAX
             && let Ok(next) = queue.try_recv()
         {
+            if !is_for_here(&next) {
+                continue;
+            }
             len += next.batch.events.len();
             batches.push(next.batch);
             answers.push(next.answer);

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::json::{EVENTS_MAX, SUBJECT_LEN_MAX};
 use super::sharing::Sharing;
+use crate::clock::Clock;
 
 const QUEUE_LEN_MAX: usize = 100_000;
 /// The number of exposures that are remembered to suppress repeats.

@@ -1,13 +1,16 @@
 //! Applies the replicated retention settings to this node's event store, and reports evictions.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
 
 use pennon_raft_store::command::ObjectKind;
-use pennon_raft_store::exposures::{Budget, Usage};
+use pennon_raft_store::exposures::{Budget, Exposures, Loss, LossCause, Usage};
+use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{EventRetention, StoredValue};
 
 use super::sharing::Sharing;
+use crate::clock::Clock;
 
 pub(crate) const DAY: Duration = Duration::from_secs(86_400);
 /// Covers a 60-day experiment and its analysis.
@@ -21,6 +24,9 @@ impl Retention {
     pub(super) async fn apply(&mut self, sharing: &Sharing) {
         let (view, now) = (sharing.raft.view(), sharing.clock.monotonic());
         let evicted = sharing.with_store(move |store| {
+            if let Err(why) = begin_epochs(store, &view, store.environments(), now) {
+                tracing::debug!(%why, "the events of a deleted environment are not dropped yet");
+            }
             let default = store.default_budget();
             let budgets =
                 view.objects(ObjectKind::Retention, None, None)
@@ -65,6 +71,40 @@ impl Retention {
         }
         self.0 = Some(evicted);
     }
+}
+
+/// Drops the events that these environments had before they were deleted.
+pub(super) fn begin_epochs(
+    store: &Exposures,
+    view: &Machine,
+    environments: Vec<String>,
+    now: Duration,
+) -> io::Result<()> {
+    for environment in environments {
+        let epoch = view.event_epoch(&environment);
+        if !store.has_begun(&environment, epoch) {
+            store.begin_epoch(&environment, epoch, now)?;
+        }
+    }
+    Ok(())
+}
+
+/// The reasons for which an environment rejects events.
+pub(crate) fn refusals(store: &Exposures, environment: &str, now_ms: u64) -> Vec<String> {
+    let mut found = Vec::new();
+    let is_recent = |loss: &Loss| {
+        loss.cause == LossCause::BrowserBudget
+            && now_ms.saturating_sub(loss.until_ms) < DAY.as_millis() as u64
+    };
+    if store.losses(environment, None).iter().any(is_recent) {
+        found.push(format!(
+            "browser events were rejected, because their budget is full; raise it with: pennon retention put {environment} --value '{{\"events\": N}}'"
+        ));
+    }
+    if !store.has_room_for_names(environment) {
+        found.push("too many distinct names were reported, so exposures of flags and variants that do not exist are rejected".into());
+    }
+    found
 }
 
 /// Warns if the size limit evicts events before their age does, or soon will.

@@ -13,7 +13,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use pennon_raft_store::codec;
-use pennon_raft_store::exposures::{Batch, Dated, Event, Exposures, Input, Offer, Place, Stored};
+use pennon_raft_store::exposures::{
+    Batch, Dated, Event, Exposures, Input, Loss, LossCause, Offer, Place, Stored,
+};
 use pennon_raft_store::level::EXPERIMENTS;
 use pennon_raft_store::raft::{Blocking, Member, MemberStatus, Raft};
 use serde::Serialize;
@@ -23,12 +25,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::progress::Progress;
 use super::quorum::is_majority;
-use super::retention::Retention;
-use super::{Collector, ExposureError};
+use super::retention::{self, Retention};
+use super::{Collector, ExposureError, mending};
 use crate::clock::Clock;
+use crate::clock::agreed::AgreedClock;
 use crate::peer::PeerClient;
 use crate::peer::messages::{
-    EventCopy, FORMAT, Held, HoldCall, Missed, MissedCall, OldCounts, decoded, encoded,
+    EventCopy, FORMAT, Held, HoldCall, Missed, MissedCall, OldCounts, Vitals, decoded, encoded,
 };
 use crate::store::read_index::Confirm;
 
@@ -55,7 +58,7 @@ pub(crate) struct Sharing {
     pub(crate) raft: Raft,
     pub(crate) peers: PeerClient,
     pub(crate) confirm: Confirm,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<AgreedClock>,
     pub(crate) blocking: Blocking,
     pub(crate) exposures: Collector,
     pub(crate) progress: watch::Sender<Progress>,
@@ -85,29 +88,55 @@ impl Sharing {
             .collect()
     }
 
-    /// How far this node has copied the events that were accepted without it.
+    /// How far this node has copied the events that were accepted without it. A store that has failed holds none.
     pub(crate) fn copied(&self) -> EventCopy {
-        self.progress.borrow().report()
+        match self.exposures.complaint() {
+            None => self.progress.borrow().report(),
+            Some(_) => EventCopy::Percent(0),
+        }
     }
 
-    /// The same, after a moment's wait for the copy to complete.
-    pub(crate) async fn copied_soon(&self) -> EventCopy {
+    /// This node's vitals, after a moment's wait for the copy to complete.
+    pub(crate) async fn vitals(&self) -> Vitals {
         let mut progress = self.progress.subscribe();
         let complete = progress.wait_for(|now| now.report() == EventCopy::Complete);
         let _ = tokio::time::timeout(FIRST_ROUND_MAX, complete).await;
-        self.copied()
+        Vitals {
+            events: self.copied(),
+            skew_ms: self.clock.skew_ms(),
+        }
     }
 
-    /// The same of any member; `None` without an answer.
-    pub(crate) async fn copied_by(
+    /// Those of any member; `None` without an answer.
+    pub(crate) async fn vitals_of(
         &self,
         member: &MemberStatus,
         deadline: Instant,
-    ) -> Option<EventCopy> {
+    ) -> Option<Vitals> {
         match member.id == self.node {
-            true => Some(self.copied_soon().await),
-            false => self.peers.events_copied(member, deadline).await,
+            true => Some(self.vitals().await),
+            false => self.peers.vitals(member, deadline).await,
         }
+    }
+
+    /// Drops the events that these environments had before they were deleted.
+    async fn begin_epochs(
+        &self,
+        store: &Arc<Exposures>,
+        mut environments: Vec<String>,
+    ) -> Result<(), ExposureError> {
+        let (store, view, now) = (store.clone(), self.raft.view(), self.clock.monotonic());
+        environments.retain(|name| !store.has_begun(name, view.event_epoch(name)));
+        if environments.is_empty() {
+            return Ok(());
+        }
+        let begun = self
+            .blocking
+            .run(move || retention::begin_epochs(&store, &view, environments, now));
+        begun
+            .await
+            .flatten()
+            .map_err(|why| ExposureError::Unusable(why.to_string()))
     }
 
     /// Runs blocking work on the store; `None` while it is unusable.
@@ -134,6 +163,11 @@ impl Sharing {
         if tried.is_some_and(|tried| store.is_too_young(tried, self.clock.monotonic())) {
             return Err(ExposureError::NoMajority);
         }
+        // A request is of one environment, but this node's own exposures can be of several.
+        let environments =
+            BTreeSet::from_iter(events.iter().map(|event| event.environment.as_str()));
+        self.begin_epochs(&store, environments.into_iter().map(Into::into).collect())
+            .await?;
         let first_sent_ms = self
             .time_ms()
             .saturating_sub(tried.unwrap_or_default().as_millis() as u64)
@@ -155,6 +189,14 @@ impl Sharing {
         };
         let taken = timeout_at(deadline, self.exposures.submit(batch)).await;
         let (Input { mut events, .. }, said) = taken.unwrap_or(Err(ExposureError::NoMajority))?;
+        let rejected = events
+            .iter()
+            .zip(&said)
+            .filter(|((_, event), said)| **said == Stored::Uncounted && event.is_from_browser());
+        for environment in BTreeSet::from_iter(rejected.map(|((_, event), _)| &event.environment)) {
+            let loss = Loss::new(LossCause::BrowserBudget, first_sent_ms, self.time_ms());
+            store.record_loss(&loss.only(environment, None));
+        }
         events.retain(|(period, _)| period.is_some());
         if events.is_empty() {
             return Ok(said);
@@ -308,11 +350,14 @@ impl Sharing {
                 .await?;
             if next != from {
                 self.exposures
-                    .submit_in_turn(Input {
-                        events,
-                        tried: None,
-                        copied: Some((member.id, next)),
-                    })
+                    .submit_in_turn(
+                        &store,
+                        Input {
+                            events,
+                            tried: None,
+                            copied: Some((member.id, next)),
+                        },
+                    )
                     .await
                     .ok()?;
             }
@@ -329,6 +374,14 @@ impl Sharing {
     /// whether that succeeded in time.
     pub(crate) async fn catch_up(&self, within: Duration) -> bool {
         let (members, deadline) = (self.raft.status().members, Instant::now() + within);
+        if let Ok(store) = self.store()
+            && self
+                .begin_epochs(&store, store.environments())
+                .await
+                .is_err()
+        {
+            return false;
+        }
         let others = members
             .iter()
             .filter(|member| member.id != self.node && member.vote.counts());
@@ -372,7 +425,10 @@ impl Sharing {
             if missed.next != from {
                 let (node, next, events) = (member.id, missed.next, missed.events);
                 let batch = Batch::Copied { node, next, events };
-                self.exposures.submit_in_turn(batch.into()).await.ok()?;
+                self.exposures
+                    .submit_in_turn(store, batch.into())
+                    .await
+                    .ok()?;
             }
             if !missed.more {
                 break;
@@ -394,6 +450,9 @@ pub(crate) async fn copy(sharing: Weak<Sharing>) {
         // Until then, the members may be those of long ago.
         let is_current = here.confirm.fresh_at().is_some();
         let members = here.raft.status().members;
+        if is_current && mending::mend(&here, &members).await {
+            heard.clear();
+        }
         if here.store().is_ok() {
             let votes = |id| {
                 let mut members = members.iter();
@@ -426,6 +485,7 @@ pub(crate) async fn copy(sharing: Weak<Sharing>) {
                 pause = PAUSE_FIRST;
             }
             if knows_budgets && is_majority(&members, &heard) {
+                here.clock.checked().await;
                 here.exposures.set_ready();
             }
         } else {

@@ -10,6 +10,7 @@ use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::LastUsed;
 
 use super::sharing::Sharing;
+use crate::clock::Clock;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Members exchange their records once in so many saves.

@@ -253,6 +253,12 @@ impl Sinks {
                             "up to {lag} events have not reached ClickHouse yet"
                         ));
                     }
+                    sums.incomplete.extend(
+                        query
+                            .losses(store)
+                            .iter()
+                            .map(crate::experiments::sums::describe),
+                    );
                     let first_ms = sums
                         .cohorts
                         .first()

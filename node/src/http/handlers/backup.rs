@@ -21,14 +21,15 @@ use pennon_client::api;
 use pennon_evaluator::{Digest, Fault, json_kind};
 use pennon_raft_store::backup::{Difference, differences};
 use pennon_raft_store::command::{ObjectId, ObjectKind, Outcome, RequestId, WriteResult};
+use pennon_raft_store::exposures::{Loss, LossCause};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::raft::Blocking;
 use pennon_raft_store::window::Known;
-use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::changes;
 use super::write::{self, Submitted};
+use crate::core::Core;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -140,6 +141,32 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
     Err(Problem::state_moved())
 }
 
+/// Marks the results of the experiments that a restore has created, unless their events are still here.
+pub(super) fn note_missing_events(core: &Core, results: &[WriteResult]) {
+    let Ok(store) = core.exposures().store() else {
+        return;
+    };
+    let created = results
+        .iter()
+        .filter(|one| one.object.kind() == ObjectKind::Experiment && one.previous.is_none());
+    for (environment, key) in
+        created.filter_map(|one| Some((one.object.environment()?.as_str(), one.object.key())))
+    {
+        // The events of a deleted environment may not have been dropped yet.
+        let is_kept = store.has_begun(environment, core.view().event_epoch(environment))
+            && store
+                .counts(environment, None)
+                .iter()
+                .any(|(counted, _)| counted.experiment.as_deref() == Some(key));
+        if !is_kept {
+            store.record_loss(
+                &Loss::new(LossCause::Restore, 0, core.sharing.time_ms())
+                    .only(environment, Some(key)),
+            );
+        }
+    }
+}
+
 /// What a request did when it came before.
 fn done_before(view: &View, request: &RequestId) -> Option<Vec<WriteResult>> {
     match view.window().look_up(request) {
@@ -205,24 +232,27 @@ fn answer(
 }
 
 /// Reads `{"objects": [{kind, environment?, key, value}]}`.
-fn objects(body: Value) -> Result<BTreeMap<ObjectId, Arc<str>>, Vec<Fault>> {
-    let Value::Object(mut fields) = body else {
-        let message = format!("must be {{\"objects\": […]}}, not {}", json_kind(&body));
+fn objects(body: &str) -> Result<BTreeMap<ObjectId, Arc<str>>, Vec<Fault>> {
+    let Some(mut fields) = changes::fields(body) else {
+        let message = format!(
+            "must be {{\"objects\": […]}}, not {}",
+            json_kind(&changes::outline(body))
+        );
         return Err(vec![Fault::new("", message)]);
     };
-    let items = fields.remove("objects");
+    let items = fields.remove("objects").map(|text| text.get());
     if let Some(name) = fields.keys().next() {
         let message = format!("unknown field {name:?}; allowed: objects");
         return Err(vec![Fault::new("", message)]);
     }
-    match items {
-        Some(Value::Array(items)) if items.is_empty() => {
+    match items.and_then(changes::items) {
+        Some(items) if items.is_empty() => {
             let message = "must not be empty: everything would be deleted";
             Err(vec![Fault::new("/objects", message)])
         }
-        Some(Value::Array(items)) => changes::named_values("/objects", items),
-        other => {
-            let kind = other.as_ref().map_or("nothing", json_kind);
+        Some(items) => changes::named_values("/objects", items),
+        None => {
+            let kind = items.map_or("nothing", |text| json_kind(&changes::outline(text)));
             let message = format!("must be a list of objects, not {kind}");
             Err(vec![Fault::new("/objects", message)])
         }
@@ -232,7 +262,11 @@ fn objects(body: Value) -> Result<BTreeMap<ObjectId, Arc<str>>, Vec<Fault>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
+
+    fn objects(body: Value) -> Result<BTreeMap<ObjectId, Arc<str>>, Vec<Fault>> {
+        super::objects(&body.to_string())
+    }
 
     #[test]
     fn a_state_is_read_and_every_fault_in_it_named() {

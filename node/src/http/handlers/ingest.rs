@@ -9,7 +9,7 @@ use std::time::Duration;
 use http::StatusCode;
 use pennon_client::api;
 use pennon_evaluator::state::FlagState;
-use pennon_evaluator::{EnvironmentKey, EvaluationState, Fault, StateKey, json_kind};
+use pennon_evaluator::{EnvironmentKey, Fault, json_kind};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Body, Event, Stored};
 use pennon_raft_store::level::GUARDS;
@@ -18,8 +18,8 @@ use pennon_raft_store::values::{Metric, MetricKind, StoredValue};
 use serde_json::Value;
 use smol_str::SmolStr;
 
-use crate::exposures::ExposureError;
 use crate::exposures::json::{EVENTS_MAX, Parsed, Parser};
+use crate::exposures::{ExposureError, names};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -115,7 +115,7 @@ pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Pro
         .await
         .map_err(|why| refused(&why))?;
     let text = core
-        .compute(move || json::text(&results(sent, &stored)))
+        .compute(move || json::text(&results(sent, &stored, from_browser)))
         .await;
     Ok(Answer::text(
         StatusCode::OK,
@@ -163,26 +163,12 @@ impl Catalog<'_> {
             } if self.from_browser => {
                 // Other flags look like missing ones.
                 let is_own = |app| self.view.tagged_for(app)(flag);
-                let read = || match self
-                    .view
-                    .compiled(self.environment)
-                    .filter(|_| self.application.is_none_or(is_own))?
-                    .state(&StateKey::flag(&flag.parse().ok()?))?
-                    .encoded
-                    .decode_extended()
-                    .ok()?
-                    .base
-                {
-                    EvaluationState::Flag(state) => Some(state),
-                    EvaluationState::Segment(_) => None,
+                let read = || {
+                    let is_visible = self.application.is_none_or(is_own);
+                    is_visible.then(|| names::flag_state(&self.view, self.environment, flag))?
                 };
                 let state = self.flags.entry(flag.clone()).or_insert_with(read).as_ref();
-                let exists = |state: &FlagState| {
-                    state.variants.iter().any(|one| one.name == *variant)
-                        && experiment.as_ref().is_none_or(|key| {
-                            state.experiments().any(|(_, one)| one.key.as_str() == key)
-                        })
-                };
+                let exists = |state: &FlagState| names::has(state, variant, experiment.as_deref());
                 if !state.is_some_and(exists) {
                     return Err(
                         "a browser token can report only existing flags, variants and experiments"
@@ -198,8 +184,13 @@ impl Catalog<'_> {
 }
 
 /// `sent` has each event's id and why it was rejected; `stored` has the results of the others.
-fn results(sent: Vec<(String, Option<String>)>, stored: &[Stored]) -> api::ExposuresTaken {
+fn results(
+    sent: Vec<(String, Option<String>)>,
+    stored: &[Stored],
+    from_browser: bool,
+) -> api::ExposuresTaken {
     const UNCOUNTED: &str = "limit exceeded: too many combinations of flag, variant and experiment";
+    const FULL: &str = "limit exceeded: the environment's budget for browser events is full";
     const LATE: &str =
         "the event is older than the deduplication window and may already have been counted";
     let (mut stored, mut taken) = (stored.iter(), api::ExposuresTaken::default());
@@ -209,6 +200,7 @@ fn results(sent: Vec<(String, Option<String>)>, stored: &[Stored]) -> api::Expos
             Err(Some(Stored::New(_))) => ("accepted", &mut taken.accepted, None),
             Err(Some(Stored::Held(_))) => ("duplicate", &mut taken.duplicate, None),
             Err(Some(Stored::Late)) => ("rejected", &mut taken.rejected, Some(LATE.into())),
+            Err(_) if from_browser => ("rejected", &mut taken.rejected, Some(FULL.into())),
             Err(_) => ("rejected", &mut taken.rejected, Some(UNCOUNTED.into())),
         };
         *count += 1;

@@ -159,6 +159,9 @@ pub(crate) async fn submit(
             .set_approval(request.origin.actor.to_string(), true);
     }
     let (decided, results) = decide(call, request, in_list).await?;
+    if onto.is_some() {
+        super::backup::note_missing_events(core, &results);
+    }
     let left = deadline.saturating_duration_since(Instant::now());
     let delivery =
         receipts::waited(core, receipts::ack(call), &written, decided.version, left).await;
@@ -186,6 +189,17 @@ pub(crate) async fn submit(
 
 /// Checks what the leader does not.
 pub(super) async fn check(call: &Call, writes: &[RequestedWrite]) -> Result<(), Problem> {
+    // The leader would parse all of it first.
+    let is_long_list = |write: &RequestedWrite| matches!(&write.operation, Operation::Put(text) if text.len() > 64 << 10 && text.starts_with('['));
+    if let Some(write) = writes.iter().find(|write| is_long_list(write)) {
+        let message = format!(
+            "the value of the {} must be an object, not a list",
+            write.object
+        );
+        return Err(Problem::faults(&[pennon_evaluator::Fault::new(
+            "", message,
+        )]));
+    }
     authorize(
         call,
         &Vec::from_iter(writes.iter().map(|write| write.object.clone())),

@@ -191,7 +191,11 @@ impl<'a> Watched<'a> {
             query.metrics = metrics.to_vec();
             query.skips_browsers = !metrics[0].1.browser_events;
             // All later events are retained, so the subjects since then are a fair sample.
-            query.after_ms = self.store.evicted(&query.environment).until_ms;
+            let lost = query
+                .losses(&self.store)
+                .into_iter()
+                .map(|loss| loss.until_ms);
+            query.after_ms = lost.fold(self.store.evicted(&query.environment).until_ms, u64::max);
             Ok::<_, String>(query)
         };
         let mut phases = Vec::new();
