@@ -4,6 +4,8 @@
 //! monotonic one that runs while the machine is suspended, for ages (I5), and the time of day, for
 //! the stamp a leader puts on its entries, for schedules and for expiry. No invariant rests on the latter.
 
+pub(crate) mod agreed;
+
 use std::fmt;
 use std::time::{Duration, SystemTime};
 

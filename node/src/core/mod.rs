@@ -314,6 +314,11 @@ impl Core {
             usage,
             self.sharing.time_ms(),
         ));
+        warnings.extend(retention::refusals(
+            store,
+            environment,
+            self.sharing.time_ms(),
+        ));
         for SinkStatus {
             name,
             lag,
@@ -395,6 +400,27 @@ impl Core {
         within: Duration,
     ) -> Result<(), MembershipError> {
         self.membership.change_member(node, change, within).await
+    }
+
+    /// Writes a change of a member to the audit log. The change stands whether or not that works.
+    pub(crate) async fn audit_member(
+        &self,
+        member: (u64, &str),
+        change: &MemberChange,
+        origin: pennon_raft_store::command::Origin,
+    ) {
+        let Some(request) = crate::cluster::audit::request(&self.raft, member, change, origin)
+        else {
+            return;
+        };
+        if let Err(why) = self.submit(request, Duration::from_secs(1)).await {
+            tracing::warn!(%why, member = member.1, "a change of members may be missing from the audit log");
+        }
+    }
+
+    /// How often this node, as a leader, has found that a member lost entries that it had acknowledged.
+    pub fn log_reversions(&self) -> u64 {
+        self.raft.reversions()
     }
 
     /// Has a voter lead, this node's choice if none is named; returns who that is.

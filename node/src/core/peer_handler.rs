@@ -10,10 +10,11 @@ use pennon_raft_store::codec;
 use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::exposures::Batch;
 use pennon_raft_store::plan::ChangeRequest;
-use pennon_raft_store::raft::Rpc;
+use pennon_raft_store::raft::{MemberChange, Role, Rpc};
 use tokio::time::{Instant, timeout};
 
 use super::Core;
+use crate::cluster::audit;
 use crate::net::BoxFuture;
 use crate::peer::messages::{
     Announcement, AppliedCall, FORMAT, HoldCall, HoldEventsCall, MemberCall, MissedCall, OfferCall,
@@ -72,6 +73,10 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
             let call: MemberCall = codec::decode(FORMAT, body).map_err(bad)?;
             ours(call.cluster)?;
             let within = Duration::from_millis(call.within_ms).min(WAIT_MAX);
+            let status = core.status();
+            let is_joining =
+                status.role == Role::Leader && status.members.iter().all(|one| one.id != call.node);
+            let change = call.change.clone();
             let changed = match call.forwarded {
                 true => {
                     core.membership
@@ -80,6 +85,16 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
                 }
                 false => core.change_member(call.node, call.change, within).await,
             };
+            if let (true, Ok(()), MemberChange::AddLearner(member)) =
+                (is_joining, &changed, &change)
+            {
+                core.audit_member(
+                    (call.node, &member.name),
+                    &change,
+                    audit::by("cluster", None),
+                )
+                .await;
+            }
             codec::encode(FORMAT, &changed).map_err(bad)
         }
         "standing" => {
@@ -171,11 +186,15 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
                 .await
                 .map_err(unreadable)
         }
-        "events-copied" => {
+        "vitals" => {
             let (cluster, node): (ClusterId, u64) = codec::decode(FORMAT, body).map_err(bad)?;
             ours(cluster)?;
-            let copied = Some(core.sharing.copied_soon().await).filter(|_| node == core.node());
-            codec::encode(FORMAT, &copied).map_err(bad)
+            let vitals = Some(core.sharing.vitals().await).filter(|_| node == core.node());
+            codec::encode(FORMAT, &vitals).map_err(bad)
+        }
+        "clock" => {
+            ours(codec::decode(FORMAT, body).map_err(bad)?)?;
+            codec::encode(FORMAT, &core.sharing.clock.own_ms()).map_err(bad)
         }
         "events-evicted" => {
             let (cluster, environment): (ClusterId, String) =

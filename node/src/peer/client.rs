@@ -20,9 +20,9 @@ use super::forward::Outbox;
 use super::line::Called;
 use super::lines::Lines;
 use super::messages::{
-    Announcement, AppliedCall, EventCopy, FORMAT, Hello, Invitation, Judgement, MemberCall,
-    MembershipError, PeerStatus, ReceiptsCall, Reign, Roll, RollCall, Said, SpaceReport, Tally,
-    TallyQuery, Written,
+    Announcement, AppliedCall, FORMAT, Hello, Invitation, Judgement, MemberCall, MembershipError,
+    PeerStatus, ReceiptsCall, Reign, Roll, RollCall, Said, SpaceReport, Tally, TallyQuery, Vitals,
+    Written,
 };
 use super::transport::{Http, PeerError, post, read_answer};
 use crate::auth::AdminTokens;
@@ -302,17 +302,29 @@ impl PeerClient {
         answer.await.map_err(late)?
     }
 
-    /// How far a member has copied the events; `None` without an answer, as from release 0.2.0.
-    pub(crate) async fn events_copied(
-        &self,
-        member: &MemberStatus,
-        deadline: Instant,
-    ) -> Option<EventCopy> {
+    /// A member's vitals; `None` without an answer, as from release 0.2.0.
+    pub(crate) async fn vitals(&self, member: &MemberStatus, deadline: Instant) -> Option<Vitals> {
         let (to, body) = (self.address(&member.member), (self.cluster, member.id));
-        call(&self.http, &to, "events-copied", &body, deadline)
+        call(&self.http, &to, "vitals", &body, deadline)
             .await
             .ok()
             .flatten()
+    }
+
+    /// A member's own time of day, in Unix milliseconds.
+    pub(crate) async fn clock(
+        &self,
+        member: &MemberStatus,
+        deadline: Instant,
+    ) -> Result<u64, PeerError> {
+        call(
+            &self.http,
+            &self.address(&member.member),
+            "clock",
+            &self.cluster,
+            deadline,
+        )
+        .await
     }
 
     /// Whether a member answers.

@@ -82,6 +82,14 @@ pub(crate) enum EventCopy {
     Percent(u8),
 }
 
+/// What a node says of its health beside [`PeerStatus`], which cannot gain fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Vitals {
+    pub(crate) events: EventCopy,
+    /// How far its clock is ahead of the voters' median.
+    pub(crate) skew_ms: i64,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Announcement {
     pub(crate) cluster: ClusterId,

@@ -111,6 +111,17 @@ impl Writer {
         space: Arc<SpaceWatch>,
         stop: CancellationToken,
     ) -> Self {
+        Self::start_after(raft, clock, space, stop, Box::pin(async {}))
+    }
+
+    /// The same, with something to wait for once this node leads, before its first write.
+    pub(crate) fn start_after(
+        raft: Raft,
+        clock: Arc<dyn Clock>,
+        space: Arc<SpaceWatch>,
+        stop: CancellationToken,
+        first: crate::net::BoxFuture<'static, ()>,
+    ) -> Self {
         let (queue, incoming) = mpsc::channel(QUEUE_LEN_MAX + KILL_SWITCH_PLACES);
         let is_urgent = Arc::<AtomicBool>::default();
         let task = Task {
@@ -124,7 +135,7 @@ impl Writer {
         };
         tokio::spawn(async move {
             tokio::select! {
-                () = task.run() => {}
+                () = task.run(first) => {}
                 () = stop.cancelled() => {}
             }
         });
@@ -259,8 +270,12 @@ struct Task {
 }
 
 impl Task {
-    async fn run(mut self) {
+    async fn run(mut self, first: crate::net::BoxFuture<'static, ()>) {
+        let mut first = Some(first);
         while self.fill().await {
+            if let Some(first) = first.take_if(|_| self.raft.status().role == Role::Leader) {
+                first.await;
+            }
             let Some(view) = self.leading().await else {
                 self.turn_away();
                 continue;
@@ -417,7 +432,7 @@ impl Task {
         if items.is_empty() {
             self.prove(&view, decided).await;
         } else {
-            let time_ms = view.time_ms().max(self.clock.unix_ms());
+            let time_ms = stamp(&view, self.clock.unix_ms());
             let batch = Batch {
                 base: draft.base(),
                 time_ms,
@@ -484,6 +499,19 @@ impl Task {
             self.backlog.push_front(waiting);
         }
     }
+}
+
+/// The time of the next entry. It does not fall, unless wrong clocks have put the last one far into the future.
+fn stamp(view: &View, now_ms: u64) -> u64 {
+    const AHEAD_MAX_MS: u64 = 3_600_000;
+    /// 2026-01-01. An earlier time is that of a clock that was never set.
+    const PLAUSIBLE_MIN_MS: u64 = 1_767_225_600_000;
+    let may_fall = view.level() >= pennon_raft_store::level::GUARDS && now_ms >= PLAUSIBLE_MIN_MS;
+    if may_fall && view.time_ms() > now_ms + AHEAD_MAX_MS {
+        tracing::warn!("earlier changes are dated in the future; new ones get the present time");
+        return now_ms;
+    }
+    view.time_ms().max(now_ms)
 }
 
 fn answer_all(decided: Vec<(Waiting, Outcome)>, written: &Written) {

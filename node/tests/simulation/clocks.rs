@@ -32,7 +32,13 @@ async fn watch(
             let hours = [-720, 5, 720, -1, 0][(round + at) % 5];
             cluster.set_clock(at, hours);
         }
-        let version = version_of(&writer.write(flag_on(round as u32), WITHIN).await.unwrap());
+        // A leader with a wrong clock hands over, so the write must be repeatable.
+        let mut change = flag_on(round as u32);
+        change.origin.request = Some(RequestId {
+            key: commits.len().to_string().into(),
+            fingerprint: 0,
+        });
+        let version = version_of(&writer.write(change, WITHIN).await.unwrap());
         commits.push((Instant::now(), version));
         tokio::time::sleep(Duration::from_millis(200)).await;
         for (client, fresh) in clients.iter().zip(&mut fresh) {
@@ -106,5 +112,59 @@ async fn a_request_is_known_again_although_the_time_of_day_has_jumped() {
         let again = core.write(ask("retried", 1), WITHIN).await.unwrap();
         assert_eq!(again, first, "applied twice"); // I9
     }
+    cluster.stop().await;
+}
+
+const FAR_HOURS: i64 = 400 * 24;
+
+/// The time of a new write, in whole hours from the true one.
+async fn stamped_hours(cluster: &Cluster, core: &Core, n: u32) -> u64 {
+    let version = version_of(&core.write(flag_on(n), WITHIN).await.unwrap());
+    let view = core.at_least(version, WITHIN).await.unwrap();
+    view.time_ms()
+        .abs_diff(pennon_node::clock::Clock::unix_ms(&cluster.clock))
+        / 3_600_000
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_clock_is_far_from_its_peers_stamps_nothing_with_it_and_does_not_lead() {
+    let (cluster, leader, core) = Cluster::upgraded().await;
+    cluster.set_clock(leader, FAR_HOURS);
+    assert_eq!(stamped_hours(&cluster, &core, 1).await, 0);
+    exposures::take(&core, 0..1).await.unwrap();
+    let events = cluster
+        .get(leader, "/v1/environments/production/events")
+        .await;
+    assert!(
+        events["items"][0].to_string().contains("2026-01-01"),
+        "{events}"
+    );
+    pause(5).await;
+    assert_ne!(cluster.leader().await, leader);
+    let verdict = core.cluster_view(WITHIN).await.verdict;
+    assert!(
+        verdict.contains(&format!("the clock of n{leader} is 400 days ahead")),
+        "{verdict}"
+    );
+    cluster.set_clock(leader, 0);
+    assert_eq!(core.cluster_view(WITHIN).await.verdict, "healthy");
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_of_changes_returns_with_the_clocks() {
+    let (cluster, leader, core) = Cluster::upgraded().await;
+    cluster.set_clocks(FAR_HOURS).await;
+    assert_eq!(stamped_hours(&cluster, &core, 1).await, FAR_HOURS as u64);
+    cluster.set_clocks(0).await;
+    assert_eq!(stamped_hours(&cluster, &core, 2).await, 0);
+    let today = "/v1/audit?kind=policy&from=2026-01-01T00:00:00Z&to=2026-01-02T00:00:00Z";
+    assert_eq!(
+        cluster.get(leader, today).await["items"]
+            .as_array()
+            .unwrap()
+            .len(),
+        2
+    );
     cluster.stop().await;
 }

@@ -112,16 +112,16 @@ async fn a_new_leader_applies_late_changes_in_order_and_suspends_missed_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn a_clock_jump_moves_a_rollout_by_one_step_and_never_stalls_it() {
-    let (cluster, leader, core, policy) = ready().await;
+    let (cluster, _, core, policy) = ready().await;
     let ramp = Ramp::parse(r#"{"steps": [1, 5, 25, 100], "every_seconds": 20}"#).unwrap();
     let id = create(&core, &policy, PendingOp::Rollout, |change| {
         change.rollout = Some(ramp)
     })
     .await;
     assert_eq!(after(&cluster, 2, &id).await.step, 1);
-    cluster.set_clock(leader, 24);
+    cluster.set_clocks(24).await;
     assert_eq!(after(&cluster, 5, &id).await.step, 2);
-    cluster.set_clock(leader, 0);
+    cluster.set_clocks(0).await;
     assert_eq!(after(&cluster, 20, &id).await.step, 3);
     assert_eq!(after(&cluster, 20, &id).await.state, PendingState::Applied);
     cluster.stop().await;
