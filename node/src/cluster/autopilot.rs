@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::planner::{Goal, Observation, Planner};
+use super::audit;
 use super::health::{PROBE_INTERVAL, Probe};
 use super::membership::{LAG_MAX, Membership};
 use crate::store::writer::Writer;
@@ -101,10 +102,23 @@ pub(crate) async fn run(
         };
         let (member, reason) = (&action.member.name, action.reason);
         match here
-            .change_member_here(action.member.id, action.change, CHANGE_MAX)
+            .change_member_here(action.member.id, action.change.clone(), CHANGE_MAX)
             .await
         {
-            Ok(()) => tracing::info!(member, reason, "autopilot {verb}d a member"),
+            Ok(()) => {
+                tracing::info!(member, reason, "autopilot {verb}d a member");
+                let origin = audit::by("autopilot", Some(reason));
+                if let Some(request) = audit::request(
+                    &here.raft,
+                    (action.member.id, member),
+                    &action.change,
+                    origin,
+                ) {
+                    writer
+                        .enqueue(Arc::new(request), Instant::now() + CHANGE_MAX)
+                        .await;
+                }
+            }
             Err(why) => tracing::warn!(member, reason, %why, "autopilot failed to {verb} a member"),
         }
     }

@@ -89,30 +89,37 @@ pub(crate) struct Probe {
     /// How many versions it is behind this node; `None` if it is unreachable.
     pub(crate) lag: Option<u64>,
     pub(crate) has_health_error: bool,
+    /// Whether it has another state than this node at the same version. (I4)
+    pub(crate) is_diverged: bool,
     pub(crate) shortfall: Option<Shortfall>,
 }
 
 impl Probe {
     pub(super) async fn of(sharing: &Sharing, member: MemberStatus, deadline: Instant) -> Self {
-        let version = sharing.raft.view().version();
+        let view = sharing.raft.view();
+        let version = view.version();
         if member.id == sharing.node {
             return Self {
                 member,
                 lag: Some(0),
                 has_health_error: false,
+                is_diverged: false,
                 shortfall: Shortfall::of_events(Some(sharing.copied())),
             };
         }
-        let (said, copy) = tokio::join!(
+        let (said, vitals) = tokio::join!(
             sharing.peers.status(&member, deadline),
-            sharing.copied_by(&member, deadline)
+            sharing.vitals_of(&member, deadline)
         );
         Self {
             member,
             lag: said
                 .as_ref()
                 .map(|said| version.get().saturating_sub(said.version.get())),
-            shortfall: Shortfall::of(said.as_ref(), copy, version),
+            shortfall: Shortfall::of(said.as_ref(), vitals.map(|vitals| vitals.events), version),
+            is_diverged: said
+                .as_ref()
+                .is_some_and(|said| said.version == version && said.digest != view.digest().get()),
             has_health_error: said.is_some_and(|said| said.complaint.is_some()),
         }
     }

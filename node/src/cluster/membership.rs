@@ -40,6 +40,9 @@ const UNPROVED_MIN: Duration = Duration::from_secs(2);
 /// The longest wait for a member that is asked whether it lives.
 const ALIVE_MAX: Duration = Duration::from_secs(1);
 
+/// The longest wait for the events of a learner that is to be promoted.
+const COPY_WAIT_MAX: Duration = Duration::from_secs(4);
+
 /// How long a request to join under a voter's name counts. A waiting node repeats it much more often.
 const SUCCESSOR_MAX: Duration = Duration::from_secs(5);
 
@@ -240,7 +243,7 @@ impl Membership {
             return Err(MembershipError::Refused(refused));
         } else if change == MemberChange::Promote {
             self.check_answers(status, node).await?;
-            self.check_sound(status, node).await?;
+            self.check_sound(status, node, deadline).await?;
         } else if takes_vote(status, node, &change) {
             self.check_quorum_without(status, node).await?;
             if node == self.node {
@@ -474,11 +477,25 @@ impl Membership {
     }
 
     /// A voter without the events would count toward a majority that is supposed to hold them. (I10)
-    async fn check_sound(&self, status: &Status, node: u64) -> Result<(), MembershipError> {
+    /// One that has just joined is given a moment.
+    async fn check_sound(
+        &self,
+        status: &Status,
+        node: u64,
+        deadline: Instant,
+    ) -> Result<(), MembershipError> {
         let Some(target) = status.members.iter().find(|member| member.id == node) else {
             return Ok(());
         };
-        let probe = Probe::of(&self.sharing, target.clone(), Instant::now() + ALIVE_MAX).await;
+        let patience = Instant::now()
+            + COPY_WAIT_MAX.min(deadline.saturating_duration_since(Instant::now()) / 2);
+        let probe = loop {
+            let probe = Probe::of(&self.sharing, target.clone(), Instant::now() + ALIVE_MAX).await;
+            if probe.shortfall.is_none() || Instant::now() >= patience {
+                break probe;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        };
         probe.shortfall.map_or(Ok(()), |shortfall| {
             let name = &target.member.name;
             Err(MembershipError::Refused(format!(

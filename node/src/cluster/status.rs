@@ -12,8 +12,9 @@ use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::raft::{Change, Role, Vote};
 use tokio::time::Instant;
 
-use super::autopilot;
 use super::health::{Shortfall, failure_tolerance};
+use super::{autopilot, clocks};
+use crate::clock::agreed::SKEW_MAX_MS;
 use crate::exposures::sharing::Sharing;
 use crate::peer::PeerStatus;
 
@@ -59,6 +60,13 @@ pub struct ClusterView {
     pub members: Vec<MemberView>,
 }
 
+/// What is known of a member beside its [`MemberView`].
+#[derive(Clone, Copy, Default)]
+struct Condition {
+    shortfall: Option<Shortfall>,
+    skew_ms: i64,
+}
+
 /// Asks every member how it is.
 pub(crate) async fn cluster_view(
     sharing: &Sharing,
@@ -74,8 +82,11 @@ pub(crate) async fn cluster_view(
                 false => sharing.peers.status(member, deadline).await,
             }
         };
-        let (said, copy) = tokio::join!(said, sharing.copied_by(member, deadline));
-        let shortfall = Shortfall::of(said.as_ref(), copy, version);
+        let (said, vitals) = tokio::join!(said, sharing.vitals_of(member, deadline));
+        let condition = Condition {
+            shortfall: Shortfall::of(said.as_ref(), vitals.map(|vitals| vitals.events), version),
+            skew_ms: vitals.map_or(0, |vitals| vitals.skew_ms),
+        };
         let role = match (
             said.as_ref().map(|said| said.role.as_str()),
             member.vote.is_held(),
@@ -94,13 +105,13 @@ pub(crate) async fn cluster_view(
             vote: member.vote,
             said,
         };
-        (view, shortfall)
+        (view, condition)
     }))
     .await;
-    let (members, shortfalls): (Vec<_>, Vec<_>) = members.into_iter().unzip();
+    let (members, conditions): (Vec<_>, Vec<_>) = members.into_iter().unzip();
     let view = sharing.raft.view();
     let target = autopilot::config(&view).voters;
-    let (failure_tolerance, verdict) = verdict(status.leader, &members, &shortfalls, target);
+    let (failure_tolerance, verdict) = verdict(status.leader, &members, &conditions, target);
     ClusterView {
         cluster: sharing.raft.cluster(),
         leader: status.leader,
@@ -128,11 +139,7 @@ pub(crate) fn tolerance(members: impl Iterator<Item = (Vote, bool)> + Clone) -> 
 }
 
 /// What keeps a cluster with a quorum from being healthy.
-fn defects(
-    members: &[MemberView],
-    shortfalls: &[Option<Shortfall>],
-    target: Option<u32>,
-) -> Vec<String> {
+fn defects(members: &[MemberView], conditions: &[Condition], target: Option<u32>) -> Vec<String> {
     let mut found = Vec::new();
     let silent = members.iter().filter(|member| member.said.is_none());
     let silent = Vec::from_iter(silent.map(|member| member.name.as_str()));
@@ -146,11 +153,24 @@ fn defects(
     // What a learner lacks matters once it is needed as a voter.
     let needed = members
         .iter()
-        .zip(shortfalls)
+        .zip(conditions)
         .filter(|(member, _)| member.vote.counts() || missed.is_some());
-    found.extend(needed.filter_map(|(member, shortfall)| {
-        let shortfall = shortfall.filter(|one| *one != Shortfall::Unreachable)?;
+    found.extend(needed.filter_map(|(member, condition)| {
+        let shortfall = condition
+            .shortfall
+            .filter(|one| *one != Shortfall::Unreachable)?;
         Some(format!("{} {shortfall}", member.name))
+    }));
+    let skewed = members
+        .iter()
+        .zip(conditions)
+        .filter(|(_, one)| one.skew_ms.unsigned_abs() > SKEW_MAX_MS);
+    found.extend(skewed.map(|(member, one)| {
+        format!(
+            "the clock of {} is {}",
+            member.name,
+            clocks::in_words(one.skew_ms)
+        )
     }));
     found
 }
@@ -159,7 +179,7 @@ fn defects(
 fn verdict(
     leader: Option<u64>,
     members: &[MemberView],
-    shortfalls: &[Option<Shortfall>],
+    conditions: &[Condition],
     target: Option<u32>,
 ) -> (i64, String) {
     let (_, alive, voters) = tolerance(
@@ -172,9 +192,9 @@ fn verdict(
         members
             .iter()
             .map(|member| member.vote)
-            .zip(shortfalls.iter().copied()),
+            .zip(conditions.iter().map(|one| one.shortfall)),
     );
-    let defects = defects(members, shortfalls, target);
+    let defects = defects(members, conditions, target);
     let mut by_version: BTreeMap<Version, u128> = BTreeMap::new();
     let differs = members
         .iter()
@@ -190,6 +210,8 @@ fn verdict(
         complaint // I4
     } else if differs {
         "DIVERGED: two nodes have different state at the same version; keep both data directories and report it".into()
+    } else if voters == 0 {
+        "no quorum: this node has not joined a cluster yet".into()
     } else if tolerance < 0 {
         format!(
             "no quorum: {alive} of {voters} voters reachable, {quorum} required; writes are rejected"
@@ -242,11 +264,23 @@ mod tests {
         }
     }
 
+    fn lacking(shortfall: Option<Shortfall>) -> Condition {
+        Condition {
+            shortfall,
+            skew_ms: 0,
+        }
+    }
+
     fn verdict(leader: Option<u64>, members: &[MemberView]) -> (i64, String) {
         let shortfalls = members
             .iter()
             .map(|one| Shortfall::of(one.said.as_ref(), None, Version::ZERO));
-        super::verdict(leader, members, &Vec::from_iter(shortfalls), None)
+        super::verdict(
+            leader,
+            members,
+            &Vec::from_iter(shortfalls.map(lacking)),
+            None,
+        )
     }
 
     #[test]
@@ -268,7 +302,12 @@ mod tests {
                 "degraded: n3 is 34 versions behind; 0 more may fail",
             ),
         ] {
-            let found = super::verdict(Some(1), &voters, &[None, None, shortfall], Some(target));
+            let found = super::verdict(
+                Some(1),
+                &voters,
+                &[None, None, shortfall].map(lacking),
+                Some(target),
+            );
             assert_eq!(found, (tolerance, expected.into()));
         }
     }

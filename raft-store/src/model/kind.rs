@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::level::{AUTOPILOT, EXPERIMENTS, RELEASES};
 use super::values::{
-    AutopilotConfig, EventRetention, ExperimentConfig, Metric, PendingChange, StoredValue, Webhook,
+    AutopilotConfig, EventRetention, ExperimentConfig, MemberRecord, Metric, PendingChange,
+    StoredValue, Webhook,
 };
 
 /// One row of the table.
@@ -136,8 +137,11 @@ object_kinds! {
         name: "autopilot",
         scoped: false,
         level: AUTOPILOT,
-        check_key: |key| (key == AutopilotConfig::KEY).then_some(()).ok_or(format!("the only key is {:?}", AutopilotConfig::KEY)),
-        check_value: |_, json| AutopilotConfig::parse(json).map(drop),
+        check_key: |key| [AutopilotConfig::KEY, MemberRecord::KEY].contains(&key).then_some(()).ok_or(format!("the only key is {:?}", AutopilotConfig::KEY)),
+        check_value: |key, json| match key {
+            MemberRecord::KEY => MemberRecord::parse(json).map(drop),
+            _ => AutopilotConfig::parse(json).map(drop),
+        },
     },
     /// A change set that waits for an approval, a time or a guard.
     Pending => KindSpec {

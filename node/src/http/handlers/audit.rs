@@ -123,8 +123,8 @@ impl Filter {
         })
     }
 
-    /// Whether neither this change nor an older one is wanted. The leader's time never falls from a
-    /// version to the next.
+    /// Whether neither this change nor an older one is wanted. The leader's time falls only after changes that were
+    /// wrongly dated in the future.
     fn ends_at(&self, change: &Change) -> bool {
         change.version <= self.since || change.time_ms < self.from_ms
     }

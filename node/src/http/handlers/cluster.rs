@@ -97,8 +97,11 @@ async fn change(call: &Call, change: MemberChange) -> Result<Answer, Problem> {
     let within = call.time_limit("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
     let core = call.core()?;
     let member = member_of(core, call.segment("member").unwrap_or_default())?;
+    let origin = super::write::origin(call)?;
     let changed = core.change_member(member.id, change.clone(), within).await;
     changed.map_err(|why| refused(&why))?;
+    core.audit_member((member.id, &member.member.name), &change, origin)
+        .await;
     let role = match change {
         MemberChange::Promote | MemberChange::Lead => "voter",
         MemberChange::Demote | MemberChange::AddLearner(_) => "learner",

@@ -56,7 +56,7 @@ pub(crate) struct Looked {
 /// Looks whether the node should get traffic for a purpose.
 pub(crate) fn look(app: &App, purpose: &str) -> Looked {
     let mut reasons = Vec::new();
-    if app.draining().is_cancelled() {
+    if app.draining().is_cancelled() || app.leaving.is_cancelled() {
         reasons.push("the node is draining".to_owned());
     }
     let Some(core) = app.core() else {

@@ -39,3 +39,29 @@ impl StoredValue for AutopilotConfig {
         )
     }
 }
+
+/// The members after the latest change. It has no effect; writing it puts the change into the audit log.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct MemberRecord {
+    /// What changed.
+    pub change: String,
+    /// The id of that member.
+    pub id: u64,
+    /// The names of the voters.
+    pub voters: Vec<String>,
+    /// The names of the learners.
+    pub learners: Vec<String>,
+}
+
+impl MemberRecord {
+    /// Its key, among the objects of autopilot.
+    pub const KEY: &str = "members";
+}
+
+impl StoredValue for MemberRecord {
+    fn check(&self) -> Result<(), Fault> {
+        Ok(())
+    }
+}

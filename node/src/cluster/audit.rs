@@ -1,0 +1,56 @@
+//! Puts changes of the members into the audit log, which knows only writes of objects.
+
+use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Origin};
+use pennon_raft_store::level::GUARDS;
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
+use pennon_raft_store::raft::{MemberChange, Raft};
+use pennon_raft_store::values::MemberRecord;
+
+/// The write that records a change that was just made. `None` below feature level 8, where a leader may refuse it.
+pub(crate) fn request(
+    raft: &Raft,
+    (id, name): (u64, &str),
+    change: &MemberChange,
+    mut origin: Origin,
+) -> Option<Request> {
+    let verb = match change {
+        _ if raft.view().level() < GUARDS => return None,
+        MemberChange::AddLearner(_) => "added",
+        MemberChange::Promote => "promoted",
+        MemberChange::Demote => "demoted",
+        MemberChange::Remove => "removed",
+        MemberChange::Lead => return None,
+    };
+    let members = raft.status().members;
+    let names = |votes: bool| {
+        let chosen = members.iter().filter(|one| one.vote.counts() == votes);
+        let mut names = Vec::from_iter(chosen.map(|one| one.member.name.clone()));
+        names.sort();
+        names
+    };
+    let record = build!(MemberRecord {
+        change: format!("{verb} {name}"),
+        id,
+        voters: names(true),
+        learners: names(false)
+    });
+    let reason = origin.reason.map_or(record.change.clone(), |why| {
+        format!("{}: {why}", record.change)
+    });
+    (origin.reason, origin.request) = (Some(reason.into()), None);
+    let object = ObjectId::new(ObjectKind::Autopilot, None, MemberRecord::KEY).ok()?;
+    let operation = Operation::Put(serde_json::json!(record).to_string().into());
+    Some(Request::new(
+        vec![RequestedWrite::new(object, operation, Expected::Any)],
+        origin,
+    ))
+}
+
+/// The origin of a change that nobody asked for by hand.
+pub(crate) fn by(actor: &str, reason: Option<&str>) -> Origin {
+    Origin {
+        actor: actor.into(),
+        request: None,
+        reason: reason.map(Into::into),
+    }
+}
