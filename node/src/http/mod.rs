@@ -32,6 +32,9 @@ pub struct App {
     core: OnceLock<Arc<Core>>,
     waiting: Mutex<String>,
     draining: CancellationToken,
+    /// Cancelled when the node is about to drain.
+    pub(crate) leaving: CancellationToken,
+    body_budgets: framework::budget::BodyBudgets,
     metrics: Metrics,
     rate_limits: framework::rate_limit::RateLimits,
     pub(crate) allowed_hosts: Option<AllowedHosts>,
@@ -50,6 +53,8 @@ impl App {
             core: OnceLock::new(),
             waiting: Mutex::new("this node is starting".into()),
             draining: CancellationToken::new(),
+            leaving: CancellationToken::new(),
+            body_budgets: Default::default(),
             metrics: Metrics::default(),
             rate_limits: Default::default(),
             allowed_hosts: None,

@@ -27,11 +27,12 @@ use tower::ServiceExt;
 
 use crate::http::App;
 use crate::http::framework::bare::{self, Switch};
+use crate::http::framework::dispatch::AtConnectionLimit;
 use crate::net::{BoxedIo, Listen, Stalling};
 use crate::peer::{self, Answering, BODY_LEN_MAX, line};
 use crate::streams::hub::Streaming;
 
-/// Open connections to the API at most; more wait to be accepted. Of the files that this process may open they take
+/// Open connections to the API at most; a few more get one request each. Of the files that this process may open they take
 /// three quarters at most: without any left, no log and no snapshot can be written.
 const API_CONNECTIONS_MAX: Share = Share {
     most: 20_000,
@@ -43,6 +44,21 @@ const PEER_CONNECTIONS_MAX: Share = Share {
     most: 1_000,
     eighths: 1,
 };
+
+/// Beyond its limit, a listener takes one connection for so many, so that probes and kill switches get through.
+const RESERVE_DIVISOR: usize = 32;
+/// How long such a connection lasts, and how long it may take for its request head.
+const RESERVED_MAX: Duration = Duration::from_secs(15);
+const RESERVED_HEAD_MAX: Duration = Duration::from_secs(2);
+/// Between two warnings about the limit.
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
+
+/// Whether a connection is within the limit.
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    Regular,
+    Reserved,
+}
 
 struct Share {
     most: usize,
@@ -72,19 +88,33 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Serves the API until `stop`, then until every open connection is done.
 pub(crate) async fn serve_api(listener: Box<dyn Listen>, app: Arc<App>, stop: CancellationToken) {
     let router = super::routes::router(app);
+    let limit = API_CONNECTIONS_MAX.now();
     accept(
         listener,
-        API_CONNECTIONS_MAX.now(),
+        [limit, limit / RESERVE_DIVISOR],
         stop,
-        move |io, stop| serve_client(Stalling::new(io, STALL_MAX), router.clone(), stop),
+        move |io, place, stop| {
+            serve_client(Stalling::new(io, STALL_MAX), router.clone(), place, stop)
+        },
     )
     .await;
 }
 
 /// Serves one connection of a client: requests, until one of them makes it a stream.
-async fn serve_client(io: Stalling<BoxedIo>, router: axum::Router, stop: CancellationToken) {
+async fn serve_client(
+    io: Stalling<BoxedIo>,
+    router: axum::Router,
+    place: Place,
+    stop: CancellationToken,
+) {
     // In a place of its own, which is given back before a stream goes on for hours.
-    let switched = Box::pin(serve_requests(io, router, stop)).await;
+    let requests = Box::pin(serve_requests(io, router, place, stop));
+    let switched = match place {
+        Place::Regular => requests.await,
+        Place::Reserved => tokio::time::timeout(RESERVED_MAX, requests)
+            .await
+            .unwrap_or(Ok(None)),
+    };
     let ended = match switched {
         Ok(Some((upgrade, streaming))) => bare::serve(upgrade, streaming).await,
         Ok(None) => Ok(()),
@@ -98,12 +128,15 @@ async fn serve_client(io: Stalling<BoxedIo>, router: axum::Router, stop: Cancell
 async fn serve_requests(
     io: Stalling<BoxedIo>,
     router: axum::Router,
+    place: Place,
     stop: CancellationToken,
 ) -> io::Result<Option<(OnUpgrade, Streaming)>> {
     let (switch, upgrade) = (Switch::default(), Upgrade::default());
     let (to, asked) = (switch.clone(), upgrade.clone());
     let service = service_fn(move |mut request: Request<Incoming>| {
-        if bare::is_asked_for(&request) {
+        if place == Place::Reserved {
+            request.extensions_mut().insert(AtConnectionLimit);
+        } else if bare::is_asked_for(&request) {
             asked.of(&mut request);
             request.extensions_mut().insert(to.clone());
         }
@@ -111,7 +144,12 @@ async fn serve_requests(
     });
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_MAX)
+        .header_read_timeout(if place == Place::Regular {
+            HEAD_MAX
+        } else {
+            RESERVED_HEAD_MAX
+        })
+        .keep_alive(place == Place::Regular)
         .serve_connection(TokioIo::new(io), service)
         .with_upgrades();
     graceful(connection, stop).await?;
@@ -141,9 +179,9 @@ pub(crate) async fn serve_peers(
 ) {
     accept(
         listener,
-        PEER_CONNECTIONS_MAX.now(),
+        [PEER_CONNECTIONS_MAX.now(), 0],
         stop,
-        move |io, stop| serve_peer(Stalling::new(io, STALL_MAX), node.clone(), stop),
+        move |io, _, stop| serve_peer(Stalling::new(io, STALL_MAX), node.clone(), stop),
     )
     .await;
 }
@@ -225,25 +263,33 @@ fn switching() -> Response<Full<Bytes>> {
 
 async fn accept<F>(
     mut listener: Box<dyn Listen>,
-    connections_max: usize,
+    [regular, reserved]: [usize; 2],
     stop: CancellationToken,
-    serve: impl Fn(BoxedIo, CancellationToken) -> F,
+    serve: impl Fn(BoxedIo, Place, CancellationToken) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
-    let places = Arc::new(Semaphore::new(connections_max));
-    let tasks = TaskTracker::new();
+    let places = [regular, reserved].map(|count| Arc::new(Semaphore::new(count)));
+    let (tasks, mut warned) = (TaskTracker::new(), None::<tokio::time::Instant>);
     loop {
         let accepted = tokio::select! {
             () = stop.cancelled() => break,
             accepted = accept_one(&mut listener, &places) => accepted,
         };
         match accepted {
-            Ok((io, place)) => {
-                let connection = serve(io, stop.clone());
+            Ok((io, place, permit)) => {
+                if place == Place::Reserved && warned.is_none_or(|at| at.elapsed() > WARNING_PAUSE)
+                {
+                    warned = Some(tokio::time::Instant::now());
+                    tracing::warn!(
+                        limit = regular,
+                        "the connection limit is reached; new streams are refused. Raise the open-file limit, or add learners"
+                    );
+                }
+                let connection = serve(io, place, stop.clone());
                 tasks.spawn(async move {
                     connection.await;
-                    drop(place);
+                    drop(permit);
                 });
             }
             Err(why) => {
@@ -259,15 +305,20 @@ async fn accept<F>(
 
 async fn accept_one(
     listener: &mut Box<dyn Listen>,
-    places: &Arc<Semaphore>,
-) -> io::Result<(BoxedIo, tokio::sync::OwnedSemaphorePermit)> {
-    let place = places
-        .clone()
-        .acquire_owned()
-        .await
-        .map_err(io::Error::other)?;
+    [regular, reserved]: &[Arc<Semaphore>; 2],
+) -> io::Result<(BoxedIo, Place, tokio::sync::OwnedSemaphorePermit)> {
+    let (place, permit) = tokio::select! {
+        biased;
+        permit = regular.clone().acquire_owned() => (Place::Regular, permit),
+        permit = reserved.clone().acquire_owned() => (Place::Reserved, permit),
+    };
+    let permit = permit.map_err(io::Error::other)?;
     let (io, _from) = listener.accept().await?;
-    Ok((io, place))
+    // A regular place may have become free meanwhile.
+    match (place == Place::Reserved).then(|| regular.clone().try_acquire_owned()) {
+        Some(Ok(permit)) => Ok((io, Place::Regular, permit)),
+        _ => Ok((io, place, permit)),
+    }
 }
 
 /// Runs a connection; on `stop` it finishes the request it is at and closes.

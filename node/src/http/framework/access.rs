@@ -17,6 +17,7 @@ use pennon_evaluator::{Token, TokenId, TokenKind};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::View;
 
+use super::budget::USUAL_LEN_MAX;
 use super::call::{Call, ENVIRONMENT};
 use super::problem::Problem;
 use super::route::Permission;
@@ -58,7 +59,19 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
             described(&caller)
         )));
     }
+    // Only writes and their previews take a large body.
+    let is_for_editors = call.route.body.is_some_and(|body| body.max > USUAL_LEN_MAX);
     match allows(&caller, permission, named_environment(call)) {
+        true if is_for_editors
+            && caller
+                .token()
+                .is_some_and(|token| !token.is_editor_anywhere()) =>
+        {
+            Err(Problem::forbidden(format!(
+                "{}, and this needs the editor role",
+                described(&caller)
+            )))
+        }
         true => Ok(caller),
         false => Err(refused(call, &caller)),
     }

@@ -42,6 +42,8 @@ pub(crate) struct Call {
     query: BTreeMap<String, String>,
     headers: HeaderMap,
     pub(crate) body: Bytes,
+    /// That of the body; nothing for a small one.
+    pub(crate) size: super::json::Size,
     /// Who sends it, and by what right.
     pub(crate) caller: Caller,
     /// How to make the connection a stream, if that was asked for.
@@ -86,6 +88,7 @@ impl Call {
             query: known,
             headers,
             body: Bytes::new(),
+            size: Default::default(),
             caller: Caller::Anybody,
             switch: None,
             started,

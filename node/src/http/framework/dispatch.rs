@@ -9,36 +9,31 @@
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use axum::routing::any;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::FutureExt;
-use http::header::{ALLOW, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HeaderValue};
+use http::header::{ALLOW, CONTENT_LENGTH, HeaderValue};
 use http::{HeaderMap, Method, StatusCode};
-use http_body_util::BodyExt;
+use pennon_evaluator::wire::MEDIA_TYPE_EVENTS;
 
 use super::access;
 use super::answer::Answer;
 use super::bare::Switch;
+use super::body::{forget_body, read_body, weigh};
 use super::call::Call;
 use super::cors::{CorsOrigins, is_for_browsers};
-use super::parse;
 use super::problem::{Problem, Slug};
 use super::route::{Gives, Permission, Route, Verb};
 use crate::http::App;
 
-/// Longest wait for a whole request body.
-const BODY_WAIT_MAX: Duration = Duration::from_secs(60);
-
-/// Bytes of a body that is not wanted, at most.
-const UNWANTED_BODY_LEN_MAX: usize = 1024;
-
-/// Bytes of a body beyond its limit that are read and forgotten, so that the answer is heard.
-const DISCARDED_LEN_MAX: usize = 64 << 20;
+/// Marks a request on a connection that is closed after it.
+#[derive(Clone, Copy)]
+pub(crate) struct AtConnectionLimit;
 
 /// The rows of one path.
 type Rows = Arc<[&'static Route]>;
@@ -161,6 +156,13 @@ async fn answer(
         ));
     };
     asked.get_or_init(|| route.operation);
+    let is_stream = matches!(route.gives, Gives::Stream | Gives::Bytes(MEDIA_TYPE_EVENTS));
+    if is_stream && parts.extensions.get::<AtConnectionLimit>().is_some() {
+        return Err(Problem::not_ready(
+            "stream",
+            vec!["this node is at its connection limit".into()],
+        ));
+    }
     check_site(route, &parts.headers, &app.cors_origins)?;
     // The console reads its own query: the identity provider's response.
     let query = parts
@@ -177,8 +179,10 @@ async fn answer(
             return Err(refused);
         }
     };
+    let (mut _bytes, mut _values) = (None, None);
     if route.method != Verb::Get {
-        call.body = read_body(route, call.headers(), body).await?;
+        (call.body, _bytes) = read_body(&call, &app.body_budgets, body).await?;
+        _values = weigh(&mut call, &app.body_budgets).await?;
     }
     let caller = call.caller.clone();
     let answered = (route.handler)(call).await;
@@ -249,88 +253,12 @@ fn check_site(route: &Route, headers: &HeaderMap, cors: &CorsOrigins) -> Result<
     Ok(())
 }
 
-async fn read_body(route: &Route, headers: &HeaderMap, body: Body) -> Result<Bytes, Problem> {
-    let max = route.body.map_or(UNWANTED_BODY_LEN_MAX, |body| body.max);
-    let announced = headers
-        .get(CONTENT_LENGTH)
-        .and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-    // Who asks before sending is told before sending.
-    if announced.is_some_and(|length| length > max as u64) && headers.contains_key(EXPECT) {
-        return Err(Problem::too_large(max));
-    }
-    let body = tokio::time::timeout(BODY_WAIT_MAX, take_body(body, max))
-        .await
-        .map_err(|_| {
-            Problem::new(
-                Slug::RequestTimeout,
-                "the request body did not arrive in time; send the request again",
-            )
-        })??;
-    match route.body {
-        Some(_) => check_content_type(headers)?,
-        None if !matches!(body.trim_ascii(), b"" | b"{}") => {
-            let fault =
-                pennon_evaluator::Fault::new("", "this path does not accept a request body");
-            return Err(Problem::faults(&[fault]));
-        }
-        None => {}
-    }
-    Ok(body)
-}
-
-/// Reads on past a refusal, without keeping anything, for those who listen only after they have sent all.
-async fn forget_body(headers: &HeaderMap, body: Body) {
-    if !headers.contains_key(EXPECT) {
-        // Whatever comes of it, the refusal is the answer.
-        let _ = tokio::time::timeout(BODY_WAIT_MAX, take_body(body, 0)).await;
-    }
-}
-
-/// Takes a body up to its limit. A longer one is read on without being kept, as far as
-/// [`DISCARDED_LEN_MAX`]: many callers look for an answer only after they have sent everything.
-async fn take_body(mut body: Body, max: usize) -> Result<Bytes, Problem> {
-    let mut taken = BytesMut::new();
-    let mut length = 0;
-    while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|why| {
-            let detail = format!("the request body was interrupted ({why}); retry the request");
-            Problem::new(Slug::RequestTimeout, detail)
-        })?;
-        let Ok(piece) = frame.into_data() else {
-            continue;
-        };
-        length += piece.len();
-        if length <= max {
-            taken.extend_from_slice(&piece);
-        } else if length > max.saturating_add(DISCARDED_LEN_MAX) {
-            break;
-        }
-    }
-    if length > max {
-        return Err(Problem::too_large(max));
-    }
-    Ok(taken.freeze())
-}
-
-fn check_content_type(headers: &HeaderMap) -> Result<(), Problem> {
-    let given = headers
-        .get(CONTENT_TYPE)
-        .map(|value| value.to_str().unwrap_or_default());
-    match given {
-        Some(given) if !parse::is_json(given) => {
-            let detail =
-                format!("the body is declared as {given:?}; send Content-Type: application/json");
-            Err(Problem::new(Slug::UnsupportedMediaType, detail))
-        }
-        _ => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::auth::AdminTokens;
     use crate::http::framework::route::{self, Conditions, Gives, Permission};
+    use http_body_util::BodyExt;
     use tower::ServiceExt;
 
     const fn row(method: Verb, path: &'static str, handler: route::Handler) -> Route {

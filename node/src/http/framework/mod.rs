@@ -3,6 +3,8 @@
 pub(super) mod access;
 pub(super) mod answer;
 pub(super) mod bare;
+mod body;
+pub(super) mod budget;
 pub(super) mod call;
 pub(super) mod cors;
 pub(super) mod dispatch;

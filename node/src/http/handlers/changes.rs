@@ -10,8 +10,9 @@ use std::sync::Arc;
 use pennon_client::api;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Fault, Version};
-use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, WriteResult};
-use pennon_raft_store::plan::{Operation, RequestedWrite};
+use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Refusal, WriteResult};
+use pennon_raft_store::plan::{Operation, RequestedWrite, WRITES_MAX};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::write::{self, Submitted};
@@ -19,13 +20,16 @@ use super::{objects, pending};
 use crate::http::framework::access;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
-use crate::http::framework::json;
+use crate::http::framework::json::{self, Size};
 use crate::http::framework::problem::{Problem, Slug, named};
 use crate::http::framework::read::{self, Consistency};
 use pennon_evaluator::json_kind;
 
 /// Faults named in one answer at most.
 const FAULTS_MAX: usize = 100;
+
+/// More objects than any restore has.
+const OBJECTS_MAX: usize = 5_000_000;
 
 const FIELDS: [&str; 7] = [
     "op",
@@ -44,6 +48,14 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     if call.expected()?.is_some() {
         let message = "is not supported for change sets; set expected_version on each item";
         return Err(Problem::in_header("If-Match", message));
+    }
+    let is_restore = call.param("restore") == Some("true") && call.caller.is_admin();
+    if call.size.items > if is_restore { OBJECTS_MAX } else { WRITES_MAX } {
+        let refusal = Refusal::Quota {
+            what: "writes in one change set".into(),
+            max: WRITES_MAX as u64,
+        };
+        return Err(Problem::refusal(&refusal, true));
     }
     let ChangeSet { writes, bases } = read_body(&call, change_set).await?;
     let mut objects = writes.iter().map(|write| &write.object).enumerate();
@@ -103,13 +115,13 @@ async fn restore_part(call: &Call, writes: Vec<RequestedWrite>) -> Result<Submit
     Err(Problem::state_moved())
 }
 
-/// Parses the body. A long one takes a blocking thread, so that it delays no other request.
+/// Reads the body from its compact text. A long one takes a blocking thread, so that it delays no other request.
 pub(super) async fn read_body<T: Send + 'static>(
     call: &Call,
-    read: fn(Value) -> Result<T, Vec<Fault>>,
+    read: fn(&str) -> Result<T, Vec<Fault>>,
 ) -> Result<T, Problem> {
     let body = call.body.clone();
-    let parse = move || read(json::parse(&body)?).map_err(|faults| Problem::faults(&faults));
+    let parse = move || read(&json::compact(&body)?).map_err(|faults| Problem::faults(&faults));
     match call.body.len() < 64 << 10 {
         true => parse(),
         false => call
@@ -137,19 +149,41 @@ struct ChangeSet {
     bases: BTreeMap<usize, Value>,
 }
 
-fn change_set(body: Value) -> Result<ChangeSet, Vec<Fault>> {
-    let items = match body {
-        Value::Array(items) if items.is_empty() => {
+/// The items of a list, unparsed.
+pub(super) fn items(text: &str) -> Option<Vec<&RawValue>> {
+    (Size::of(text.as_bytes()).items <= OBJECTS_MAX).then(|| serde_json::from_str(text).ok())?
+}
+
+/// The fields of an object, unparsed.
+pub(super) fn fields(text: &str) -> Option<BTreeMap<String, &RawValue>> {
+    (Size::of(text.as_bytes()).items <= FAULTS_MAX).then(|| serde_json::from_str(text).ok())?
+}
+
+/// A compact value without the contents of a list or an object.
+pub(super) fn outline(text: &str) -> Value {
+    match text.as_bytes().first() {
+        Some(b'[') => Value::Array(Vec::new()),
+        Some(b'{') => Value::Object(Map::new()),
+        _ => serde_json::from_str(text).unwrap_or_default(),
+    }
+}
+
+fn change_set(body: &str) -> Result<ChangeSet, Vec<Fault>> {
+    let items = match items(body) {
+        Some(items) if items.is_empty() => {
             return Err(vec![Fault::new(
                 "",
                 "a change set must have at least one write",
             )]);
         }
-        Value::Array(items) => items,
-        other => {
+        Some(items) => items,
+        None => {
             return Err(vec![Fault::new(
                 "",
-                format!("must be a list of writes, not {}", json_kind(&other)),
+                format!(
+                    "must be a list of writes, not {}",
+                    json_kind(&outline(body))
+                ),
             )]);
         }
     };
@@ -184,7 +218,7 @@ fn change_set(body: Value) -> Result<ChangeSet, Vec<Fault>> {
 /// Reads a list of objects with their values. `at`: the pointer to the list.
 pub(crate) fn named_values(
     at: &str,
-    items: Vec<Value>,
+    items: Vec<&RawValue>,
 ) -> Result<BTreeMap<ObjectId, Arc<str>>, Vec<Fault>> {
     let (mut objects, mut faults) = (BTreeMap::new(), Vec::new());
     for (n, item) in items.into_iter().enumerate() {
@@ -210,17 +244,20 @@ pub(crate) fn named_values(
 }
 
 /// One item of a list while it is read.
-struct Item {
+struct Item<'a> {
     at: String,
+    /// The [`outline`] of each field, and its text.
     fields: Map<String, Value>,
+    texts: BTreeMap<String, &'a RawValue>,
     faults: Vec<Fault>,
 }
 
-impl Item {
-    fn open(at: &str, item: Value, known: &[&str]) -> Result<Self, Vec<Fault>> {
-        let fields = match item {
-            Value::Object(fields) => fields,
-            other => {
+impl<'a> Item<'a> {
+    fn open(at: &str, item: &'a RawValue, known: &[&str]) -> Result<Self, Vec<Fault>> {
+        let texts = match fields(item.get()) {
+            Some(texts) => texts,
+            None => {
+                let other = outline(item.get());
                 let message = format!(
                     "must be {{{}}}, not {}",
                     known.join(", "),
@@ -231,7 +268,11 @@ impl Item {
         };
         let mut item = Self {
             at: at.to_owned(),
-            fields,
+            fields: texts
+                .iter()
+                .map(|(name, text)| (name.clone(), outline(text.get())))
+                .collect(),
+            texts,
             faults: Vec::new(),
         };
         let unknown: Vec<_> = item
@@ -251,24 +292,27 @@ impl Item {
 
     fn named_value(mut self) -> Result<(ObjectId, Arc<str>), Vec<Fault>> {
         let object = self.object();
-        let value = self.fields.remove("value");
+        let value = self.texts.remove("value");
         if value.is_none() {
             self.fault("value", "the field \"value\" is required");
         }
         match (object, value) {
             (Some(object), Some(value)) if self.faults.is_empty() => {
-                Ok((object, value.to_string().into()))
+                Ok((object, value.get().into()))
             }
             _ => Err(self.faults),
         }
     }
 
-    fn read(at: usize, item: Value) -> Result<(RequestedWrite, Option<Value>), Vec<Fault>> {
+    fn read(at: usize, item: &'a RawValue) -> Result<(RequestedWrite, Option<Value>), Vec<Fault>> {
         let mut item = Self::open(&format!("/{at}"), item, &FIELDS)?;
         let object = item.object();
         let operation = item.operation();
         let expected = item.expected();
-        let base = item.fields.remove("base");
+        let base = item
+            .texts
+            .remove("base")
+            .map(|text| serde_json::from_str(text.get()).unwrap_or_default());
         let is_policy = object
             .as_ref()
             .is_some_and(|one| one.kind() == ObjectKind::Policy);
@@ -342,18 +386,18 @@ impl Item {
 
     fn operation(&mut self) -> Option<Operation> {
         let op = self.string("op")?;
-        match (op.as_str(), self.fields.remove("value")) {
-            ("put", Some(value)) => Some(Operation::Put(value.to_string().into())),
+        match (op.as_str(), self.texts.remove("value").map(RawValue::get)) {
+            ("put", Some(value)) => Some(Operation::Put(value.into())),
             ("members", Some(value)) => {
-                let edit = serde_json::from_value(value)
-                    .map_err(|why| self.fault("value", why.to_string()));
+                let edit =
+                    serde_json::from_str(value).map_err(|why| self.fault("value", why.to_string()));
                 edit.ok().map(Operation::Members)
             }
             ("put" | "members", None) => {
                 self.fault("value", format!("the field \"value\" is required for {op}"));
                 None
             }
-            ("delete", None | Some(Value::Null)) => Some(Operation::Delete),
+            ("delete", None | Some("null")) => Some(Operation::Delete),
             ("delete", Some(_)) => {
                 self.fault("value", "must be omitted for delete");
                 None
@@ -393,7 +437,7 @@ mod tests {
     use serde_json::json;
 
     fn pointers(body: Value) -> Vec<String> {
-        change_set(body)
+        change_set(&body.to_string())
             .unwrap_err()
             .into_iter()
             .map(|fault| fault.pointer)
@@ -407,7 +451,7 @@ mod tests {
             {"op": "delete", "kind": "policy", "environment": "e", "key": "f", "expected_version": 7},
             {"op": "delete", "kind": "environment", "key": "e"},
         ]);
-        let read = change_set(body).unwrap().writes;
+        let read = change_set(&body.to_string()).unwrap().writes;
         assert_eq!(read[0].object, ObjectId::flag("a/b"));
         assert_eq!(read[0].operation, Operation::Put(r#"{"z":1,"a":2}"#.into()));
         let expected: Vec<_> = read.iter().map(|write| write.expected).collect();

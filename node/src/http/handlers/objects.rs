@@ -18,7 +18,6 @@ use serde_json::Value;
 use super::write;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
-use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency};
 use crate::kinds::KindSpec;
@@ -162,8 +161,9 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
 pub(crate) async fn put(call: Call) -> Result<Answer, Problem> {
     let object = writable(&call)?;
     let expected = write::required(&call)?;
-    let value = json::compact(&call.body)?;
-    write::one(&call, object, Operation::Put(value.into()), expected).await
+    let value =
+        super::changes::read_body(&call, |text| Ok(std::sync::Arc::<str>::from(text))).await?;
+    write::one(&call, object, Operation::Put(value), expected).await
 }
 
 /// Deletes one object.
@@ -228,6 +228,7 @@ pub(crate) fn time(ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::framework::json;
     use pennon_evaluator::Version;
 
     #[test]

@@ -4,7 +4,7 @@ use pennon_client::api;
 use pennon_evaluator::{EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Change, Expected, ObjectId};
 
-use super::{evaluate, history, objects};
+use super::{changes, evaluate, history, objects};
 use crate::auth::Caller;
 use crate::core::Core;
 use crate::editing::EditError;
@@ -24,8 +24,19 @@ pub(super) fn invalid(why: impl ToString) -> Problem {
 }
 
 pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
-    let request: api::PreviewRequest =
-        serde_json::from_value(json::parse(&call.body)?).map_err(invalid)?;
+    let request: api::PreviewRequest = changes::read_body(&call, |text| {
+        serde_json::from_str(text).map_err(|why| {
+            // The position would be one in the compact text.
+            let message = why.to_string();
+            vec![Fault::new(
+                "",
+                message
+                    .rsplit_once(" at line ")
+                    .map_or(&*message, |(start, _)| start),
+            )]
+        })
+    })
+    .await?;
     let core = call.core()?;
     let read = read::global(&call, Consistency::Linearizable).await?;
     let subjects = request.subjects.unwrap_or_default();
