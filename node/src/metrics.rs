@@ -74,6 +74,9 @@ pub(crate) struct MemberSample {
     pub(crate) events: Vec<(String, EventStatus)>,
     pub(crate) dropped_exposures: u64,
     pub(crate) events_copied: f64,
+    /// The members with another state than this node at the same version.
+    pub(crate) diverged: usize,
+    pub(crate) skew_ms: i64,
     /// One for each pending change that has one.
     pub(crate) obstacles: Vec<Obstacle>,
 }
@@ -303,7 +306,24 @@ impl Page {
             "How far this node has copied the events that were accepted without it; 1 once it has all",
             member.events_copied,
         );
+        self.one(
+            "pennon_diverged_members",
+            "Members with another state than this node at the same version",
+            member.diverged as f64,
+        );
+        self.one(
+            "pennon_clock_skew_seconds",
+            "How far this node's clock is ahead of the median of the voters",
+            member.skew_ms as f64 / 1e3,
+        );
+        let reversions = Counter::<u64>::default();
+        reversions.inc_by(member.replica.raft.reversions());
         let page = &mut self.0;
+        page.register(
+            "pennon_log_reversions",
+            "Times that this node, as the leader, found a member to have lost acknowledged entries",
+            reversions,
+        );
         page.register("pennon_events_retained", "Stored events", retained);
         page.register("pennon_events_limit", "Maximum stored events", limit);
         page.register("pennon_events_evicted", "Evicted events", evicted);

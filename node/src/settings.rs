@@ -218,6 +218,11 @@ pub(crate) struct Additional {
     #[arg(long, env = "PENNON_OFREP_DISABLED_REASON", value_name = "REASON")]
     pub(crate) ofrep_disabled_reason: Option<DisabledReason>,
 
+    /// Seconds for which the node still serves after SIGTERM while it reports not ready, so that a load balancer
+    /// can remove it first [default: 0]
+    #[arg(long, env = "PENNON_SHUTDOWN_DELAY", value_name = "SECONDS")]
+    pub(crate) shutdown_delay: Option<u16>,
+
     /// Log format [default: text]
     #[arg(long, env = "PENNON_LOG_FORMAT", value_name = "FORMAT")]
     pub(crate) log_format: Option<LogFormat>,
@@ -298,6 +303,7 @@ impl Additional {
             prometheus_file: self.prometheus_file.or(below.prometheus_file),
             webhook_allow: self.webhook_allow.or(below.webhook_allow),
             ofrep_disabled_reason: self.ofrep_disabled_reason.or(below.ofrep_disabled_reason),
+            shutdown_delay: self.shutdown_delay.or(below.shutdown_delay),
             log_format: self.log_format.or(below.log_format),
         }
     }

@@ -23,15 +23,16 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
+use crate::clock::agreed::AgreedClock;
 use crate::cluster::failover::{self, Failover};
 use crate::cluster::membership::{self, Membership};
-use crate::cluster::{autopilot, health, upgrade};
+use crate::cluster::{autopilot, clocks, health, upgrade};
 use crate::core::Core;
-use crate::exposures::Collector;
 use crate::exposures::recorder::Recorder;
 use crate::exposures::retention::{DAY, DAYS_DEFAULT};
 use crate::exposures::sharing::{self, Sharing};
 use crate::exposures::usage::Usage;
+use crate::exposures::{Collector, names};
 use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::net::Connect;
 use crate::peer::{Greeter, PeerClient};
@@ -138,6 +139,7 @@ impl Node {
             oidc,
             disabled_reason,
             integrations,
+            shutdown_delay,
         } = extensions;
         let Surroundings {
             storage,
@@ -176,6 +178,7 @@ impl Node {
             starting: Arc::default(),
             core_ready: watch::channel(false).0,
             drain: options.drain,
+            shutdown_delay,
             sinks: sinks.into(),
             autopilot,
             survivors: Default::default(),
@@ -247,6 +250,11 @@ impl Node {
             forming,
             ..
         } = self;
+        if !shared.shutdown_delay.is_zero() {
+            // A load balancer needs a moment to notice.
+            shared.app.leaving.cancel();
+            tokio::time::sleep(shared.shutdown_delay).await;
+        }
         if let Some(core) = shared.app.core() {
             core.membership.step_down(HAND_OVER_MAX).await;
         }
@@ -302,6 +310,7 @@ struct Shared {
     connect: Arc<dyn Connect>,
     seed: u64,
     drain: Duration,
+    shutdown_delay: Duration,
     stop: CancellationToken,
     stop_serving: CancellationToken,
     failed: watch::Sender<Option<String>>,
@@ -475,6 +484,7 @@ impl Shared {
         let exposures = sharing::copy(Arc::downgrade(&core.sharing));
         let upgrade = upgrade::watch(Arc::downgrade(&core.membership));
         let membership = membership::watch(Arc::downgrade(&core.membership));
+        let clocks = clocks::watch(Arc::downgrade(&core.membership));
         let health = health::probe(Arc::downgrade(&core.membership), core.probes.clone());
         if self.autopilot {
             let autopilot = autopilot::run(
@@ -487,7 +497,7 @@ impl Shared {
         let stop = self.stop.clone();
         tokio::spawn(async move {
             tokio::select! {
-                _ = async { tokio::join!(rolls, failover, upgrade, membership, exposures, health) } => {}
+                _ = async { tokio::join!(rolls, failover, upgrade, membership, exposures, health, clocks) } => {}
                 () = stop.cancelled() => {}
             }
         });
@@ -524,14 +534,17 @@ impl Shared {
 
     /// Builds the services on a running Raft. `first` says that this node has never served streams.
     fn start_services(&self, node: u64, raft: &Raft, peers: PeerClient, first: bool) -> Core {
-        let (clock, stop) = (|| self.clock.clone(), || self.stop.clone());
+        let agreed = Arc::new(AgreedClock::new(self.clock.clone()));
+        let (clock, stop) = (|| agreed.clone() as Arc<dyn Clock>, || self.stop.clone());
         let (blocking, interval) = (self.store.blocking, self.options.confirm_interval);
         let confirm = Confirm::start(raft.clone(), peers.clone(), clock(), interval, stop());
-        let exposures = self.collect_exposures();
+        let exposures = self.collect_exposures(raft);
         let space = SpaceWatch::start(raft.clone(), peers.clone(), stop());
         let hub = Hub::start(raft.clone(), confirm.clone(), clock(), first, stop());
         let complaint = verify::start(raft.clone(), confirm.clone(), blocking, stop());
-        let writer = Writer::start(raft.clone(), clock(), space.clone(), stop());
+        let unchecked = agreed.clone();
+        let checked = Box::pin(async move { unchecked.checked().await });
+        let writer = Writer::start_after(raft.clone(), clock(), space.clone(), stop(), checked);
         let (connect, heartbeat) = (self.connect.clone(), self.options.raft.heartbeat);
         let failover = Failover::new(node, raft.clone(), peers.clone(), connect, heartbeat);
         let replica = Replica {
@@ -545,7 +558,7 @@ impl Shared {
             raft: raft.clone(),
             peers: peers.clone(),
             confirm: confirm.clone(),
-            clock: clock(),
+            clock: agreed.clone(),
             blocking,
             exposures,
             progress: watch::Sender::default(),
@@ -590,17 +603,30 @@ impl Shared {
         }
     }
 
-    fn collect_exposures(&self) -> Collector {
+    fn collect_exposures(&self, raft: &Raft) -> Collector {
         let options = ExposureOptions {
             events_max: self.options.exposures_held,
             space: Space::new(self.store.disk.clone(), self.options.min_free),
             run: self.seed,
             held_min: DAY * DAYS_DEFAULT,
         };
-        let disk = self.store.disk.clone();
-        let now = self.clock.monotonic();
+        let (disk, clock, views) = (self.store.disk.clone(), self.clock.clone(), raft.views());
+        let open = move |count: u64| {
+            // Peers tell by the run that their places in an earlier store no longer hold.
+            let options = ExposureOptions {
+                run: options.run ^ (count << 48),
+                ..options.clone()
+            };
+            let (store, is_reset) = open_exposures(disk.clone(), options, clock.monotonic())?;
+            let views = views.clone();
+            store.always_admit(move |event| {
+                let view = views.borrow().clone();
+                names::is_configured(&view, event)
+            });
+            Ok((store, is_reset))
+        };
         Collector::start(
-            move || open_exposures(disk.clone(), options.clone(), now),
+            open,
             self.options.exposures_rate,
             self.store.blocking,
             self.clock.clone(),

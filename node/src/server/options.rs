@@ -105,6 +105,8 @@ pub struct Extensions {
     pub(crate) oidc: Option<Provider>,
     pub(crate) disabled_reason: DisabledReason,
     pub(crate) integrations: Integrations,
+    /// How long a stopping node is not ready, and still serves.
+    pub shutdown_delay: Duration,
 }
 
 /// Where a node keeps its data.

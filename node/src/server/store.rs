@@ -117,17 +117,17 @@ fn open_history(
     Ok(Arc::new(late.map_err(|why| why.to_string())?))
 }
 
-/// Exposures that cannot be used are set aside: the other nodes have them.
+/// Exposures that cannot be used are set aside, and then the second value is true.
 pub(super) fn open_exposures(
     disk: Arc<dyn Disk>,
     options: ExposureOptions,
     now: Duration,
-) -> std::io::Result<Exposures> {
+) -> std::io::Result<(Exposures, bool)> {
     let (store, why) = Exposures::open(disk, options, now)?;
-    if let Some(why) = why {
+    if let Some(why) = &why {
         tracing::error!(%why, "this node's exposure store is unusable; restoring it from the other nodes");
     }
-    Ok(store)
+    Ok((store, why.is_some()))
 }
 
 /// Reads who this directory belongs to, or makes it this node's.

@@ -108,7 +108,7 @@ Examples:
 Use this only when quorum is permanently lost; otherwise use pennon cluster replace.
 Choose the most up-to-date node, because writes it did not receive are lost. The new cluster has a
 new ID and higher versions than the old one, so clients switch to it and never switch back.
-Only the new directory is written. Exposures and exposure counts are not recovered.")]
+Only the new directory is written. A survivor's events are kept; a backup has none.")]
 pub(crate) struct RecoverCommand {
     /// Data directory of the new node; must be empty or not exist
     #[arg(long, value_name = "DIR")]
@@ -444,7 +444,8 @@ fn told(
     terminal.note(match command.backup {
         Some(_) => {
             "warning: a backup has no events, so running experiments lose their subjects so far. Tokens that were \
-             revoked after the backup work again; revoke them once more."
+             revoked after the backup work again; revoke them once more. Scheduled changes that have run since then \
+             run again."
         }
         None => "warning: writes and events that this survivor had not received are lost.",
     });

@@ -184,6 +184,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         prometheus_file,
         webhook_allow,
         ofrep_disabled_reason,
+        shutdown_delay,
         log_format,
     } = additional;
     let invalid = |option: &'static str| move |why| Failure::usage(format!("{option}: {why}"));
@@ -206,6 +207,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         sinks: read_sinks(sinks_file)?,
         oidc: oidc.map_err(invalid("--oidc-file"))?,
         disabled_reason: ofrep_disabled_reason.unwrap_or_default(),
+        shutdown_delay: Duration::from_secs(shutdown_delay.unwrap_or(0).into()),
         integrations: Integrations {
             prometheus,
             webhooks: webhooks.map_err(invalid("--webhook-allow"))?,
