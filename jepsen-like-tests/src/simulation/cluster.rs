@@ -430,6 +430,11 @@ impl Cluster {
                     "at version {version} n{at} has the digest {digest:?}, n{by} {first:?}"
                 ));
             }
+            if core.log_reversions() > 0 {
+                self.seen.wrong.push(format!(
+                    "n{at} found a member without entries that it had acknowledged"
+                )); // I9
+            }
             let complaint = core.complaint();
             let is_failed = |why: &String| why.contains(EXPOSURES_FAILED);
             if self.members[at].excused && complaint.as_ref().is_some_and(is_failed) {

@@ -12,6 +12,8 @@ mod autopilot;
 mod away;
 mod clocks;
 mod ended;
+mod event_budgets;
+mod event_loss;
 mod exposures;
 mod full_disk;
 mod healed;
@@ -24,6 +26,7 @@ mod metrics;
 mod receipts;
 mod recover;
 mod releases;
+mod returning;
 mod schedules;
 mod slow_disk;
 mod stalled;
@@ -34,6 +37,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::Method;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
@@ -46,6 +50,7 @@ use pennon_raft_store::command::{Expected, ObjectId, Origin, Outcome, Refusal, R
 use pennon_raft_store::disk::MemoryDisk;
 use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
 use pennon_raft_store::raft::{RaftOptions, Role};
+use serde_json::{Value, json};
 
 const WITHIN: Duration = Duration::from_secs(20);
 
@@ -57,6 +62,7 @@ struct Cluster {
     starts: u64,
     /// By how many hours the time of day of each node is off.
     hours: [Arc<AtomicI64>; 8],
+    clock: TokioClock,
 }
 
 /// tokio's clock, with a time of day that can be set.
@@ -95,6 +101,35 @@ impl Cluster {
         (cluster, leader, core)
     }
 
+    /// The same at the latest feature level, once every node has checked its clock and its events.
+    async fn upgraded() -> (Self, usize, Arc<Core>) {
+        let written = Self::written().await;
+        pause(5).await;
+        assert_eq!(
+            written.2.view().level(),
+            pennon_raft_store::level::FEATURE_LEVEL
+        );
+        written
+    }
+
+    /// The body of a successful response.
+    async fn call(&self, at: usize, method: Method, path: &str, body: Option<Value>) -> Value {
+        let network = Arc::new(ClientNetwork(self.network.at("operator")));
+        let admin =
+            pennon_client::admin::Admin::new(&[format!("http://{}", api(at))], None, network)
+                .unwrap();
+        let answer = admin.request(method, path, http::HeaderMap::new(), body.as_ref());
+        answer.await.unwrap().into_body()
+    }
+
+    async fn get(&self, at: usize, path: &str) -> Value {
+        self.call(at, Method::GET, path, None).await
+    }
+
+    async fn post(&self, at: usize, path: &str, body: Value) -> Value {
+        self.call(at, Method::POST, path, Some(body)).await
+    }
+
     /// Starts nodes on disks that may hold something already.
     async fn on(disks: Vec<MemoryDisk>, raft: RaftOptions) -> Self {
         let size = disks.len();
@@ -105,6 +140,7 @@ impl Cluster {
             raft,
             starts: 0,
             hours: Default::default(),
+            clock: TokioClock::start(),
         };
         for at in 0..size {
             cluster.nodes.push(None);
@@ -149,7 +185,7 @@ impl Cluster {
         let surroundings = Surroundings {
             storage: Storage::Memory(Arc::new(self.disks[at].clone())),
             clock: Arc::new(Clock {
-                tokio: TokioClock::start(),
+                tokio: self.clock,
                 hours: self.hours[at].clone(),
             }),
             connect: Arc::new(self.network.at(host)),
@@ -167,6 +203,12 @@ impl Cluster {
     /// Sets the time of day of a node: so many hours from the true one.
     fn set_clock(&self, at: usize, hours: i64) {
         self.hours[at].store(hours, Ordering::Relaxed);
+    }
+
+    /// Sets the time of day of all nodes, and lets them agree on it.
+    async fn set_clocks(&self, hours: i64) {
+        (0..self.nodes.len()).for_each(|at| self.set_clock(at, hours));
+        pause(2).await;
     }
 
     async fn core(&self, at: usize) -> Arc<Core> {
@@ -203,6 +245,10 @@ impl Cluster {
             }
         }
     }
+}
+
+async fn pause(seconds: u64) {
+    tokio::time::sleep(Duration::from_secs(seconds)).await;
 }
 
 fn api(at: usize) -> String {
@@ -521,47 +567,6 @@ async fn nodes_whose_addresses_all_changed_find_each_other_again() {
     for node in nodes {
         node.shutdown().await;
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_killed_leader_rejoins_from_a_new_address() {
-    let (mut cluster, leader, core) = Cluster::written().await;
-    drop(core);
-    cluster.network.cut(&format!("n{leader}"), true);
-    cluster.nodes[leader].take().unwrap().shutdown().await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
-    let options = NodeOptions {
-        join: (0..3).map(peer).collect(),
-        expect: 3,
-        ..NodeOptions::single(format!("n{leader}"))
-    };
-    cluster.start_at("elsewhere", leader, options).await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
-    assert!(cluster.core(leader).await.confirmed(WITHIN).await.is_ok());
-    cluster.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_copy_of_a_running_voter_stops_and_does_not_take_its_place() {
-    let (mut cluster, leader, core) = Cluster::written().await;
-    let original = (leader + 1) % 3;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    cluster.disks.push(cluster.disks[original].copy());
-    cluster.nodes.push(None);
-    let options = NodeOptions {
-        join: (0..3).map(peer).collect(),
-        expect: 3,
-        ..NodeOptions::single(format!("n{original}"))
-    };
-    cluster.start_at("rehearsal", 3, options).await;
-    let copy = cluster.nodes[3].take().unwrap();
-    let why = tokio::time::timeout(WITHIN, copy.failed()).await.unwrap();
-    assert!(why.contains("is a copy"), "{why}");
-    copy.shutdown().await;
-    let mut members = core.status().members.into_iter();
-    assert!(members.all(|one| !one.member.peer.starts_with("rehearsal")));
-    assert_eq!(core.cluster_view(WITHIN).await.verdict, "healthy");
-    cluster.stop().await;
 }
 
 /// What the leader sends goes by what it knew when it began to lead.

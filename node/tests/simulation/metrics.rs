@@ -4,7 +4,7 @@ use http_body_util::BodyExt;
 
 use super::*;
 
-async fn shows(cluster: &Cluster, at: usize, lines: &[&str]) {
+pub(crate) async fn shows(cluster: &Cluster, at: usize, lines: &[&str]) {
     let response = ask(
         &cluster.network,
         at,

@@ -11,7 +11,7 @@ use pennon_raft_store::raft::Member;
 
 use super::*;
 
-fn first() -> FirstNode {
+pub(crate) fn first() -> FirstNode {
     FirstNode {
         cluster: ClusterId::new(0xbeef),
         node: 77,
@@ -27,7 +27,7 @@ fn recovered(source: &Source<'_>) -> (MemoryDisk, Recovered) {
     recovered_as(source, &first())
 }
 
-fn recovered_as(source: &Source<'_>, first: &FirstNode) -> (MemoryDisk, Recovered) {
+pub(crate) fn recovered_as(source: &Source<'_>, first: &FirstNode) -> (MemoryDisk, Recovered) {
     let disk = MemoryDisk::new();
     let to: Arc<dyn Disk> = Arc::new(disk.clone());
     let recovered = recover(source, &to, first).unwrap();
@@ -42,7 +42,7 @@ fn objects(view: &View) -> BTreeMap<ObjectId, (Version, Arc<str>)> {
 }
 
 /// A backup of what a node has now.
-async fn backup_of(core: &Core) -> Backup {
+pub(crate) async fn backup_of(core: &Core) -> Backup {
     let (bytes, info) = core.backup(core.view(), Vec::new()).await.unwrap();
     assert_eq!(info.bytes, bytes.len() as u64);
     let disk = MemoryDisk::new();
@@ -70,7 +70,7 @@ async fn client_of(cluster: &Cluster) -> Client {
 }
 
 /// Stops everybody and starts the new cluster in the place of node 0.
-async fn replace(cluster: &mut Cluster, disk: MemoryDisk) -> Arc<Core> {
+pub(crate) async fn replace(cluster: &mut Cluster, disk: MemoryDisk) -> Arc<Core> {
     for node in &mut cluster.nodes {
         if let Some(node) = node.take() {
             node.shutdown().await;

@@ -27,3 +27,19 @@ async fn a_node_with_a_slow_disk_has_a_change_as_soon_as_others() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_forms_with_syncs_of_400_ms() {
+    let disks = Vec::from_iter((0..3).map(|_| MemoryDisk::new()));
+    disks
+        .iter()
+        .for_each(|disk| disk.set_sync_time(Duration::from_millis(400)));
+    let cluster = Cluster::on(disks, RaftOptions::default()).await;
+    let written = cluster
+        .core(0)
+        .await
+        .write(first_writes(), 3 * WITHIN)
+        .await;
+    version_of(&written.unwrap());
+    cluster.stop().await;
+}
