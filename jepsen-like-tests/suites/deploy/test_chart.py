@@ -93,12 +93,15 @@ class TestRelease:
         api(f"{NAMESPACE}/persistentvolumeclaims", "POST", backups)
         self.values = f"{REQUIRED},learners=1,removeAfter=5s,sinksSecret=pennon-sinks,oidcSecret=pennon-oidc,backup.claimName=backups,backup.keep=2"
         # February 31 never comes, so only back_up starts a job.
-        Path("values.json").write_text('{"backup": {"schedule": "0 0 31 2 *"}}')
+        backup, env = {"schedule": "0 0 31 2 *"}, {"PENNON_SHUTDOWN_DELAY": "0"}
+        Path("values.json").write_text(json.dumps({"backup": backup, "env": env}))
 
     def test_release(self):
         for step in [
             self.every_value_is_valid,
+            self.hook_passes_before_the_installation,
             self.install,
+            self.refuse_to_upgrade_without_a_spare_voter,
             self.rolling_update,
             self.grow,
             self.evict_without_volume,
@@ -128,12 +131,21 @@ class TestRelease:
     def every_value_is_valid(self):
         values = """voters=9,learners=2,sinksSecret=s,oidcSecret=o,prometheusSecret=p,backup.claimName=b,storage.className=fast,
             imagePullSecrets[0].name=registry,env.PENNON_MIN_FREE=1GiB,podAnnotations.a=b,nodeSelector.disk=ssd,
-            tolerations[0].operator=Exists,resources.limits.memory=1Gi,readinessPath=/readyz,
+            tolerations[0].operator=Exists,resources.limits.memory=1Gi,readinessPath=/readyz,ipFamily=IPv6,assignedUser=true,
             affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].weight=1"""
         values = "".join(values.split())
         rendered = cli(f"helm template {'a' * 40} {CHART} --set {REQUIRED},{values}")
         apply = "kubectl apply --dry-run=server --validate=strict --warnings-as-errors -o name -f -"
-        assert len(cli(apply, input=rendered).split()) == 7
+        assert len(cli(apply, input=rendered).split()) == 9
+        assert "--listen=[::]:7400" in rendered and "runAsUser" not in rendered
+
+    def hook_passes_before_the_installation(self):
+        """Argo CD runs it then."""
+        jobs = self.helm("template -s templates/voters-hook.yaml", "voters=3")
+        (job,) = [job for job in jobs.split("---") if "hook: pre-upgrade" in job]
+        cli("kubectl apply -f -", input=job)
+        cli("kubectl wait job/pennon-set-voters --for condition=Complete --timeout 2m")
+        cli("kubectl delete job/pennon-set-voters --cascade=foreground")
 
     def install(self):
         self.helm("install --wait", "voters=3")
@@ -149,6 +161,18 @@ class TestRelease:
         assert json.loads(pod.run(sign_in)) == {"oidc": True}
         assert pod.passes("livenessProbe")
         assert [json.loads(line) for line in pod.log.read_text().splitlines()]
+
+    def refuse_to_upgrade_without_a_spare_voter(self):
+        process = self.pods["pennon-1"].process
+        process.send_signal(signal.SIGSTOP)
+        until(lambda: self.pods["pennon-0"].passes("startupProbe"))
+        values = "voters=3,env.PENNON_MIN_FREE=2MiB,hookDeadlineSeconds=10"
+        error = self.helm("upgrade", values, code=1)
+        process.send_signal(signal.SIGCONT)
+        assert "pre-upgrade hooks failed" in error
+        *_, hook = [p for p in self.pods.by_uid.values() if p.process.poll()]
+        assert "cannot lose a voter" in hook.log.read_text()
+        self.settle(3)
 
     def rolling_update(self):
         """Each new pod has a new address."""
@@ -186,7 +210,7 @@ class TestRelease:
         error = self.helm("upgrade", "voters=3,hookDeadlineSeconds=1", code=1)
         process.send_signal(signal.SIGCONT)
         assert "pre-upgrade hooks failed" in error
-        (hook,) = [p for p in self.pods.by_uid.values() if p.process.poll()]
+        *_, hook = [p for p in self.pods.by_uid.values() if p.process.poll()]
         assert "a pod that stays is not a reachable voter" in hook.log.read_text()
         self.settle(5)
 
@@ -207,8 +231,8 @@ class TestRelease:
         assert votes == {"pennon-3": names(3), "pennon-4": names(3)}
 
     def roll_back(self):
-        """Revision 3 had five voters. The two pods return with their old volumes."""
-        cli("helm rollback pennon 3 --timeout 2m")
+        """Revision 4 had five voters. The two pods return with their old volumes."""
+        cli("helm rollback pennon 4 --timeout 2m")
         self.settle(5)
 
     def back_up(self):

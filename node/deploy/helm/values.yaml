@@ -21,11 +21,17 @@ learners: 0
 removeAfter: 10m
 # Time for which the hook waits for the cluster before it fails the release.
 hookDeadlineSeconds: 240
+# Upgrade although the cluster cannot lose a voter, for example to repair the pod with the highest number.
+allowDegradedUpgrade: false
 
 # The default keeps nodes in the Service while quorum is lost, so that they serve their last state.
 # /readyz removes a node that is stale or has no leader.
 readinessPath: /readyz?for=ofrep
 clusterDomain: cluster.local
+# IPv6 for a cluster whose pods have no IPv4 address.
+ipFamily: IPv4
+# Leave the user and group ids to the platform, as OpenShift requires. It must also assign an fsGroup.
+assignedUser: false
 
 # Per node. Kubernetes does not allow changes to these after installation.
 storage:
@@ -39,7 +45,7 @@ backup:
   # Number of backups to keep.
   keep: 168
 
-# More node settings, for example PENNON_MIN_FREE, PENNON_WEBHOOK_ALLOW or PENNON_PROMETHEUS_URL.
+# More node settings, for example PENNON_MIN_FREE or PENNON_WEBHOOK_ALLOW. PENNON_SHUTDOWN_DELAY defaults to 5.
 env: {}
 resources:
   requests:

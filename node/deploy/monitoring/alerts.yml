@@ -125,6 +125,30 @@ groups:
           summary: "{{ $labels.instance }} detected an internal error"
           runbook: docs/runbook.md#pennoninternalerror
 
+      - alert: PennonDiverged
+        expr: max by (job) (max_over_time(pennon_diverged_members[5m])) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Nodes of {{ $labels.job }} have different state at the same version"
+          runbook: docs/runbook.md#pennondiverged
+
+      - alert: PennonLogReverted
+        expr: max by (job) (increase(pennon_log_reversions_total[5m])) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A member of {{ $labels.job }} came back without writes that it had acknowledged"
+          runbook: docs/runbook.md#pennonlogreverted
+
+      - alert: PennonClockSkew
+        expr: abs(pennon_clock_skew_seconds) > 30
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is {{ $value }} s from those of the voters"
+          runbook: docs/runbook.md#pennonclockskew
+
       - alert: PennonCertificateExpiring
         expr: pennon_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         for: 10m

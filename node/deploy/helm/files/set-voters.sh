@@ -24,7 +24,27 @@ holds() {
         | .leader != null and (.changing | not) and ('"$1"')' >/dev/null
 }
 
+# Whether one of the first three pods has a DNS name.
+has_pods() {
+    local url
+    for url in ${PENNON_URL//,/ }; do
+        url=${url#*//}
+        getent ahosts "${url%:*}" >/dev/null && return
+    done
+    return 1
+}
+
+# Argo CD runs this hook before the first installation too. A lookup can also fail for a moment.
+if [[ $HOOK == pre-upgrade ]] && ! has_pods && sleep 3 && ! has_pods; then
+    echo "no pod exists yet"
+    exit 0
+fi
+
 # Autopilot demotes unreachable voters first, which would leave a vote with a pod that goes.
 retry "the cluster has no leader, or a pod that stays is not a reachable voter" holds '$leaving == [] or $missing == []'
+# A rolling update stops a voter whether or not the others are up.
+if [[ $HOOK == pre-upgrade && $ALLOW_DEGRADED != true ]]; then
+    retry "the cluster cannot lose a voter now; repair it first, or set allowDegradedUpgrade=true" holds '.failure_tolerance >= 1'
+fi
 retry "the voter target could not be stored" pennon autopilot set --voters "$VOTERS" --remove-after "$REMOVE_AFTER"
 retry "a pod that goes still has a vote" holds '$leaving == []'

@@ -2,6 +2,7 @@
 {{- fail "the release name is part of DNS names: use at most 40 lowercase letters, digits and hyphens, starting with a letter" }}
 {{- end }}
 {{- $domain := include "pennon.domain" . }}
+{{- $host := ternary "[::]" "0.0.0.0" (eq (toString .Values.ipFamily) "IPv6") }}
 {{- range $role, $replicas := dict "voter" .Values.voters "learner" .Values.learners }}
 {{- with $ }}
 ---
@@ -15,7 +16,7 @@ spec:
   serviceName: {{ .Release.Name }}-nodes
   # Nodes become ready only after they find each other.
   podManagementPolicy: Parallel
-  # Lets a node that lost its volume regain its vote before a rolling update stops the next one.
+  # Lets clients reconnect before a rolling update stops the next pod.
   minReadySeconds: 15
   selector:
     matchLabels:
@@ -79,8 +80,8 @@ spec:
             {{- end }}
             - --name=$(POD_NAME)
             - --data=/var/lib/pennon/data
-            - --listen=0.0.0.0:7400
-            - --peer-listen=0.0.0.0:7500
+            - --listen={{ $host }}:7400
+            - --peer-listen={{ $host }}:7500
             - --advertise=$(POD_NAME).{{ $domain }}:7400
             - --peer-advertise=$(POD_NAME).{{ $domain }}:7500
             - --join={{ include "pennon.seeds" (list . "%s:7500") }}
@@ -103,7 +104,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             # For the CLI in kubectl exec.
             {{- include "pennon.clientEnv" . | nindent 12 }}
-            {{- range $name, $value := .Values.env }}
+            {{- range $name, $value := merge (dict) .Values.env (dict "PENNON_SHUTDOWN_DELAY" "5") }}
             - {name: {{ quote $name }}, value: {{ quote $value }}}
             {{- end }}
           ports:

@@ -1,14 +1,18 @@
 {{- if not (regexMatch "^(([5-9]|[1-9][0-9]+)s|[1-9][0-9]*[mh])$" .Values.removeAfter) }}
 {{- fail (printf "removeAfter must be a duration of at least 5s, such as 30s, 10m or 2h, not %q" .Values.removeAfter) }}
 {{- end }}
+{{- /* A job for each hook, because the script must know which one it is. */}}
+{{- range $name, $hooks := dict "init-voters" "post-install" "set-voters" "pre-upgrade" "reset-voters" "pre-rollback" }}
+{{- with $ }}
+---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-set-voters
+  name: {{ .Release.Name }}-{{ $name }}
   labels: {{- include "pennon.labels" . | nindent 4 }}
   annotations:
     # Before the StatefulSet changes, so that pods lose their votes before they stop.
-    helm.sh/hook: post-install,pre-upgrade,pre-rollback
+    helm.sh/hook: {{ $hooks }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0
@@ -24,9 +28,13 @@ spec:
           command: [bash, -c, {{ .Files.Get "files/set-voters.sh" | toJson }}]
           env:
             {{- include "pennon.clientEnv" . | nindent 12 }}
+            - {name: HOOK, value: {{ $hooks }}}
+            - {name: ALLOW_DEGRADED, value: {{ .Values.allowDegradedUpgrade | default false | quote }}}
             - {name: STATEFULSET, value: {{ quote .Release.Name }}}
             - {name: VOTERS, value: {{ quote .Values.voters }}}
             - {name: REMOVE_AFTER, value: {{ quote .Values.removeAfter }}}
             - {name: DEADLINE_SECONDS, value: {{ int .Values.hookDeadlineSeconds | quote }}}
           resources:
             requests: {cpu: 50m, memory: 64Mi}
+{{- end }}
+{{- end }}
