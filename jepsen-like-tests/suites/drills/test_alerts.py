@@ -3,6 +3,7 @@
 import contextlib
 import os
 import shutil
+import signal
 import time
 
 import pytest
@@ -43,6 +44,7 @@ class TestAlerts:
             self.lost_quorum,
             self.full_disk,
             self.stalled_sink,
+            self.older_volume,
         ]:
             with subtests.test(scenario.__name__):
                 scenario()
@@ -128,3 +130,20 @@ class TestAlerts:
             wait()
             archive.unlink()
         assert "order-1" in "".join(f.read_text() for f in archive.iterdir())
+
+    def older_volume(self):
+        name = self.followers()[0]
+        data, copy = self.cluster.folder / name, self.cluster.folder / "copy"
+        process = self.cluster.running[name].process
+        process.send_signal(signal.SIGSTOP)
+        shutil.copytree(data, copy)
+        process.send_signal(signal.SIGCONT)
+        self.load.advance()
+        until(lambda: self.load.missing_on(name), set())
+        self.cluster.kill(name)
+        for path in data.iterdir():
+            (shutil.rmtree if path.is_dir() else os.remove)(path)
+        shutil.copytree(copy, data, dirs_exist_ok=True)
+        self.cluster.start(name)
+        until(lambda: self.alerts("ALERTS"), {("PennonLogReverted", None, "firing")})
+        until(lambda: self.alerts("ALERTS"), set())

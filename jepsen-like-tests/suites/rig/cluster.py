@@ -85,13 +85,14 @@ class Cluster:
 
     # Processes
 
-    def start(self, *names: str, options: str = "") -> None:
-        """Starts the nodes, and does not wait for them."""
+    def start(self, *names: str, options: str = "", wrapper: str = "") -> None:
+        """Starts the nodes, perhaps through a command such as prlimit, and does not wait for them."""
         for name in names:
             line = f"""serve --name {name} --data {name} {self.options} {options}
                 --listen {self.apis[name]} --peer-listen {self.peers[name]}"""
             log = self.folder / f"{name}.log"
-            self.running[name] = Server(log, PENNON, *line.split(), env={})
+            command = [*wrapper.split(), str(PENNON), *line.split()]
+            self.running[name] = Server(log, *command, env={})
 
     def stop(self, *names: str) -> None:
         for name in names:
