@@ -70,7 +70,18 @@ const OWNED: [(&str, &[&str]); 3] = [
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
 /// rest on it; above all not how old a state is (I5).
-const TIME_OF_DAY: [(&str, &str); 18] = [
+const TIME_OF_DAY: [(&str, &str); 23] = [
+    ("node/src/clock/agreed.rs", "checks it against the voters"),
+    (
+        "node/src/cli/commands/pending/print.rs",
+        "says whether a change is overdue",
+    ),
+    ("node/src/http/handlers/preview.rs", "the same"),
+    (
+        "node/src/releases/watcher.rs",
+        "the same, and how long a step is held",
+    ),
+    ("node/src/server/scrape.rs", "counts overdue changes"),
     (
         "node/src/releases/scheduler.rs",
         "decides when a scheduled change is due",

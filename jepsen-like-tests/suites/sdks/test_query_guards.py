@@ -20,7 +20,9 @@ class Exporter(http.server.BaseHTTPRequestHandler):
         self.send_response_only(200)
         self.send_header("Content-Type", "text/plain; version=0.0.4")
         self.end_headers()
-        self.wfile.write("".join(f"{name} {value}\n" for name, value in samples).encode())
+        self.wfile.write(
+            "".join(f"{name} {value}\n" for name, value in samples).encode()
+        )
 
     def do_POST(self):
         """A remote store that is down, which makes Prometheus answer with warnings."""
@@ -47,7 +49,9 @@ class World:
 def world(tmp_path_factory):
     folder = tmp_path_factory.mktemp("guards")
     with contextlib.ExitStack() as stack:
-        exporter = stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Exporter))
+        exporter = stack.enter_context(
+            http.server.ThreadingHTTPServer(("127.0.0.1", 0), Exporter)
+        )
         exporter.samples = {}
         threading.Thread(target=exporter.serve_forever, daemon=True).start()
         stack.callback(exporter.shutdown)
@@ -56,16 +60,28 @@ def world(tmp_path_factory):
         tls = {"cert_file": "node.pem", "key_file": "node.key"}
         web = {"tls_server_config": tls, "basic_auth_users": {"pennon": HASH}}
         (folder / "web.yml").write_text(json.dumps(web))
-        job = {"job_name": "s", "scrape_interval": "1s", "static_configs": [{"targets": [address]}]}
-        remote = {"url": f"http://{address}/read", "read_recent": True, "required_matchers": {"source": "remote"}}
+        job = {
+            "job_name": "s",
+            "scrape_interval": "1s",
+            "static_configs": [{"targets": [address]}],
+        }
+        remote = {
+            "url": f"http://{address}/read",
+            "read_recent": True,
+            "required_matchers": {"source": "remote"},
+        }
         config = {"scrape_configs": [job], "remote_read": [remote]}
-        url = stack.enter_context(prometheus(folder, config, "--web.config.file=web.yml"))
+        url = stack.enter_context(
+            prometheus(folder, config, "--web.config.file=web.yml")
+        )
         (folder / "password").write_text("secret\n")
         (folder / "guards.toml").write_text(
             f'url = "{url.replace("http:", "https:")}"\n'
             'user = "pennon"\npassword-file = "password"\nca-file = "ca.pem"\n'
         )
-        cluster = stack.enter_context(Cluster(folder, 1, "--prometheus-file guards.toml"))
+        cluster = stack.enter_context(
+            Cluster(folder, 1, "--prometheus-file guards.toml")
+        )
         yield World(cluster, exporter.samples)
 
 
@@ -85,7 +101,10 @@ def test_a_rejected_query_refuses_the_start(world, query, said):
     until(lambda: "400" in world.start("rejected", guard("("), codes=range(9)).stderr)
     refused = world.start("rejected", guard(query), codes=range(9))
     assert refused.returncode == 1 and said in refused.stderr
-    assert world.cluster.request("GET", "/v1/environments/production/policies/rejected")[0] == 404
+    assert (
+        world.cluster.request("GET", "/v1/environments/production/policies/rejected")[0]
+        == 404
+    )
 
 
 def test_5000_failing_series_roll_back(world):
@@ -114,12 +133,17 @@ def test_a_partial_answer_holds(world):
 
 def test_a_lost_password_is_loud_between_steps_and_recovers(world):
     cluster = world.cluster
-    world.start("locked", "--steps 10,100 --every 20s --guard-query vector(1) --guard-min 1")
+    world.start(
+        "locked", "--steps 10,100 --every 20s --guard-query vector(1) --guard-min 1"
+    )
     world.reaches("locked", lambda change: change["step"] == 1)
     cluster.cli("rollout pause locked -e production")
     (cluster.folder / "password").write_text("wrong")
     try:
-        assert "401" in world.reaches("locked", lambda change: change.get("blind"))["blind"]
+        assert (
+            "401"
+            in world.reaches("locked", lambda change: change.get("blind"))["blind"]
+        )
         doctor = cluster.run("doctor", codes=range(9))
         assert doctor.returncode == 7 and "is blind" in doctor.stdout
         assert 'stuck{state="blind"} 1' in cluster.request("GET", "/metrics")[1]
@@ -131,8 +155,15 @@ def test_a_lost_password_is_loud_between_steps_and_recovers(world):
 
 def test_the_last_step_is_watched_and_needs_consecutive_failures(world):
     world.samples["load"] = 0.1
-    world.start("last", "--steps 100 --every 20s --guard-query load --guard-max 0.5 --failures 2")
+    world.start(
+        "last",
+        "--steps 100 --every 20s --guard-query load --guard-max 0.5 --failures 2",
+    )
     world.reaches("last", lambda change: change["step"] == 1)
     world.samples["load"] = 99
-    assert "failure 2 of 2" in world.reaches("last", is_rolled_back)["evidence"]["summary"]
-    assert not world.cluster.call("environments/production/policies/last")["value"]["enabled"]
+    assert (
+        "failure 2 of 2" in world.reaches("last", is_rolled_back)["evidence"]["summary"]
+    )
+    assert not world.cluster.call("environments/production/policies/last")["value"][
+        "enabled"
+    ]

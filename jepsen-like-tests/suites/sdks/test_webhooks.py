@@ -70,7 +70,9 @@ def test_every_override_sends_one_event(tmp_path, receiver):
         until(lambda: "last" in str(receiver.requests))
         lines = cluster.call("audit?kind=policy")["items"]
     events = [body for *_, body in receiver.requests]
-    overrides = [one["data"]["detail"] for one in events if one["type"] == "approval.overridden"]
+    overrides = [
+        one["data"]["detail"] for one in events if one["type"] == "approval.overridden"
+    ]
     assert [detail.split()[0] for detail in overrides] == ["direct", "late", "last"]
     assert [line["is_override"] for line in lines] == [True, True]
 

@@ -38,9 +38,8 @@ enum Move {
 fn random_move(random: &mut StdRng) -> Move {
     let (hours, pick) = (random.random_range(1..5), random.random_range(0..100));
     let edit = loop {
-        match random_step(random) {
-            step @ (Step::Edit(_) | Step::Import | Step::Create) => break step,
-            _ => {}
+        if let step @ (Step::Edit(_) | Step::Import | Step::Create) = random_step(random) {
+            break step;
         }
     };
     match random.random_range(0..26) {

@@ -15,9 +15,17 @@ fn edit(write: &PendingWrite) -> Option<MemberEdit> {
         .filter(|_| write.op == PendingOp::Members)
 }
 
+/// The exclusions of a segment, without copying them or reading the rest of it.
 fn excluded(segment: &Value) -> HashSet<&str> {
-    let keys = segment["excluded"].as_array().into_iter().flatten();
-    keys.filter_map(Value::as_str).collect()
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Exclusions<'a> {
+        #[serde(borrow)]
+        excluded: HashSet<&'a str>,
+    }
+    Exclusions::deserialize(segment)
+        .unwrap_or_default()
+        .excluded
 }
 
 /// What an edit is made against: a segment with the exclusions that it lifts, present or pending. Null if it creates one.
