@@ -273,8 +273,8 @@ impl Page {
         );
         self.one(
             "pennon_failure_tolerance",
-            "Voters that can still fail without loss of quorum or events, as this node sees it; negative \
-             without quorum",
+            "Voters that can still fail without loss of quorum or events, \
+             as this node sees it; negative without quorum",
             sample.failure_tolerance as f64,
         );
     }
@@ -303,7 +303,8 @@ impl Page {
         dropped.inc_by(member.dropped_exposures);
         self.one(
             "pennon_events_copied_ratio",
-            "How far this node has copied the events that were accepted without it; 1 once it has all",
+            "How far this node has copied the events that were accepted without it; \
+             1 once it has all",
             member.events_copied,
         );
         self.one(

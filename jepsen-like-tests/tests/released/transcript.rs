@@ -45,6 +45,15 @@ impl Released {
         }
     }
 
+    /// The newest version in the recorded audit log.
+    fn last_change(&self) -> u64 {
+        let objects = self.transcript("objects");
+        let audit = objects.iter().find(|one| one.path.starts_with("/v1/audit"));
+        let lines = audit.unwrap().response["items"].as_array().unwrap().iter();
+        let versions = lines.filter_map(|line| line["version"].as_u64());
+        versions.max().unwrap()
+    }
+
     async fn repeat(&self, exchange: &Exchange) -> Result<(), String> {
         let method = exchange.method.parse().unwrap();
         let mut call = Call::new(method, &exchange.path).header("pennon-state-format", "2");
@@ -57,6 +66,12 @@ impl Released {
         }
         let mut body = answer.json();
         remove_guard_reports(&exchange.response, &mut body);
+        // After the last change come only versions without any, which depend on the release that starts the node.
+        if let Some(delivered) = body.get_mut("delivered_version")
+            && delivered.as_u64() >= Some(self.last_change())
+        {
+            *delivered = exchange.response["delivered_version"].clone();
+        }
         let served = body.pointer(&exchange.pointer).unwrap_or(&Value::Null);
         compare("", &exchange.response, served)
     }

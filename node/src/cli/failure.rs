@@ -264,9 +264,10 @@ impl Failure {
                 "Check that a node is running, and set its address with --url http://HOST:7400 or \
                  PENNON_URL. To start a local cluster: pennon dev",
             ),
-            _ if error.slug() == "approval-required" => {
-                failure.hint("Add --request-approval, except to a restore. An admin can use --override --reason TEXT.")
-            }
+            _ if error.slug() == "approval-required" => failure.hint(
+                "Add --request-approval, except to a restore. \
+                 An admin can use --override --reason TEXT.",
+            ),
             // Another token of the same person would not help.
             (Exit::Denied, _) if error.to_string().contains("their own change") => failure,
             (Exit::Denied, _) => failure.hint(

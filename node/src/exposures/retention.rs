@@ -98,11 +98,16 @@ pub(crate) fn refusals(store: &Exposures, environment: &str, now_ms: u64) -> Vec
     };
     if store.losses(environment, None).iter().any(is_recent) {
         found.push(format!(
-            "browser events were rejected, because their budget is full; raise it with: pennon retention put {environment} --value '{{\"events\": N}}'"
+            "browser events were rejected, because their budget is full; \
+             raise it with: pennon retention put {environment} --value '{{\"events\": N}}'"
         ));
     }
     if !store.has_room_for_names(environment) {
-        found.push("too many distinct names were reported, so exposures of flags and variants that do not exist are rejected".into());
+        found.push(
+            "too many distinct names were reported, \
+             so exposures of flags and variants that do not exist are rejected"
+                .into(),
+        );
     }
     found
 }

@@ -80,7 +80,10 @@ pub(crate) fn turned_on(view: &Machine, policy: &ObjectId) -> Vec<Warning> {
     });
     let warnings = users.take(WARNINGS_MAX).map(|user| {
         let (off, on) = (policy.key(), user.key());
-        let message = format!("disabling {off} turns {on} on for more subjects: it has {off} as a negated prerequisite");
+        let message = format!(
+            "disabling {off} turns {on} on for more subjects: \
+             it has {off} as a negated prerequisite"
+        );
         Warning::new("negated-prerequisite", message)
     });
     warnings.collect()
@@ -128,7 +131,10 @@ pub(super) fn widened(view: &Machine, caller: &Caller, object: &ObjectId) -> Vec
     {
         let policy = ObjectId::policy(environment.clone(), flag);
         found.extend(enables(view, caller, &policy).map(|key| {
-            warning(format!("pending change {key} will enable {flag}, which depends on the {object}; this changes who gets it then"))
+            warning(format!(
+                "pending change {key} will enable {flag}, which depends on the {object}; \
+                 this changes who gets it then"
+            ))
         }));
     }
     found
@@ -142,12 +148,13 @@ pub(crate) fn unguarded(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warn
         };
         let may_have_rule = write.object.kind() == ObjectKind::Policy && text.contains("rollout-");
         let restored = may_have_rule.then(|| Policy::parse(text).ok())??;
-        let current = document::<Policy>(before, &write.object).map_or(Vec::new(), |policy| policy.rules);
+        let current =
+            document::<Policy>(before, &write.object).map_or(Vec::new(), |policy| policy.rules);
         let mut new = restored.rules.iter().filter(|rule| !current.contains(rule));
         new.any(Ramp::has_written).then(|| {
             warning(format!(
-                "the {} gets the rule of a rollout that has moved on or ended, so no guard will roll it back; \
-                 remove the rule and start a rollout",
+                "the {} gets the rule of a rollout that has moved on or ended, \
+                 so no guard will roll it back; remove the rule and start a rollout",
                 write.object
             ))
         })

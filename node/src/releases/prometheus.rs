@@ -69,7 +69,8 @@ impl Prometheus {
                 && !config.url.contains(['@', '?', '#'])
         });
         let url = url.ok_or(
-            "the URL must look like http://prometheus:9090; credentials belong in --prometheus-file",
+            "the URL must look like http://prometheus:9090; \
+             credentials belong in --prometheus-file",
         )?;
         if config.ca_file.is_some() && url.scheme_str() == Some("http") {
             return Err("ca-file needs an https url".into());

@@ -130,7 +130,11 @@ impl Review<'_> {
             && change.at_ms.is_some()
             && change.state == PendingState::AwaitingApproval
         {
-            note("this disable does not run until it is approved; without the request for approval, it always does".into());
+            note(
+                "this disable does not run until it is approved; \
+                 without the request for approval, it always does"
+                    .into(),
+            );
         }
         if let Some(why) = Draft::on(view).why_inapplicable(self.key) {
             note(format!("it cannot be applied now: {why}"));

@@ -101,7 +101,8 @@ pub(super) fn warnings(ramp: &Ramp, before: Option<&Policy>) -> Vec<Warning> {
             && first > 100.0 * loss + 1e-9
         {
             messages.push(format!(
-                "the first step adds {}% of subjects without evidence, so it can lose more than {}% of {key}",
+                "the first step adds {}% of subjects without evidence, \
+                 so it can lose more than {}% of {key}",
                 amount(first),
                 amount(100.0 * loss)
             ));
@@ -122,8 +123,8 @@ pub(super) fn warnings(ramp: &Ramp, before: Option<&Policy>) -> Vec<Warning> {
     }
     if attribute != SUBJECT_KEY && !ramp.metrics().is_empty() {
         messages.push(format!(
-            "a metric treats subjects with the same {attribute} as independent, so it overstates its evidence \
-             in both directions; add a query as a guard"
+            "a metric treats subjects with the same {attribute} as independent, \
+             so it overstates its evidence in both directions; add a query as a guard"
         ));
     }
     messages

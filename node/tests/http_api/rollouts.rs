@@ -90,7 +90,10 @@ impl<'a> Rollout<'a> {
         for (variant, value) in subjects {
             self.sent += 1;
             let id = format!("s{}", self.sent);
-            events.push(json!({"id": id, "subject_key": id, "flag": "f", "variant": variant, "experiment": self.experiment}));
+            events.push(json!({
+                "id": id, "subject_key": id, "flag": "f", "variant": variant,
+                "experiment": self.experiment,
+            }));
             events.extend(
                 value.map(
                     |value| json!({"id": id, "subject_key": id, "metric": "m", "value": value}),

@@ -443,9 +443,9 @@ fn told(
 ) -> Result<(), Failure> {
     terminal.note(match command.backup {
         Some(_) => {
-            "warning: a backup has no events, so running experiments lose their subjects so far. Tokens that were \
-             revoked after the backup work again; revoke them once more. Scheduled changes that have run since then \
-             run again."
+            "warning: a backup has no events, so running experiments lose their subjects so far. \
+             Tokens that were revoked after the backup work again; revoke them once more. \
+             Scheduled changes that have run since then run again."
         }
         None => "warning: writes and events that this survivor had not received are lost.",
     });
