@@ -2,7 +2,7 @@
 
 use foldhash::HashSet;
 use pennon_evaluator::document::{Document, Flag, Policy};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Longer ordered lists are not merged, because the cost is more than linear.
 const ITEMS_MAX: usize = 1_000;
@@ -49,6 +49,15 @@ fn one_sided(base: &Value, edited: &Value, current: &Value) -> Option<Value> {
     }
 }
 
+/// Whether a later rule would miss subjects: this one has no conditions, or is that of an experiment.
+fn stays_last(item: &Value) -> bool {
+    let policy = json!({"enabled": true, "rules": [item], "default": {"variant": "off"}});
+    let mut rules = Policy::from_json(&policy)
+        .into_iter()
+        .flat_map(|policy| policy.rules);
+    rules.any(|rule| rule.when.is_empty() || rule.experiment().is_some())
+}
+
 fn merge_lists(base: &Value, edited: &Value, current: &Value) -> Option<Value> {
     let all = Some([base, edited, current])
         .filter(|all| all.iter().all(|one| one.is_array() || one.is_null()))?
@@ -80,13 +89,16 @@ fn merge_lists(base: &Value, edited: &Value, current: &Value) -> Option<Value> {
         return None;
     }
     for (at, item) in edited.iter().enumerate().filter(|(_, item)| is_new(item)) {
-        // A new item goes last if it was last, or else follows its predecessor; a changed one keeps its place.
-        let is_appended = at >= base.len() && edited.starts_with(base);
-        let place = match at {
-            _ if is_appended => merged.len(),
+        // A new item follows its predecessor; a changed one keeps its place.
+        let mut place = match at {
             0 => 0,
             _ => merged.iter().position(|one| **one == edited[at - 1])? + 1,
         };
+        // One that was appended also follows what was added meanwhile.
+        if at >= base.len() && edited.starts_with(base) {
+            let added = merged[place..].iter();
+            place += added.take_while(|one| !stays_last(one)).count();
+        }
         let replaces = base
             .get(at)
             .filter(|old| base.len() == edited.len() && !in_edited.contains(old));
@@ -112,7 +124,17 @@ mod tests {
 
     #[test]
     fn separate_changes_merge_and_overlapping_ones_conflict() {
+        let all = json!({"when": [], "serve": {"variant": "on"}});
+        let trial = json!({
+            "when": [{"attribute": "plan", "op": "in", "values": ["pro"]}],
+            "serve": {"rollout": {
+                "weights": [{"variant": "on", "weight": 5000}, {"variant": "off", "weight": 5000}],
+                "experiment": {"key": "trial"},
+            }},
+        });
         for case in [
+            json!([[], [1, 2], [3, all], [3, 1, 2, all]]),
+            json!([[1], [1, 2], [1, trial], [1, 2, trial]]),
             json!([[1], [1, 2], [3, 1], [3, 1, 2]]),
             json!([[1], [1, 2], [1, 3], [1, 3, 2]]),
             json!([[1, 2], [1], [1, 2, 3], [1, 3]]),
