@@ -1,4 +1,4 @@
-"""Fixtures. `connect` runs a test with the Python client and with the JavaScript client."""
+"""Fixtures. `connect` runs a test with the client of each language."""
 
 import json
 import re
@@ -29,6 +29,61 @@ class PythonClient:
     def changed(self):
         return self.seen
 
+    def all_flags(self, *arguments):
+        found = self.client.all_flags(*arguments)
+        return {flag: details._asdict() for flag, details in found.items()}
+
+    def evaluate_many(self, flag, count):
+        for n in range(count):
+            self.client.is_enabled(flag, f"user-{n}")
+
+
+class DrivenClient:
+    """A client in another process: a line `[method, ...arguments]` in, a line of JSON out."""
+
+    command = ()
+    errors = (ValueError, ConnectionError, TimeoutError)
+
+    def __init__(self, urls, **options):
+        if "bootstrap" in options:
+            options["bootstrap"] = options["bootstrap"].decode()
+        self.process = subprocess.Popen(
+            self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
+        try:
+            self.call("connect", urls, options)
+        except self.errors:
+            self.process.communicate(timeout=60)
+            raise
+
+    def call(self, method, *arguments):
+        self.process.stdin.write(json.dumps([method, *arguments]).encode() + b"\n")
+        self.process.stdin.flush()
+        reply = json.loads(self.process.stdout.readline())
+        if "error" in reply:
+            raise self.error_type(reply["name"])(reply["error"])
+        return reply.get("result")
+
+    def error_type(self, name):
+        return {kind.__name__: kind for kind in self.errors}[name]
+
+    def __getattr__(self, name):
+        return lambda *arguments: self.call(name, *arguments)
+
+    def close(self):
+        if self.process.poll() is None:
+            self.call("close")
+            self.process.communicate(timeout=60)
+        assert self.process.returncode == 0
+
+
+class GoClient(DrivenClient):
+    command = (WORK / "sdks/programs/go", "driver")
+
+
+class JavaClient(DrivenClient):
+    command = (WORK / "sdks/programs/java", "driver")
+
 
 def snake(fields):
     return {re.sub("[A-Z]", r"_\g<0>", k).lower(): v for k, v in fields.items()}
@@ -49,55 +104,47 @@ def camel(name):
     return re.sub("_(.)", lambda found: found[1].upper(), name)
 
 
-class NodeClient:
-    """Calls the methods of a client in driver.mjs."""
+class NodeClient(DrivenClient):
+    """Translates names, units and large integers for driver.mjs."""
+
+    command = ("node", "--expose-gc", WORK / "sdks/driver.mjs")
 
     def __init__(self, urls, **options):
         if path := options.pop("ca_file", None):
             options["ca"] = Path(path).read_text()
-        if "bootstrap" in options:
-            options["bootstrap"] = options["bootstrap"].decode()
         for name in {"connect_timeout", "staleness_max"} & options.keys():
             options[f"{name}_ms"] = options.pop(name) * 1000
-        self.process = subprocess.Popen(
-            ["node", "--expose-gc", WORK / "sdks/driver.mjs"],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-        )
-        try:
-            self.call("connect", urls, {camel(k): v for k, v in options.items()})
-        except (ValueError, ConnectionError):
-            self.process.communicate(timeout=60)
-            raise
+        super().__init__(urls, **{camel(k): v for k, v in options.items()})
 
     def call(self, method, *arguments):
-        self.process.stdin.write(
-            json.dumps(bigints([method, *arguments])).encode() + b"\n"
-        )
-        self.process.stdin.flush()
-        reply = json.loads(self.process.stdout.readline())
-        if "error" in reply:
-            kind = ValueError if reply["name"] == "TypeError" else ConnectionError
-            raise kind(reply["error"])
-        result = reply.get("result")
-        return snake(result) if isinstance(result, dict) else result
+        result = super().call(camel(method), *bigints(list(arguments)))
+        has_fields = isinstance(result, dict) and method != "all_flags"
+        return snake(result) if has_fields else result
 
-    def __getattr__(self, name):
-        return lambda *arguments: self.call(camel(name), *arguments)
-
-    def close(self):
-        if self.process.poll() is None:
-            self.call("close")
-            self.process.communicate(timeout=60)
-        assert self.process.returncode == 0
+    def error_type(self, name):
+        return ValueError if name == "TypeError" else ConnectionError
 
 
-@pytest.fixture(params=[PythonClient, NodeClient], ids=["python", "node"])
+CLIENTS = {
+    "python": PythonClient,
+    "node": NodeClient,
+    "golang": GoClient,
+    "java": JavaClient,
+}
+
+
+@pytest.fixture
+def client_types():
+    return CLIENTS
+
+
+@pytest.fixture(params=CLIENTS)
 def connect(request):
     clients = []
 
     def open_client(urls, environment="production", **options):
-        clients.append(request.param(urls, environment=environment, **options))
+        client_type = CLIENTS[request.param]
+        clients.append(client_type(urls, environment=environment, **options))
         return clients[-1]
 
     yield open_client

@@ -17,6 +17,7 @@ def recorded(name: str) -> bytes:
         return file.read()
 
 
+@pytest.mark.parametrize("connect", ["python", "node"], indirect=True)
 @pytest.mark.parametrize("writer", ["python", "js"])
 def test_a_released_cache_serves_without_a_node(
     connect: Callable[..., Any], tmp_path: Path, writer: str
