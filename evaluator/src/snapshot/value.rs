@@ -117,9 +117,22 @@ impl<'a> ValueRef<'a> {
         }
     }
 
-    /// Returns the value of a number flag that is a whole number of at most 2^53 either way.
+    /// Returns the exact value of an integer that fits, or of a whole float of at most 2^53 either way.
     pub fn as_i64(self) -> Option<i64> {
-        self.as_f64().and_then(whole)
+        let number = self.as_f64()?;
+        match whole(number) {
+            // 2^53 + 1 is rounded to 2^53, so from there on the digits decide.
+            Some(small) if small.unsigned_abs() < 1 << 53 => Some(small),
+            rounded => self.json.parse().ok().or(rounded),
+        }
+    }
+
+    /// As [`ValueRef::as_i64`], for integers from 0 to 2^64 - 1.
+    pub fn as_u64(self) -> Option<u64> {
+        match self.as_i64() {
+            Some(integer) => integer.try_into().ok(),
+            None => self.json.parse().ok(),
+        }
     }
 
     /// Returns the value as JSON text, with sorted names and no space, whatever its type.
@@ -153,5 +166,39 @@ impl fmt::Debug for ValueRef<'_> {
 impl fmt::Display for ValueRef<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.json)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn integers_are_exact_to_64_bits() {
+        let cases: [(&str, Option<i128>); 9] = [
+            ("-3", Some(-3)),
+            ("3.0", Some(3)),
+            ("9007199254740992.0", Some(1 << 53)),
+            ("9007199254740993", Some((1 << 53) + 1)),
+            ("1234567890123456789", Some(1_234_567_890_123_456_789)),
+            ("-9223372036854775808", Some(i64::MIN.into())),
+            ("18446744073709551615", Some(u64::MAX.into())),
+            ("1.5", None),
+            ("1e18", None),
+        ];
+        for (json, exact) in cases {
+            let read = Reading::Number(json.parse().unwrap());
+            let value = ValueRef { read, json };
+            assert_eq!(
+                value.as_i64(),
+                exact.and_then(|n| n.try_into().ok()),
+                "{json}"
+            );
+            assert_eq!(
+                value.as_u64(),
+                exact.and_then(|n| n.try_into().ok()),
+                "{json}"
+            );
+        }
     }
 }
