@@ -382,12 +382,16 @@ impl ConfigSnapshot {
     /// When a state cannot be read.
     pub fn to_json(&self) -> Result<serde_json::Value, DecodeError> {
         let states: Result<Vec<_>, _> = self.states.iter().map(EncodedState::to_json).collect();
-        Ok(json!({
+        Ok(self.json_with(states?))
+    }
+
+    pub(crate) fn json_with(&self, states: Vec<serde_json::Value>) -> serde_json::Value {
+        json!({
             "environment": self.environment,
             "version": self.version,
             "digest": self.digest,
-            "states": states?,
-        }))
+            "states": states,
+        })
     }
 }
 
@@ -425,14 +429,18 @@ impl Delta {
     /// When a state cannot be read.
     pub fn to_json(&self) -> Result<serde_json::Value, DecodeError> {
         let upserts: Result<Vec<_>, _> = self.upserts.iter().map(EncodedState::to_json).collect();
-        Ok(json!({
+        Ok(self.json_with(upserts?))
+    }
+
+    pub(crate) fn json_with(&self, upserts: Vec<serde_json::Value>) -> serde_json::Value {
+        json!({
             "environment": self.environment,
             "from": self.from,
             "to": self.to,
-            "upserts": upserts?,
+            "upserts": upserts,
             "removals": self.removals,
             "digest": self.digest,
-        }))
+        })
     }
 
     /// The one guard in front of every application of a delta.

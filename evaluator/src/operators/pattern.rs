@@ -189,9 +189,13 @@ impl Pattern {
         self.automata.iter().any(|one| one.is_match(text))
     }
 
+    /// The field `automata` of a JSON state.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        self.automata.iter().map(Dfa::to_json).collect()
+    }
+
     /// Returns the bytes that it holds.
-    #[cfg(test)]
-    fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         self.automata.iter().map(Dfa::memory).sum()
     }
 }

@@ -1,6 +1,7 @@
 //! The stream from nodes to clients: messages, their two framings, and staleness bounds.
 
 pub(crate) mod freshness;
+mod json;
 mod patches;
 mod sse;
 pub mod wire;

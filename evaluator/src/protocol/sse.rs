@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::model::ids::EnvironmentKey;
+use crate::protocol::json::JsonEncoder;
 use crate::protocol::wire::{Ages, StreamMessage};
 use crate::snapshot::encoding::{DecodeError, EncodedState};
 
@@ -40,13 +41,25 @@ impl SharedEvent {
         environment: &EnvironmentKey,
         message: &StreamMessage,
     ) -> Result<SharedEvent, DecodeError> {
+        Self::encode_with(environment, message, JsonEncoder::default())
+    }
+
+    /// As [`SharedEvent::encode`], with optional encodings.
+    ///
+    /// # Errors
+    /// When a state in it cannot be read.
+    pub fn encode_with(
+        environment: &EnvironmentKey,
+        message: &StreamMessage,
+        encoder: JsonEncoder<'_>,
+    ) -> Result<SharedEvent, DecodeError> {
         let name = message.name();
         let before_ages = match resumable_from(message) {
             Some(version) => format!("event: {name}\nid: {version}\ndata: {{"),
             None => format!("event: {name}\ndata: {{"),
         };
         // An object with at least one field: without its first brace it continues the head.
-        let object = body(environment, message)?.to_string();
+        let object = encoder.object([fields(message)], &states(environment, message)?)?;
         let tail = format!("{}\n\n", object.strip_prefix('{').unwrap_or(&object));
         Ok(SharedEvent {
             before_ages,
@@ -84,12 +97,24 @@ fn resumable_from(message: &StreamMessage) -> Option<crate::Version> {
     }
 }
 
-fn body(environment: &EnvironmentKey, message: &StreamMessage) -> Result<Value, DecodeError> {
-    let readable = |states: &[Bytes]| -> Result<Vec<Value>, DecodeError> {
-        let read = |bytes: &Bytes| EncodedState::from_bytes(environment, bytes.clone())?.to_json();
-        states.iter().map(read).collect()
+fn states(
+    environment: &EnvironmentKey,
+    message: &StreamMessage,
+) -> Result<Vec<EncodedState>, DecodeError> {
+    let (StreamMessage::Snapshot { states, .. }
+    | StreamMessage::Delta {
+        upserts: states, ..
+    }) = message
+    else {
+        return Ok(Vec::new());
     };
-    Ok(match message {
+    let read = |bytes: &Bytes| EncodedState::from_bytes(environment, bytes.clone());
+    states.iter().map(read).collect()
+}
+
+/// The fields of a message, with an empty list in place of its states.
+fn fields(message: &StreamMessage) -> Value {
+    match message {
         StreamMessage::Hello {
             cluster_id,
             environment,
@@ -103,25 +128,23 @@ fn body(environment: &EnvironmentKey, message: &StreamMessage) -> Result<Value, 
             "heartbeat_ms": heartbeat_ms,
         }),
         StreamMessage::Snapshot {
-            version,
-            states,
-            digest,
+            version, digest, ..
         } => {
-            json!({ "version": version, "states": readable(states)?, "digest": digest })
+            json!({ "version": version, "states": [], "digest": digest })
         }
         StreamMessage::Delta {
             from,
             to,
-            upserts,
             removals,
             digest,
+            ..
         } => json!({
-            "from": from, "to": to, "upserts": readable(upserts)?, "removals": removals,
+            "from": from, "to": to, "upserts": [], "removals": removals,
             "digest": digest,
         }),
         StreamMessage::Heartbeat { version } => json!({ "version": version }),
         StreamMessage::Goodbye { retry_ms } => json!({ "retry_ms": retry_ms }),
         StreamMessage::Reset { reason } => json!({ "reason": reason }),
         StreamMessage::Acknowledge { version } => json!({ "version": version }),
-    })
+    }
 }

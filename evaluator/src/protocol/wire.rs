@@ -24,6 +24,7 @@ use crate::protocol::freshness::AgeBound;
 use crate::snapshot::encoding::{DecodeError, EncodedState, positional};
 use crate::snapshot::{ConfigSnapshot, Delta, Digest, SnapshotRefused};
 
+pub use crate::protocol::json::{JsonEncoder, PatternCache};
 pub use crate::protocol::sse::SharedEvent;
 
 /// Media type of a stream of frames.
@@ -47,8 +48,12 @@ pub const HEADER_CLIENT_INSTANCE: &str = "Pennon-Client-Instance";
 /// The highest state format that a client reads. Without it, format 1 is assumed.
 pub const HEADER_STATE_FORMAT: &str = "pennon-state-format";
 
-/// In a stream request: the optional encodings that the client reads, as a list of `patch` and `deflate`.
+/// In a request: the optional encodings that the client reads, as a list of `patch` and `deflate` for frames, or of
+/// `tables` and `edits` for JSON. In a JSON response: those that the node applies.
 pub const HEADER_ENCODINGS: &str = "pennon-encodings";
+
+/// In a receipt or poll: the client has applied this version, but cannot evaluate all of its flags.
+pub const HEADER_NEEDS_UPGRADE: &str = "Pennon-Needs-Upgrade";
 
 /// In a request: the client reports which flags it evaluates. In the response: the node accepts such reports.
 pub const HEADER_USAGE: &str = "pennon-usage";

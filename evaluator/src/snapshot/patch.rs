@@ -98,6 +98,36 @@ impl Patch {
         Some(result)
     }
 
+    /// The patch that turns the result back into `base`. `None` if this patch does not fit `base`.
+    ///
+    /// ```
+    /// use pennon_evaluator::Patch;
+    /// let old: String = (0..5_000).map(|n| format!("user-{n},")).collect();
+    /// let new = old.replace("user-10,", "").replace("user-2500,", "ada,");
+    /// let patch = Patch::between(old.as_bytes(), new.as_bytes()).unwrap();
+    /// let undo = patch.inverse(old.as_bytes()).unwrap();
+    /// assert_eq!(undo.apply(new.as_bytes()).unwrap(), old.as_bytes());
+    /// ```
+    pub fn inverse(&self, base: &[u8]) -> Option<Self> {
+        if base.len() != self.base_len {
+            return None;
+        }
+        let mut inverse = Self::empty(0);
+        let mut restored = 0;
+        for piece in &self.pieces {
+            if let Piece::Copy { from, len } = *piece
+                && from >= restored
+            {
+                inverse.insert(Bytes::copy_from_slice(base.get(restored..from)?));
+                inverse.copy(inverse.base_len, len);
+                restored = from.checked_add(len)?;
+            }
+            inverse.base_len = inverse.base_len.checked_add(piece.len())?;
+        }
+        inverse.insert(Bytes::copy_from_slice(base.get(restored..)?));
+        Some(inverse)
+    }
+
     /// One patch with the effect of these in order. `None` if there are none, or one does not follow its predecessor.
     pub fn chain(patches: &[&Self]) -> Option<Self> {
         match patches {

@@ -85,8 +85,12 @@ impl Alphabet {
         self.len
     }
 
+    /// Returns where each run of characters starts, and its letter.
+    pub(super) fn runs(&self) -> (&[u32], &[u16]) {
+        (&self.starts, &self.letters)
+    }
+
     /// Returns the bytes that it holds.
-    #[cfg(test)]
     pub(super) fn memory(&self) -> usize {
         size_of::<Alphabet>() + size_of_val(&*self.starts) + size_of_val(&*self.letters)
     }

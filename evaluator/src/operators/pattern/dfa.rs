@@ -89,8 +89,19 @@ impl Dfa {
         self.table.len()
     }
 
+    /// The form that `docs/streams.md` specifies for clients.
+    pub(super) fn to_json(&self) -> serde_json::Value {
+        let (starts, letters) = self.alphabet.runs();
+        serde_json::json!({
+            "starts": starts,
+            "letters": letters,
+            "width": self.alphabet.len() + 1,
+            "start": self.start,
+            "table": self.table,
+        })
+    }
+
     /// Returns the bytes that it holds.
-    #[cfg(test)]
     pub(super) fn memory(&self) -> usize {
         self.alphabet.memory() + size_of_val(&*self.table)
     }
