@@ -23,13 +23,13 @@ use slow::{Seen, Slow};
 const FORMAT_2: &str = "format-2";
 
 /// A file of the catalogue.
-struct Theme {
-    name: String,
-    world: World,
+pub(crate) struct Theme {
+    pub(crate) name: String,
+    pub(crate) world: World,
     decisions: Vec<Value>,
 }
 
-fn themes() -> Vec<Theme> {
+pub(crate) fn themes() -> Vec<Theme> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/decisions");
     let files = fs::read_dir(folder)
         .unwrap()

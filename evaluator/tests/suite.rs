@@ -14,6 +14,7 @@ mod worlds;
 
 mod catalogue;
 mod clauses;
+mod conformance;
 mod documents;
 mod events;
 mod exposures;

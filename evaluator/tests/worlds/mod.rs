@@ -14,6 +14,7 @@
 )]
 
 mod pools;
+pub(crate) mod seeded;
 
 use std::fmt;
 
