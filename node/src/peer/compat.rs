@@ -14,8 +14,9 @@ use super::messages::{Count, Known, Present};
 const INSTANCE_SEPARATOR: char = '\u{1f}';
 /// Ends the instance of a client that reads state format 2.
 const FORMAT_2: char = '\u{1e}';
-/// The `seen_ms` of a second entry for an ended stream. Older nodes merge it into the first.
-const ENDED_STREAM: u64 = u64::MAX;
+/// The `seen_ms` of a second entry, which older nodes merge into the first. For a key with an instance it carries
+/// [`ClientReport::unreadable`]; otherwise it marks an ended stream.
+const SECOND_ENTRY: u64 = u64::MAX;
 
 /// What a client's receipts are kept under.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,6 +89,8 @@ pub(crate) struct ClientReport {
     /// Whether the receipt is of an ended stream without an instance, so that it must not be
     /// credited to a stream elsewhere.
     pub(crate) has_ended: bool,
+    /// The newest version that it applied but could not fully evaluate, or 0. Only for a key with an instance.
+    pub(crate) unreadable: Version,
 }
 
 /// What one node knows of an environment's clients; see [`Count`].
@@ -130,8 +133,11 @@ fn encode_clients<S: serde::Serializer>(
     let mut entries = Vec::with_capacity(clients.len());
     for client in clients {
         let entry = client.named(client.key.encode());
-        let marker = client.has_ended.then(|| Known {
-            seen_ms: ENDED_STREAM,
+        let is_marked = client.has_ended || client.unreadable > client.version;
+        let marker = is_marked.then(|| Known {
+            seen_ms: SECOND_ENTRY,
+            version: client.version.max(client.unreadable),
+            connected: false,
             ..entry.clone()
         });
         entries.push(entry);
@@ -146,13 +152,17 @@ fn decode_clients<'de, D: serde::Deserializer<'de>>(
     let mut clients: Vec<ClientReport> = Vec::new();
     for entry in Vec::<Known>::deserialize(from)? {
         match clients.last_mut() {
-            Some(marked) if entry.seen_ms == ENDED_STREAM => marked.has_ended = true,
+            Some(marked) if entry.seen_ms == SECOND_ENTRY => match marked.key.has_instance() {
+                true => marked.unreadable = entry.version,
+                false => marked.has_ended = true,
+            },
             _ => clients.push(ClientReport {
                 key: ClientKey::decode(&entry.id),
                 version: entry.version,
                 connected: entry.connected,
                 seen_ms: entry.seen_ms,
                 has_ended: false,
+                unreadable: Version::ZERO,
             }),
         }
     }

@@ -178,6 +178,7 @@ fn questions_are_frozen() {
     let known = ClientReport {
         key: ClientKey::plain("shop-1"),
         has_ended: false,
+        unreadable: Version::ZERO,
         version: v(6),
         connected: true,
         seen_ms: 8,
@@ -398,6 +399,7 @@ fn client(key: ClientKey, has_ended: bool) -> ClientReport {
         connected: !has_ended,
         seen_ms: 8,
         has_ended,
+        unreadable: Version::ZERO,
     }
 }
 
@@ -419,6 +421,19 @@ fn typed_clients_keep_the_bytes_of_0_2_0() {
         bound_ms: 10_000,
     };
     frozen("clients-marked", &(report, list));
+}
+
+#[test]
+fn an_unreadable_version_travels_as_a_second_entry() {
+    let blocked = ClientReport {
+        unreadable: v(9),
+        ..client(ClientKey::new("go", Some("1"), 3), false)
+    };
+    let report = Report {
+        evaluators: vec![blocked],
+        ..Report::default()
+    };
+    frozen("clients-unreadable", &report);
 }
 
 #[test]

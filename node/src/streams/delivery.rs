@@ -243,7 +243,11 @@ fn merge(
             id: id.id().to_owned(),
             environment: environment.clone(),
             node: one.node,
-            version: one.version,
+            // A connected laggard that has the version is shown as needing an upgrade.
+            version: match one.unreadable >= version && one.connected {
+                true => one.unreadable,
+                false => one.version,
+            },
             seen_ms: Some(one.seen_ms),
             lag,
             fresh_ms,
@@ -658,6 +662,7 @@ mod tests {
         ClientReport {
             key: ClientKey::plain(id),
             has_ended: false,
+            unreadable: Version::ZERO,
             version: v(version),
             connected,
             seen_ms,

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::Stream;
-use pennon_evaluator::wire::{Ages, StreamMessage};
+use pennon_evaluator::wire::{Ages, JsonEncoder, StreamMessage};
 use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, Snapshot, Version};
 use pennon_raft_store::machine::{Since, View};
 use pennon_raft_store::raft::{Blocking, Raft};
@@ -43,6 +43,7 @@ use crate::auth::Caller;
 use crate::clock::Clock;
 use crate::peer::compat::ClientKey;
 use crate::store::read_index::Confirm;
+use crate::streams::json::JsonEncodings;
 
 /// What a draining node asks of its clients: within how long to connect again, each at a moment of
 /// its own. A millisecond for each stream, so that no other node gets more than it can take.
@@ -205,6 +206,7 @@ impl Hub {
                 format: pennon_evaluator::STATE_FORMAT,
                 patch: false,
                 deflate: false,
+                json: JsonEncodings::default(),
             },
             propagation: None,
             is_caught_up: false,
@@ -462,10 +464,10 @@ impl Streaming {
             (&self.open.channel, self.subscription.encoding, self.reads);
         let encoded = match channel.cached(shown, from, encoding, reads) {
             Some(encoded) => encoded,
-            None if from.is_some_and(|from| shown.is_small_since(from)) => {
+            None if !reads.json.tables && from.is_some_and(|from| shown.is_small_since(from)) => {
                 channel.message(shown, from, encoding, reads)?
             }
-            // Encoding or compressing megabytes takes long enough to hold up others.
+            // Building automata, or encoding or compressing megabytes, takes long enough to hold up others.
             None => {
                 let (channel, of) = (channel.clone(), shown.clone());
                 self.blocking
@@ -481,7 +483,12 @@ impl Streaming {
     /// Sends a small message of this stream alone.
     fn say(&mut self, shown: &Shown, message: &StreamMessage) {
         let encoding = self.subscription.encoding;
-        if let Some(encoded) = encode(encoding, &shown.scope.environment, message) {
+        if let Some(encoded) = encode(
+            encoding,
+            &shown.scope.environment,
+            message,
+            JsonEncoder::default(),
+        ) {
             self.queue(shown, &encoded);
         }
     }

@@ -2,3 +2,4 @@
 
 pub mod delivery;
 pub mod hub;
+pub(crate) mod json;

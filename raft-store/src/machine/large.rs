@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, Vector};
-use pennon_evaluator::{EncodedState, Patch, StateKey, Version};
+use pennon_evaluator::{EncodedState, EnvironmentKey, Patch, StateKey, Version};
 
 use super::{Compiled, Machine};
 use crate::model::command::ObjectId;
@@ -21,9 +21,40 @@ pub(crate) fn is_large(value: &str) -> bool {
 /// The latest edits of one large state.
 #[derive(Clone, Debug)]
 pub(super) struct Edits {
-    /// The version from which the first patch applies.
+    forward: Patches,
+    /// Their inverses. They are bounded separately, because the inverse of a removal holds what was removed.
+    backward: Patches,
+}
+
+/// A patch for each of the latest versions of a state, oldest first.
+#[derive(Clone, Debug)]
+struct Patches {
+    /// The version before the first patch.
     since: Version,
-    patches: Vector<(Version, Arc<Patch>)>,
+    list: Vector<(Version, Arc<Patch>)>,
+}
+
+impl Patches {
+    fn new(since: Version) -> Self {
+        let list = Vector::new();
+        Self { since, list }
+    }
+
+    fn push(&mut self, version: Version, patch: Patch, bytes_max: usize) {
+        self.list.push_back((version, patch.into()));
+        let mut bytes: usize = self.list.iter().map(|(_, patch)| patch.encoded_len()).sum();
+        while (self.list.len() > PATCHES_MAX || bytes > bytes_max)
+            && let Some((version, oldest)) = self.list.pop_front()
+        {
+            (self.since, bytes) = (version, bytes - oldest.encoded_len());
+        }
+    }
+
+    /// Those after a version, unless some of them are gone.
+    fn after(&self, have: Version) -> Option<Vec<&Patch>> {
+        let later = self.list.iter().filter(|(version, _)| *version > have);
+        (self.since <= have).then(|| later.map(|(_, patch)| &**patch).collect())
+    }
 }
 
 impl Machine {
@@ -44,9 +75,20 @@ impl Machine {
 impl Compiled {
     /// The patch from what a state was at version `have` to what it is now, if one is known.
     pub fn patch_since(&self, key: &StateKey, have: Version) -> Option<Patch> {
-        let edits = self.edits.get(key).filter(|edits| edits.since <= have)?;
-        let later = edits.patches.iter().filter(|(version, _)| *version > have);
-        Patch::chain(&Vec::from_iter(later.map(|(_, patch)| &**patch)))
+        Patch::chain(&self.edits.get(key)?.forward.after(have)?)
+    }
+
+    /// A large state as it was at version `have`, if it has changed since and those edits are known.
+    pub fn state_at(
+        &self,
+        environment: &EnvironmentKey,
+        key: &StateKey,
+        have: Version,
+    ) -> Option<EncodedState> {
+        let mut inverses = self.edits.get(key)?.backward.after(have)?;
+        inverses.reverse();
+        let bytes = Patch::chain(&inverses)?.apply(self.state(key)?.encoded.bytes())?;
+        EncodedState::from_bytes(environment, bytes.into()).ok()
     }
 
     pub(super) fn note_edit(
@@ -70,21 +112,16 @@ impl Compiled {
         let Some(patch) = Patch::between(old.bytes(), new.bytes()) else {
             return;
         };
-        let mut edits = earlier.unwrap_or(Edits {
-            since,
-            patches: Vector::new(),
+        let mut edits = earlier.unwrap_or_else(|| Edits {
+            forward: Patches::new(since),
+            backward: Patches::new(since),
         });
-        edits.patches.push_back((version, patch.into()));
-        let mut bytes: usize = edits
-            .patches
-            .iter()
-            .map(|(_, patch)| patch.encoded_len())
-            .sum();
-        while (edits.patches.len() > PATCHES_MAX || bytes > new.bytes().len() / 2)
-            && let Some((version, oldest)) = edits.patches.pop_front()
-        {
-            (edits.since, bytes) = (version, bytes - oldest.encoded_len());
+        let bytes_max = new.bytes().len() / 2;
+        match patch.inverse(old.bytes()) {
+            Some(inverse) => edits.backward.push(version, inverse, bytes_max),
+            None => edits.backward = Patches::new(version),
         }
+        edits.forward.push(version, patch, bytes_max);
         self.edits.insert(key.clone(), edits);
     }
 }

@@ -109,6 +109,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     core.hub()
         .receipts()
         .acknowledge_on(None, &environment, &client, version, core.now());
+    stream::note_needs_upgrade(&call, &client)?;
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
 

@@ -12,7 +12,7 @@ use http::StatusCode;
 use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, HeaderValue, VARY};
 use pennon_client::api;
 use pennon_evaluator::wire::{
-    HEADER_CLUSTER, HEADER_STALENESS_BOUND_MS, HEADER_STATE_FORMAT, HEADER_USAGE,
+    HEADER_CLUSTER, HEADER_ENCODINGS, HEADER_STALENESS_BOUND_MS, HEADER_STATE_FORMAT, HEADER_USAGE,
 };
 use pennon_evaluator::{ConfigSnapshot, STATE_FORMAT_MAX, StateKey, Version};
 use pennon_raft_store::command::ObjectId;
@@ -27,6 +27,7 @@ use crate::http::framework::gzip;
 use crate::http::framework::parse::Tags;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
+use crate::streams::json::{Base, JsonEncodings};
 
 /// The newest snapshot; with `?since=V` what takes the caller from there to it.
 pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
@@ -51,9 +52,13 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
         // What was read has been said of meanwhile.
         read = read::environment(&call, Consistency::Bounded, have.max(Some(least))).await?;
     }
+    if let Some(client) = &client {
+        stream::note_needs_upgrade(&call, client)?;
+    }
     let (decided, version) = (read.decided, read.decided.version);
     let part = Part::of(&call, &read).await?;
     let format = stream::state_format(&call)?;
+    let encodings = stream::json_encodings(&call)?;
     let bound = read.environment.staleness_bound().as_millis();
     let reports = call.header(HEADER_USAGE)?.is_some();
     if !reports && (client.is_some() || have.is_some()) {
@@ -66,10 +71,7 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
             answer
         };
         let answer = answer.etag(version).named(HEADER_CLUSTER, core.cluster());
-        answer.named(HEADER_STALENESS_BOUND_MS, bound).named(
-            VARY.as_str(),
-            format_args!("{HEADER_STATE_FORMAT}, {ACCEPT_ENCODING}"),
-        )
+        negotiated(answer.named(HEADER_STALENESS_BOUND_MS, bound), encodings)
     };
     if part.unchanged(&read, &tags) {
         return Ok(finished(
@@ -77,8 +79,19 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
         ));
     }
     Ok(finished(
-        rendered(&call, decided, move || part.body(&read, since, format)).await?,
+        rendered(&call, decided, move || {
+            part.body(&read, since, format, encodings)
+        })
+        .await?,
     ))
+}
+
+/// Names the encodings of the body, and the request headers that it depends on.
+fn negotiated(answer: Answer, encodings: JsonEncodings) -> Answer {
+    stream::with_encodings(answer, encodings).named(
+        VARY.as_str(),
+        format_args!("{HEADER_STATE_FORMAT}, {HEADER_ENCODINGS}, {ACCEPT_ENCODING}"),
+    )
 }
 
 /// Renders a body on a blocking thread, and compresses it if the caller accepts gzip.
@@ -175,31 +188,30 @@ impl Part {
         read: &EnvironmentRead,
         since: Option<Version>,
         format: u8,
+        encodings: JsonEncodings,
     ) -> Result<String, String> {
-        let whole = || {
+        let whole = |head: Value| {
             let whole = self.snapshot(read, format);
             let whole = whole.ok_or("the environment has no snapshot")?;
-            whole.to_json().map_err(|why| why.to_string())
+            let text = encodings.encoder().snapshot(head, &whole);
+            text.map_err(|why| why.to_string())
         };
         let Some(since) = since else {
-            return Ok(whole()?.to_string());
+            return whole(json!({}));
         };
-        let with_intent = |intent: &str, rest: Value| {
-            let mut body = json!(build!(api::SnapshotHead {
+        let head = |intent: &str| {
+            json!(build!(api::SnapshotHead {
                 intent: intent.into(),
                 environment: read.key.to_string(),
                 version: read.view.version()
-            }));
-            if let (Some(body), Value::Object(rest)) = (body.as_object_mut(), rest) {
-                body.extend(rest);
-            }
-            body.to_string()
+            }))
         };
-        Ok(match self.since(read, since) {
+        match self.since(read, since) {
             Since::Nothing => {
                 let digest = self.snapshot(read, format).map(|whole| whole.digest());
-                let digest = digest.unwrap_or_default();
-                with_intent("none", json!({ "digest": digest }))
+                let mut body = head("none");
+                body["digest"] = json!(digest.unwrap_or_default());
+                Ok(body.to_string())
             }
             Since::Changes(mut delta) => {
                 if format < STATE_FORMAT_MAX
@@ -207,10 +219,17 @@ impl Part {
                 {
                     delta = older.delta(delta, None);
                 }
-                with_intent("changes", delta.to_json().map_err(|why| why.to_string())?)
+                let base = Base {
+                    view: &read.view,
+                    environment: &read.key,
+                    version: since,
+                    has: &|_| true,
+                };
+                let text = encodings.for_delta(&base, |json| json.delta(head("changes"), &delta));
+                text.map_err(|why| why.to_string())
             }
-            Since::Full | Since::Ahead => with_intent("full", whole()?),
-        })
+            Since::Full | Since::Ahead => whole(head("full")),
+        }
     }
 }
 
@@ -225,6 +244,7 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
     let read = read::environment(&call, Consistency::Stale, Some(wanted)).await?;
     let part = Part::of(&call, &read).await?;
     let format = stream::state_format(&call)?;
+    let encodings = stream::json_encodings(&call)?;
     let oldest = part.changed_at(&read);
     if wanted < oldest {
         let newest = read.decided.version;
@@ -246,8 +266,13 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
     };
     let cluster = call.core()?.cluster();
     let public = matches!(call.caller, Caller::Anybody);
-    let finished =
-        |answer: Answer| immutable(answer.named(HEADER_CLUSTER, cluster), wanted, public);
+    let finished = |answer: Answer| {
+        immutable(
+            negotiated(answer.named(HEADER_CLUSTER, cluster), encodings),
+            wanted,
+            public,
+        )
+    };
     if call.tags()?.include(wanted) {
         return Ok(finished(
             Answer::empty(StatusCode::NOT_MODIFIED).decided(decided),
@@ -261,7 +286,10 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
         // Nothing has changed here since `wanted`, so these are its states.
         let at =
             ConfigSnapshot::new(read.key.clone(), wanted, states).map_err(|why| why.to_string())?;
-        Ok::<_, String>(at.to_json().map_err(|why| why.to_string())?.to_string())
+        encodings
+            .encoder()
+            .snapshot(json!({}), &at)
+            .map_err(|why| why.to_string())
     };
     Ok(finished(rendered(&call, decided, render).await?))
 }
@@ -273,11 +301,5 @@ fn immutable(answer: Answer, version: Version, public: bool) -> Answer {
         false => "private, max-age=31536000, immutable", // I12
     };
     let keep = HeaderValue::from_static(keep);
-    answer
-        .header(CACHE_CONTROL, keep)
-        .named(
-            VARY.as_str(),
-            format_args!("{HEADER_STATE_FORMAT}, {ACCEPT_ENCODING}"),
-        )
-        .etag(version)
+    answer.header(CACHE_CONTROL, keep).etag(version)
 }

@@ -19,8 +19,8 @@ use futures_util::StreamExt;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONNECTION, HeaderName, HeaderValue, UPGRADE};
 use pennon_evaluator::wire::{
-    HEADER_CLIENT_INSTANCE, HEADER_ENCODINGS, HEADER_STATE_FORMAT, HEADER_USAGE, MEDIA_TYPE_EVENTS,
-    MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
+    HEADER_CLIENT_INSTANCE, HEADER_ENCODINGS, HEADER_NEEDS_UPGRADE, HEADER_STATE_FORMAT,
+    HEADER_USAGE, MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
 };
 use pennon_evaluator::{STATE_FORMAT, STATE_FORMAT_MAX, Version};
 use tokio::time::Instant;
@@ -33,6 +33,7 @@ use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read;
 use crate::peer::compat::ClientKey;
 use crate::streams::hub::{Encoding, Reads, Scope, Subscription};
+use crate::streams::json::JsonEncodings;
 use pennon_raft_store::command::ObjectId;
 
 /// The longest id of a client, in bytes.
@@ -97,14 +98,16 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         caller: call.caller.clone(),
     };
     let mut streaming = core.open_stream(subscription, client.as_ref(), call.started());
-    let encodings = call
-        .header(HEADER_ENCODINGS)?
-        .filter(|_| encoding == Encoding::Frames);
-    let reads = |name| encodings.is_some_and(|list| list.split(',').any(|one| one.trim() == name));
+    let is_frames = encoding == Encoding::Frames;
+    let json = match is_frames {
+        true => JsonEncodings::default(),
+        false => json_encodings(&call)?,
+    };
     streaming.reads = Reads {
         format: state_format(&call)?,
-        patch: reads("patch"),
-        deflate: reads("deflate"),
+        patch: is_frames && reads(&call, "patch")?,
+        deflate: is_frames && reads(&call, "deflate")?,
+        json,
     };
     streaming.propagation = Some(call.app.metrics().propagation.clone());
     streaming.unreported = unreported;
@@ -122,16 +125,50 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         Encoding::Frames => MEDIA_TYPE_FRAMES,
         Encoding::Events => MEDIA_TYPE_EVENTS,
     };
-    Ok(
-        Answer::new(StatusCode::OK, content_type, Body::from_stream(messages))
-            .decided(decided)
-            .named(HEADER_USAGE, 1)
-            .header(CACHE_CONTROL, HeaderValue::from_static("no-store"))
-            .header(
-                HeaderName::from_static("x-accel-buffering"),
-                HeaderValue::from_static("no"),
-            ),
-    )
+    let answer = Answer::new(StatusCode::OK, content_type, Body::from_stream(messages));
+    Ok(with_encodings(answer, json)
+        .decided(decided)
+        .named(HEADER_USAGE, 1)
+        .header(CACHE_CONTROL, HeaderValue::from_static("no-store"))
+        .header(
+            HeaderName::from_static("x-accel-buffering"),
+            HeaderValue::from_static("no"),
+        ))
+}
+
+/// Whether the client lists an optional encoding.
+fn reads(call: &Call, encoding: &str) -> Result<bool, Problem> {
+    let list = call.header(HEADER_ENCODINGS)?.unwrap_or_default();
+    Ok(list.split(',').any(|one| one.trim() == encoding))
+}
+
+/// The optional JSON encodings that the client gets.
+pub(super) fn json_encodings(call: &Call) -> Result<JsonEncodings, Problem> {
+    Ok(JsonEncodings {
+        tables: reads(call, "tables")?,
+        // A client of format 1 may hold a substitute in place of the base.
+        edits: reads(call, "edits")? && state_format(call)? > STATE_FORMAT,
+    })
+}
+
+/// Tells the client which of them it gets.
+pub(super) fn with_encodings(answer: Answer, encodings: JsonEncodings) -> Answer {
+    match encodings.header() {
+        Some(list) => answer.named(HEADER_ENCODINGS, list),
+        None => answer,
+    }
+}
+
+/// Notes the version that the client says it has applied but cannot fully evaluate, if any.
+pub(super) fn note_needs_upgrade(call: &Call, client: &ClientKey) -> Result<(), Problem> {
+    if let Some(version) = call.version_header(HEADER_NEEDS_UPGRADE)? {
+        let core = call.core()?;
+        let version = version.min(core.view().version());
+        core.hub()
+            .receipts()
+            .needs_upgrade(&call.environment()?, client, version);
+    }
+    Ok(())
 }
 
 /// The version the client has of this cluster. A reconnecting EventSource repeats the query it

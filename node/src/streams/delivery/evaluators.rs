@@ -13,6 +13,7 @@ use crate::peer::compat::ClientKey;
 /// What the members together say of one evaluator.
 pub(super) struct Known {
     pub(super) version: Version,
+    pub(super) unreadable: Version,
     pub(super) connected: bool,
     pub(super) seen_ms: u64,
     pub(super) node: String,
@@ -22,6 +23,7 @@ pub(super) struct Known {
 struct Sighting<'a> {
     node: &'a str,
     version: Version,
+    unreadable: Version,
     connected: bool,
     seen_ms: u64,
     /// `seen_ms` on this node's clock; members answer at different times.
@@ -36,6 +38,7 @@ pub(super) fn evaluators(heard: &[Heard]) -> BTreeMap<ClientKey, Known> {
         let sighting = |version, connected: bool, seen_ms| Sighting {
             node: &member.name,
             version,
+            unreadable: Version::ZERO,
             connected,
             seen_ms,
             seen_at: member.at.as_millis() as i128 - i128::from(seen_ms),
@@ -43,6 +46,7 @@ pub(super) fn evaluators(heard: &[Heard]) -> BTreeMap<ClientKey, Known> {
         };
         for said in member.said.iter().flat_map(|said| &said.count.evaluators) {
             let mut seen = sighting(said.version, said.connected, said.seen_ms);
+            seen.unreadable = said.unreadable;
             seen.is_detached &= !said.has_ended;
             sightings.entry(&said.key).or_default().push(seen);
         }
@@ -83,6 +87,7 @@ fn combine(key: &ClientKey, all: &[Sighting<'_>]) -> Option<Known> {
     };
     Some(Known {
         version: version.unwrap_or(current.version),
+        unreadable: all.iter().map(|one| one.unreadable).max()?,
         connected: current.connected,
         seen_ms: all.iter().map(|one| one.seen_ms).min()?,
         node: current.node.to_owned(),

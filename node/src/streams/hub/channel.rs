@@ -15,12 +15,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use pennon_evaluator::wire::{SharedEvent, SharedFrame, StreamMessage};
+use pennon_evaluator::wire::{JsonEncoder, SharedEvent, SharedFrame, StreamMessage};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::machine::View;
 use tokio::sync::watch;
 
 use super::shown::{Reads, Scope, Shown, heartbeat_of};
+use crate::streams::json::Base;
 
 /// Encoded messages kept per scope, and their bytes; the newest is kept whatever its size. Of full
 /// snapshots only the newest of each encoding is kept: nobody asks for an older one.
@@ -153,15 +154,28 @@ impl Channel {
         encoding: Encoding,
         reads: Reads,
     ) -> Option<Encoded> {
-        let make = || match encode(
-            encoding,
-            &self.scope.environment,
-            &shown.message(from, reads)?,
-        )? {
-            Encoded::Frame(frame) if reads.deflate => Some(Encoded::Frame(
-                Arc::unwrap_or_clone(frame).deflated().into(),
-            )),
-            plain => Some(plain),
+        let make = || {
+            let environment = &self.scope.environment;
+            let message = shown.message(from, reads)?;
+            let write = |json: JsonEncoder<'_>| encode(encoding, environment, &message, json);
+            let encoded = match from {
+                None => write(reads.json.encoder()),
+                Some(version) => {
+                    let base = Base {
+                        view: &shown.view,
+                        environment,
+                        version,
+                        has: &|key| shown.had(key, version),
+                    };
+                    reads.json.for_delta(&base, write)
+                }
+            };
+            Some(match encoded? {
+                Encoded::Frame(frame) if reads.deflate => {
+                    Encoded::Frame(Arc::unwrap_or_clone(frame).deflated().into())
+                }
+                plain => plain,
+            })
         };
         self.slot((from, shown.view.version(), (encoding, reads)))
             .get_or_init(make)
@@ -222,12 +236,13 @@ pub(crate) fn encode(
     encoding: Encoding,
     environment: &EnvironmentKey,
     message: &StreamMessage,
+    json: JsonEncoder<'_>,
 ) -> Option<Encoded> {
     let encoded = match encoding {
         Encoding::Frames => SharedFrame::encode(message)
             .map(|frame| Encoded::Frame(Arc::new(frame)))
             .ok(),
-        Encoding::Events => SharedEvent::encode(environment, message)
+        Encoding::Events => SharedEvent::encode_with(environment, message, json)
             .map(|event| Encoded::Event(Arc::new(event)))
             .ok(),
     };
@@ -243,6 +258,10 @@ mod tests {
         format: 1,
         patch: false,
         deflate: false,
+        json: crate::streams::json::JsonEncodings {
+            tables: false,
+            edits: false,
+        },
     };
 
     use super::super::cursor::tests::{e, machine, whole, write};
@@ -368,7 +387,7 @@ mod tests {
             let message = StreamMessage::Reset {
                 reason: "x".repeat(bytes),
             };
-            let encoded = encode(Encoding::Frames, &e(), &message);
+            let encoded = encode(Encoding::Frames, &e(), &message, JsonEncoder::default());
             Arc::new(OnceLock::from(encoded))
         };
         let mut here = VecDeque::new();

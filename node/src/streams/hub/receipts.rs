@@ -70,7 +70,9 @@ struct Evaluator {
     streams: Vec<(u64, Version)>,
     /// The lowest of those; without streams, the last known.
     acknowledged: Version,
-    /// Whether that was acknowledged while there was no stream here, as behind a load balancer.
+    /// The newest version that it applied but could not fully evaluate.
+    unreadable: Version,
+    /// Whether `acknowledged` was sent while there was no stream here, as behind a load balancer.
     is_detached: bool,
     /// When something was heard of it last.
     seen: Duration,
@@ -209,6 +211,24 @@ impl Receipts {
         here.acknowledge(stream.filter(|_| !id.has_instance()), id, version, now);
     }
 
+    /// Notes that a known client has applied a version, but cannot evaluate all of its flags.
+    pub(crate) fn needs_upgrade(
+        &self,
+        environment: &EnvironmentKey,
+        id: &ClientKey,
+        version: Version,
+    ) {
+        let mut inner = self.lock();
+        let here = inner.environments.get_mut(environment);
+        // Without an instance, the key may stand for another process by now.
+        if let Some(known) = here
+            .and_then(|here| here.by_id.get_mut(id))
+            .filter(|_| id.has_instance())
+        {
+            known.unreadable = known.unreadable.max(version);
+        }
+    }
+
     /// Notes a poll: what an evaluator asks to go on from, it has applied. What it is given now it may
     /// act on for as long as if it had had a stream until now. (I5) Returns the version below which it
     /// must not be served.
@@ -293,6 +313,7 @@ impl Receipts {
                 version: evaluator.acknowledged,
                 connected,
                 seen_ms: since(evaluator.seen),
+                unreadable: evaluator.unreadable,
                 has_ended: !connected && !evaluator.is_detached && !key.has_instance(),
             }
         });

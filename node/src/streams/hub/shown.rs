@@ -19,6 +19,7 @@ use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::{Since, View};
 
 use crate::store::replica;
+use crate::streams::json::JsonEncodings;
 
 /// Earlier contents of an application that are remembered, as many as the changes that a view knows: streams are not
 /// woken for what they do not need, and hear of it with the next heartbeat.
@@ -48,6 +49,7 @@ pub(crate) struct Reads {
     pub(crate) format: u8,
     pub(crate) patch: bool,
     pub(crate) deflate: bool,
+    pub(crate) json: JsonEncodings,
 }
 
 /// What is shown to the streams of a scope.
@@ -126,15 +128,15 @@ impl Shown {
             return Some(StreamMessage::delta(&delta));
         }
         let here = self.view.compiled(environment)?;
-        // A state that is new to an application has no base there.
-        let had = |key: &StateKey| {
-            self.members
-                .as_ref()
-                .is_none_or(|members| members.at(from).is_some_and(|keys| keys.contains(key)))
-        };
         Some(StreamMessage::patched_delta(&delta, |key| {
-            here.patch_since(key, from).filter(|_| had(key))
+            here.patch_since(key, from).filter(|_| self.had(key, from))
         }))
+    }
+
+    /// False for a state that is new to an application since a version, and so has no base there.
+    pub(crate) fn had(&self, key: &StateKey, version: Version) -> bool {
+        let members = self.members.as_ref();
+        members.is_none_or(|members| members.at(version).is_some_and(|keys| keys.contains(key)))
     }
 
     /// Whether the delta from a version is quick to encode.
