@@ -38,6 +38,7 @@ mod duration;
 mod editing;
 pub mod experiments;
 pub mod exposures;
+mod host_values;
 pub mod http;
 mod import;
 mod kinds;

@@ -1,28 +1,37 @@
 //! Reads an OpenFeature evaluation context as a subject, for OFREP and `pennon replay` alike.
 
-use pennon_evaluator::{Fault, Limits, SUBJECT_KEY, Subject, TARGETING_KEY, json_kind};
+use pennon_evaluator::{Fault, Limits, Subject, TARGETING_KEY, json_kind};
 use serde_json::{Map, Value};
 
+use crate::host_values::{Ignored, key_text};
+
+/// As [`read`], for a caller that does not report what is ignored. An unusable key is an error instead.
+pub(crate) fn subject(context: Map<String, Value>, limits: &Limits) -> Result<Subject, Vec<Fault>> {
+    match context.get(TARGETING_KEY) {
+        Some(key) if !key.is_null() && key_text(key).is_none() => {
+            let why = format!("must be a string or a whole number, not {}", json_kind(key));
+            Err(vec![Fault::new("/context/targetingKey", why)])
+        }
+        _ => read(context, limits).map(|(subject, _)| subject),
+    }
+}
+
 /// `targetingKey` is the subject key, and the other fields are attributes. Faults point below `/context`.
-pub(crate) fn subject(
+pub(crate) fn read(
     mut context: Map<String, Value>,
     limits: &Limits,
-) -> Result<Subject, Vec<Fault>> {
-    let key = match context.remove(TARGETING_KEY) {
-        None | Some(Value::Null) => String::new(),
-        Some(Value::String(key)) => key,
-        Some(other) => {
-            let why = format!("must be a string, not {}", json_kind(&other));
-            return Err(vec![Fault::new("/context/targetingKey", why)]);
-        }
-    };
-    context.retain(|name, value| name != SUBJECT_KEY && prune(value));
-    within(key, &context, limits).map_err(|faults| {
-        let faults = faults.into_iter();
-        let located =
-            faults.map(|fault| Fault::new(format!("/context{}", fault.pointer), fault.message));
-        located.collect()
-    })
+) -> Result<(Subject, Ignored), Vec<Fault>> {
+    let mut ignored = Ignored::default();
+    let key = context.remove(TARGETING_KEY);
+    let key = key.map_or_else(String::new, |key| ignored.key(TARGETING_KEY, &key));
+    ignored.prune(&mut context);
+    let subject = within(key, &context, limits).map_err(|faults| {
+        let located = faults.into_iter();
+        Vec::from_iter(
+            located.map(|fault| Fault::new(format!("/context{}", fault.pointer), fault.message)),
+        )
+    })?;
+    Ok((subject, ignored))
 }
 
 /// Nested fields count against the hard maximum only, since SDKs add them to every context.
@@ -38,16 +47,4 @@ fn within(
     flat.retain(|_, value| !value.is_object());
     Subject::from_json_within(&key, &flat, limits)?;
     Subject::from_json_within(key, context, &Limits::GREATEST)
-}
-
-/// Removes lists of objects or lists, which no rule can name, and says whether the value stays.
-fn prune(value: &mut Value) -> bool {
-    match value {
-        Value::Object(fields) => {
-            fields.retain(|_, value| prune(value));
-            true
-        }
-        Value::Array(items) => !items.iter().any(|one| one.is_object() || one.is_array()),
-        _ => true,
-    }
 }

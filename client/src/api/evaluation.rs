@@ -49,6 +49,8 @@ api_types! {
         /// Whether the snapshot is within the staleness bound. Omitted in lists.
         #[serde(default, deserialize_with = "fields::text")]
         freshness?: String [extend("enum" = ["FRESH", "STALE"])],
+        /// The attributes, or `subject_key`, whose values are wholly or partly unusable. At most 20. Omitted in lists.
+        ignored?: Vec<String>,
     }
 
     /// A page of evaluations.
@@ -63,6 +65,8 @@ api_types! {
         /// The `after` cursor of the next page.
         #[serde(default, deserialize_with = "fields::text")]
         next?: String,
+        /// The attributes, or `subject_key`, whose values are wholly or partly unusable. At most 20.
+        ignored?: Vec<String>,
     }
 
     /// An evaluation with its trace.
@@ -113,6 +117,14 @@ api_types! {
         detail?: String,
         /// Present and true if the reason `DISABLED` was replaced by `STATIC`, so that the provider keeps the value.
         disabled?: bool,
+        /// The fields of the context whose values are wholly or partly unusable, separated by commas. At most 20.
+        ignored?: String,
+    }
+
+    /// The metadata of an OFREP bulk evaluation.
+    struct OpenFeatureSetMetadata {
+        /// As in the metadata of a single evaluation.
+        ignored: String,
     }
 
     /// An OFREP bulk evaluation.
@@ -122,6 +134,8 @@ api_types! {
         /// Where a provider learns of changes without polling.
         #[serde(rename = "eventStreams")]
         event_streams?: Vec<OpenFeatureEventStream>,
+        /// Present if a part of the context was ignored.
+        metadata?: OpenFeatureSetMetadata,
     }
 
     /// An OFREP stream of change notifications.

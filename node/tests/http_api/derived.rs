@@ -185,10 +185,7 @@ async fn evaluations_say_what_they_rest_on() {
         .post(path, json!({"attributes": {"o": [{}]}, "who": 1}))
         .await
         .problem(400, "validation");
-    assert_eq!(
-        refused.pointers(),
-        ["/subject_key", "/who", "/attributes/o/0"]
-    );
+    assert_eq!(refused.pointers(), ["/subject_key", "/who"]);
     let nowhere = "/v1/environments/none/evaluate/a";
     api.post(nowhere, json!({"subject_key": "u"}))
         .await

@@ -412,10 +412,7 @@ async fn requests_are_refused_as_evaluate_does() {
     let refused = refused.problem(400, "validation");
     let same = api.post("/v1/environments/prod/evaluate/a", wrong).await;
     assert_eq!(refused.pointers(), same.pointers());
-    assert_eq!(
-        refused.pointers()[..4],
-        ["/subject_key", "/trace", "/who", "/attributes/o/0"]
-    );
+    assert_eq!(refused.pointers(), ["/subject_key", "/trace", "/who"]);
     api.post(path, json!([])).await.problem(400, "validation");
     let json_type = [("content-type", "application/json")];
     let malformed = api.raw("POST", path, &json_type, "{\"subject_key\":").await;

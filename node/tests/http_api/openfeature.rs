@@ -82,7 +82,7 @@ async fn what_goes_wrong_is_an_error_in_the_words_of_openfeature() {
     let archived = archived.problem(404, "not-found").json;
     assert_eq!(archived["errorDetails"], "the flag a is archived");
 
-    let numbered = context(json!({"targetingKey": 1}));
+    let numbered = context(json!(1));
     let numbered = api.post(&path, numbered).await;
     let numbered = numbered.problem(400, "validation").json;
     assert_eq!(code(&numbered), "INVALID_CONTEXT");

@@ -13,8 +13,8 @@
 
 use pennon_client::api;
 use pennon_evaluator::{
-    Decision, Evaluation, Fault, FlagKey, Freshness, Limits, NOW, Reason, Snapshot, Subject,
-    json_kind, judge,
+    Decision, Evaluation, Fault, FlagKey, Freshness, Limits, NOW, Reason, SUBJECT_KEY, Snapshot,
+    Subject, json_kind, judge,
 };
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::View;
@@ -23,6 +23,7 @@ use serde_json::{Map, Value, json};
 
 use crate::auth::Caller;
 use crate::exposures::recorder::Recorder;
+use crate::host_values::Ignored;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -39,9 +40,9 @@ pub(crate) const TRIAL: &str = "Pennon-Trial";
 /// Evaluates one flag.
 pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
     let (flag, caller) = (call.flag()?, call.caller.clone());
-    answer(call, move |asked| {
+    answer(call, move |asked, ignored| {
         let evaluation = asked.serve(&caller, &flag, |_| true);
-        single(&caller, &asked, &flag, &evaluation)
+        single(&caller, &asked, &flag, &evaluation, ignored)
     })
     .await
 }
@@ -49,9 +50,9 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
 /// Evaluates one flag and says how that came about.
 pub(crate) async fn explain(call: Call) -> Result<Answer, Problem> {
     let (flag, caller) = (call.flag()?, call.caller.clone());
-    answer(call, move |asked| {
+    answer(call, move |asked, ignored| {
         let found = asked.snapshot.explain(flag.as_str(), asked.subject); // I7: the same functions decide
-        let evaluation = single(&caller, &asked, &flag, &found.evaluation);
+        let evaluation = single(&caller, &asked, &flag, &found.evaluation, ignored);
         let trace = build!(api::Trace {
             steps: found.steps.iter().map(|step| json!(step)).collect(),
             truncated: found.truncated
@@ -70,8 +71,10 @@ pub(crate) async fn explain(call: Call) -> Result<Answer, Problem> {
 pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
     let (limit, after) = (call.limit()?, call.param("after").map(str::to_owned));
     let caller = call.caller.clone();
-    answer(call, move |asked| {
-        page(asked, after.as_deref(), limit, &caller)
+    answer(call, move |asked, ignored| {
+        let mut page = page(asked, after.as_deref(), limit, &caller);
+        page.ignored = ignored;
+        page
     })
     .await
 }
@@ -99,6 +102,7 @@ fn single(
     asked: &Asked<'_>,
     flag: &FlagKey,
     found: &Evaluation<'_>,
+    ignored: Option<Vec<String>>,
 ) -> api::Evaluation {
     let mut body = told(caller, flag.as_str(), found);
     if !(asked.is_visible)(flag.as_str()) || !asked.snapshot.has_flag(flag.as_str()) {
@@ -106,6 +110,7 @@ fn single(
     }
     body.snapshot_version = Some(asked.snapshot.version());
     body.freshness = Some(asked.freshness.as_str().into());
+    body.ignored = ignored;
     body
 }
 
@@ -153,16 +158,17 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// Reads whom the request is about and decides for them.
+/// Reads whom the request is about and decides for them. `decide` also gets the names of what was ignored.
 async fn answer<T: Serialize>(
     call: Call,
-    decide: impl FnOnce(Asked<'_>) -> T + Send + 'static,
+    decide: impl FnOnce(Asked<'_>, Option<Vec<String>>) -> T + Send + 'static,
 ) -> Result<Answer, Problem> {
     let limits = *call.core()?.view().limits();
-    let subject =
-        subject(json::parse(&call.body)?, &limits).map_err(|faults| Problem::faults(&faults))?;
+    let mut body = json::parse(&call.body)?;
+    let ignored = convert(&mut body).into_names();
+    let subject = subject(body, &limits).map_err(|faults| Problem::faults(&faults))?;
     let (decided, text) = decided(&call, Consistency::Bounded, subject, |asked| {
-        json::text(&decide(asked))
+        json::text(&decide(asked, ignored))
     })
     .await?;
     Ok(Answer::json(decided, text))
@@ -265,7 +271,19 @@ fn freshness(call: &Call, read: &EnvironmentRead) -> Result<Freshness, Problem> 
     })) // I5
 }
 
-/// Reads `{subject_key, attributes?}`.
+/// Converts the values in `{subject_key, attributes?}` as clients convert an application's.
+fn convert(body: &mut Value) -> Ignored {
+    let mut ignored = Ignored::default();
+    if let Some(key) = body.get_mut(SUBJECT_KEY) {
+        *key = ignored.key(SUBJECT_KEY, key).into();
+    }
+    if let Some(Value::Object(attributes)) = body.get_mut("attributes") {
+        ignored.prune(attributes);
+    }
+    ignored
+}
+
+/// Reads `{subject_key, attributes?}`, and rejects values that need [`convert`].
 pub(super) fn subject(body: Value, limits: &Limits) -> Result<Subject, Vec<Fault>> {
     let Value::Object(mut fields) = body else {
         return Err(vec![Fault::new(

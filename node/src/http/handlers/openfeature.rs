@@ -21,6 +21,7 @@ use serde_json::{Map, Value};
 
 use super::evaluate::{self, Asked};
 use super::ofrep_stream;
+use crate::host_values::Ignored;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -38,7 +39,7 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
     let flag = call.flag().map_err(|why| coded(why, "FLAG_NOT_FOUND"))?;
     let caller = call.caller.clone();
     let disabled_as_static = wants_static(&call);
-    let decide = move |asked: Asked<'_>| {
+    let decide = move |asked: Asked<'_>, ignored: Option<String>| {
         let evaluation = asked.serve(&caller, &flag, |found| {
             asked.freshness == Freshness::Fresh || found.on_stale == OnStale::Serve
         });
@@ -47,13 +48,18 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
                 Err(format!("the flag {flag} is archived"))
             }
             (Reason::FlagNotFound, _) => Err(evaluate::why_not_found(&caller, &asked, &flag)),
-            _ => Ok(json::text(&value_of(
-                &flag,
-                &evaluation,
-                asked.freshness,
-                asked.snapshot.has_float_variant(flag.as_str()),
-                disabled_as_static,
-            ))),
+            _ => {
+                let as_float = asked.snapshot.has_float_variant(flag.as_str());
+                let mut body = value_of(
+                    &flag,
+                    &evaluation,
+                    asked.freshness,
+                    as_float,
+                    disabled_as_static,
+                );
+                body.metadata.ignored = ignored;
+                Ok(json::text(&body))
+            }
         }
     };
     let (decided, found) = decided(&call, decide).await?;
@@ -73,7 +79,7 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
     }
     let event_streams = ofrep_stream::advertised(&call);
     let disabled_as_static = wants_static(&call);
-    let decide = move |asked: Asked<'_>| {
+    let decide = move |asked: Asked<'_>, ignored: Option<String>| {
         let flags = asked.snapshot.flags().filter_map(|flag| {
             let evaluation = asked.evaluate(flag.as_str());
             let as_float = asked.snapshot.has_float_variant(flag.as_str());
@@ -90,7 +96,8 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
         });
         json::text(&build!(api::OpenFeatureEvaluations {
             flags: flags.collect(),
-            event_streams
+            event_streams,
+            metadata: ignored.map(|ignored| build!(api::OpenFeatureSetMetadata { ignored }))
         }))
     };
     let (decided, text) = decided(&call, decide).await?;
@@ -122,20 +129,25 @@ fn wants_static(call: &Call) -> bool {
     }
 }
 
-/// Decides for whom the body is about.
+/// Decides for whom the body is about. `decide` also gets the names of what was ignored.
 async fn decided<T: Send + 'static>(
     call: &Call,
-    decide: impl FnOnce(Asked<'_>) -> T + Send + 'static,
+    decide: impl FnOnce(Asked<'_>, Option<String>) -> T + Send + 'static,
 ) -> Result<(Decided, T), Problem> {
     let body = json::parse(&call.body).map_err(|why| coded(why, "PARSE_ERROR"))?;
     let limits = *call.core()?.view().limits();
     let subject = subject(body, &limits);
-    let subject = subject.map_err(|why| coded(Problem::faults(&why), "INVALID_CONTEXT"))?;
-    evaluate::decided(call, Consistency::LastGood, subject, decide).await
+    let (subject, ignored) =
+        subject.map_err(|why| coded(Problem::faults(&why), "INVALID_CONTEXT"))?;
+    let ignored = ignored.into_names().map(|names| names.join(", "));
+    evaluate::decided(call, Consistency::LastGood, subject, |asked| {
+        decide(asked, ignored)
+    })
+    .await
 }
 
 /// Reads `{context: {targetingKey?, …}}`; what else is in the context are attributes.
-fn subject(body: Value, limits: &Limits) -> Result<Subject, Vec<Fault>> {
+fn subject(body: Value, limits: &Limits) -> Result<(Subject, Ignored), Vec<Fault>> {
     let wrong = |at: &str, wanted: &str, found: &Value| {
         let found = json_kind(found);
         let why = format!("must be {wanted}, not {found}");
@@ -149,7 +161,7 @@ fn subject(body: Value, limits: &Limits) -> Result<Subject, Vec<Fault>> {
         Some(Value::Object(context)) => context,
         Some(other) => return wrong("/context", "an object", &other),
     };
-    crate::openfeature::subject(context, limits)
+    crate::openfeature::read(context, limits)
 }
 
 /// What a provider is told of a flag.
@@ -211,14 +223,14 @@ mod tests {
 
     #[test]
     fn a_context_is_a_subject() {
-        let read = |body| subject(body, &Limits::default());
+        let read = |body| subject(body, &Limits::default()).map(|(subject, _)| subject);
         let body = json!({"context": {"targetingKey": "u", "country": "DE", "age": null}});
         assert_eq!(read(body), Ok(Subject::new("u").with("country", "DE")));
         for nobody in [
             json!({}),
             json!({"context": null}),
             json!({"context": {}, "new": 1}),
-            json!({"context": {"device": {"screens": [{}]}, "all": [[1]], "subject_key": "u"}}),
+            json!({"context": {"targetingKey": true, "subject_key": "u"}}),
         ] {
             assert_eq!(read(nobody), Ok(Subject::new("")));
         }
@@ -226,10 +238,6 @@ mod tests {
         for (body, at) in [
             (json!([]), ""),
             (json!({"context": 1}), "/context"),
-            (
-                json!({"context": {"targetingKey": 1}}),
-                "/context/targetingKey",
-            ),
             (json!({"context": {"long": long}}), "/context"),
         ] {
             let faults = read(body).unwrap_err();
