@@ -21,21 +21,21 @@ use crate::support::{Api, PATIENCE, flag, serving};
 const PATH: &str = "/v1/environments/e/stream";
 
 /// Events of an open stream.
-struct Events {
+pub(crate) struct Events {
     body: Incoming,
     text: String,
 }
 
 /// One event: its name, its id, its data.
 #[derive(Debug)]
-struct Event {
-    name: String,
+pub(crate) struct Event {
+    pub(crate) name: String,
     id: Option<u64>,
-    data: Value,
+    pub(crate) data: Value,
 }
 
 impl Events {
-    async fn open(api: &Api, path: &str, headers: &[(&str, &str)]) -> Self {
+    pub(crate) async fn open(api: &Api, path: &str, headers: &[(&str, &str)]) -> Self {
         let response = api.open("GET", path, headers, Bytes::new()).await;
         assert_eq!(response.status(), 200);
         let header = |name: &str| response.headers()[name].to_str().unwrap();
@@ -51,7 +51,7 @@ impl Events {
         }
     }
 
-    async fn next(&mut self) -> Event {
+    pub(crate) async fn next(&mut self) -> Event {
         loop {
             if let Some((event, rest)) = self.text.split_once("\n\n") {
                 let field = |name: &str| {
