@@ -230,6 +230,28 @@ async fn only_providers_that_discard_a_disabled_value_get_another_reason() {
 }
 
 #[tokio::test]
+async fn the_kotlin_provider_gets_no_field_but_flags() {
+    let (node, api) = furnished().await;
+    let body = json!({"context": {"roles": [{}]}});
+    for (agent, expected) in [
+        ("ktor-client", &["flags"][..]),
+        ("Ktor client", &["flags"]),
+        ("node", &["flags", "eventStreams", "metadata"]),
+    ] {
+        let headers = [("user-agent", agent)];
+        let all = api
+            .send("POST", PATH, &headers, Some(body.clone()))
+            .await
+            .ok();
+        assert_eq!(
+            Vec::from_iter(all.json.as_object().unwrap().keys()),
+            expected
+        );
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_cached_disabled_reason_is_not_confirmed_to_the_go_provider() {
     let (node, api) = furnished().await;
     let disable = "/v1/environments/prod/flags/a:disable";

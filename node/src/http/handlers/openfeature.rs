@@ -34,6 +34,10 @@ use crate::settings::DisabledReason;
 /// kill switch. They do not name themselves; these are the user agents of their HTTP libraries.
 const AGENTS_THAT_DISCARD_DISABLED: [&str; 2] = ["Go-http-client/", "Faraday v"];
 
+/// OpenFeature's Kotlin provider rejects a bulk response that has any field but `flags`. It uses Ktor, which named
+/// itself `Ktor client` before version 3.
+const AGENTS_THAT_READ_ONLY_FLAGS: [&str; 2] = ["ktor-client", "Ktor client"];
+
 /// Evaluates one flag.
 pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
     let flag = call.flag().map_err(|why| coded(why, "FLAG_NOT_FOUND"))?;
@@ -77,7 +81,8 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
         let reached = call.core()?.at_least(version, call.wait()?).await;
         reached.map_err(|why| Problem::read(&why))?;
     }
-    let event_streams = ofrep_stream::advertised(&call);
+    let reads_more = !is_agent(&call, &AGENTS_THAT_READ_ONLY_FLAGS);
+    let event_streams = ofrep_stream::advertised(&call).filter(|_| reads_more);
     let disabled_as_static = wants_static(&call);
     let decide = move |asked: Asked<'_>, ignored: Option<String>| {
         let flags = asked.snapshot.flags().filter_map(|flag| {
@@ -94,10 +99,11 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
                 )
             })
         });
+        let metadata = ignored.map(|ignored| build!(api::OpenFeatureSetMetadata { ignored }));
         json::text(&build!(api::OpenFeatureEvaluations {
             flags: flags.collect(),
             event_streams,
-            metadata: ignored.map(|ignored| build!(api::OpenFeatureSetMetadata { ignored }))
+            metadata: metadata.filter(|_| reads_more)
         }))
     };
     let (decided, text) = decided(&call, decide).await?;
@@ -120,13 +126,14 @@ fn wants_static(call: &Call) -> bool {
     match call.app.disabled_reason {
         DisabledReason::Static => true,
         DisabledReason::Disabled => false,
-        DisabledReason::Auto => {
-            let agent = call.header(USER_AGENT.as_str()).ok().flatten();
-            let agent = agent.unwrap_or_default();
-            let mut known = AGENTS_THAT_DISCARD_DISABLED.iter();
-            known.any(|name| agent.contains(name))
-        }
+        DisabledReason::Auto => is_agent(call, &AGENTS_THAT_DISCARD_DISABLED),
     }
+}
+
+/// Whether the caller's `User-Agent` contains one of these names.
+fn is_agent(call: &Call, names: &[&str]) -> bool {
+    let agent = call.header(USER_AGENT.as_str()).ok().flatten();
+    agent.is_some_and(|agent| names.iter().any(|name| agent.contains(name)))
 }
 
 /// Decides for whom the body is about. `decide` also gets the names of what was ignored.
