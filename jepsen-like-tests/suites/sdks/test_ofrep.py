@@ -2,10 +2,11 @@
 
 import os
 import shutil
+from pathlib import Path
 
 import pytest
 from rig.cluster import Cluster
-from rig.documents import OFF, when
+from rig.documents import OFF, ON, when
 from rig.processes import ROOT, WORK, free_addresses, run
 
 FLAG = "checkout.new-ui"
@@ -58,6 +59,32 @@ def test_an_example_sees_a_kill_switch(nodes, tmp_path, language, build, command
     # The examples' default is false. Only another off value shows that the provider uses it.
     nodes.flag(FLAG, OFF, off_variant="on")
     assert output() == f"true {reason}\n"
+
+
+def test_the_php_example_sees_a_kill_switch_and_reports_an_exposure(
+    tmp_path: Path,
+) -> None:
+    with Cluster(tmp_path, size=1) as node:
+        variables = node.client_environ() | {"PENNON_URL": node.urls[0]}
+
+        def output() -> str:
+            result = run("php", ROOT / "docs/examples/php/shop.php", env=variables)
+            assert result.stderr == ""
+            return str(result.stdout)
+
+        node.flag(FLAG, when("country", "in", "DE"))
+        assert output() == "true TARGETING_MATCH\n"
+        node.flag(FLAG, OFF, off_variant="on")
+        assert output() == "true DISABLED\n"
+        assert node.events() == []
+
+        weights = [{"variant": "on", "weight": 1}]
+        serve = {"rollout": {"weights": weights, "experiment": {"key": "checkout"}}}
+        rules = [{"when": [], "serve": serve}]
+        node.flag(FLAG, ON | {"rules": rules})
+        assert output() == "true SPLIT\n"
+        (event,) = node.events()
+        assert (event["subject_key"], event["experiment"]) == ("user-42", "checkout")
 
 
 def test_a_page_on_another_origin_sees_a_kill_switch(nodes):
