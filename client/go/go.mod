@@ -1,0 +1,3 @@
+module pennon
+
+go 1.22

@@ -1,0 +1,231 @@
+package eval
+
+import (
+	"slices"
+
+	"pennon/internal/host"
+	"pennon/internal/operator"
+)
+
+// Subject is whom a flag is evaluated for. Key must be valid UTF-8.
+type Subject struct {
+	Key        string
+	Attributes map[string]any
+}
+
+// Env is what evaluations need from their client.
+type Env struct {
+	// NowMillis is the clock for $now.
+	NowMillis func() int64
+	// Unusable receives the name of an attribute that was ignored.
+	Unusable func(name string)
+}
+
+// Reason says which step of the evaluation order gave the result.
+type Reason uint8
+
+// The reasons of docs/policies.md.
+const (
+	FlagNotFound Reason = iota
+	Disabled
+	PrerequisiteFailed
+	TargetMatch
+	RuleMatch
+	Split
+	Default
+	Static
+)
+
+var reasonNames = [...]string{
+	"FLAG_NOT_FOUND", "DISABLED", "PREREQUISITE_FAILED", "TARGET_MATCH", "RULE_MATCH", "SPLIT", "DEFAULT", "STATIC",
+}
+
+func (r Reason) String() string { return reasonNames[r] }
+
+// Decision is the result of an evaluation. Variant is nil with FlagNotFound.
+type Decision struct {
+	Variant *Variant
+	rule    *rule
+	// Bucket is 1 more than the subject's bucket in a rollout, and otherwise 0.
+	Bucket uint32
+	Reason Reason
+}
+
+// RuleID names the rule that decided.
+func (d Decision) RuleID() string {
+	if d.rule == nil {
+		return ""
+	}
+	return d.rule.id
+}
+
+// Experiment names the experiment that decided.
+func (d Decision) Experiment() string {
+	if !d.hasExperiment() {
+		return ""
+	}
+	return d.rule.serve.rollout.experiment.key
+}
+
+func (d Decision) hasExperiment() bool {
+	return d.Reason == Split && d.rule != nil && d.rule.serve.rollout.experiment != nil
+}
+
+func (d Decision) isRandomized() bool { return d.Bucket != 0 && d.hasExperiment() }
+
+func (d Decision) lacksBucketingKey() bool { return d.Reason == Split && d.Bucket == 0 }
+
+// Detail qualifies the reason of a decision on this flag.
+func (n *Node) Detail(d Decision) string {
+	switch {
+	case d.lacksBucketingKey():
+		return "BUCKETING_KEY_MISSING"
+	case n.isBlocked:
+		return "NEEDS_UPGRADE"
+	case n.archived:
+		return "ARCHIVED"
+	case d.Reason == PrerequisiteFailed && !n.isSound:
+		return "GRAPH_UNSOUND"
+	}
+	return ""
+}
+
+// ExposureDue reports whether a decision on this flag asks for an exposure.
+func (n *Node) ExposureDue(d Decision) bool {
+	return d.isRandomized() || n.track && d.Variant != nil && !d.lacksBucketingKey()
+}
+
+// evaluation lives on the caller's stack. Nothing may retain it, the subject key or the map of attributes.
+type evaluation struct {
+	Subject
+	env        *Env
+	randomized func(*Node, Decision)
+	nowMillis  int64
+	memo       *memo
+}
+
+// Evaluate decides a flag. If randomized is not nil, it receives each prerequisite whose experiment assigned the
+// subject, possibly more than once.
+func (n *Node) Evaluate(subject Subject, env *Env, randomized func(*Node, Decision)) Decision {
+	switch {
+	case n.archived || n.isBlocked:
+		return Decision{}
+	case n.isInactive:
+		return Decision{Variant: n.off, Reason: Disabled}
+	case !n.isSound && !n.isConstant():
+		return Decision{Variant: n.off, Reason: PrerequisiteFailed}
+	}
+	e := evaluation{Subject: subject, env: env, randomized: randomized}
+	if n.visits > unmemoizedVisitsMax {
+		return decideWithMemo(e, n)
+	}
+	return e.decide(n)
+}
+
+// isConstant reports whether the first rule serves everyone one variant, whatever later rules use.
+func (n *Node) isConstant() bool {
+	return len(n.prerequisites) == 0 && n.targets == nil &&
+		len(n.rules) > 0 && len(n.rules[0].when) == 0 && n.rules[0].serve.variant != nil
+}
+
+//go:noinline
+func decideWithMemo(e evaluation, n *Node) Decision {
+	e.memo = new(memo)
+	return e.decide(n)
+}
+
+func (e *evaluation) decide(n *Node) Decision {
+	for i := range n.prerequisites {
+		p := &n.prerequisites[i]
+		variant := e.prerequisiteVariant(n.links[p.flag])
+		if passes := variant != nil && slices.Contains(p.variants, variant.Name); passes == p.negate {
+			return Decision{Variant: n.off, Reason: PrerequisiteFailed}
+		}
+	}
+	if n.targets != nil {
+		if variant := n.targets[e.Key]; variant != nil {
+			return Decision{Variant: variant, Reason: TargetMatch}
+		}
+	}
+	for i := range n.rules {
+		if r := &n.rules[i]; e.allHold(n, r.when) && e.takesPart(n, r.serve.rollout) {
+			return e.serve(r.serve, r, RuleMatch)
+		}
+	}
+	if len(n.rules) == 0 && n.targets == nil {
+		return e.serve(n.fallback, nil, Static)
+	}
+	return e.serve(n.fallback, nil, Default)
+}
+
+// prerequisiteVariant is nil for a flag that is missing, archived or disabled.
+func (e *evaluation) prerequisiteVariant(n *Node) *Variant {
+	if n == nil || n.isInactive {
+		return nil
+	}
+	if index, ok := e.memo.recall(n); ok {
+		return &n.variants[index]
+	}
+	d := e.decide(n)
+	if d.isRandomized() && e.randomized != nil {
+		e.randomized(n, d)
+	}
+	e.memo.remember(n, d.Variant.index)
+	return d.Variant
+}
+
+func (e *evaluation) takesPart(n *Node, r *rollout) bool {
+	if r == nil || r.experiment == nil {
+		return true
+	}
+	if holdout := r.experiment.holdout; holdout >= 0 {
+		if within, known := e.inSegment(n.links[holdout]); within || !known {
+			return false
+		}
+	}
+	l := r.experiment.layer
+	if l == nil {
+		return true
+	}
+	slot, ok := e.bucket(&l.bucketing)
+	return ok && l.start <= slot && slot < l.end
+}
+
+func (e *evaluation) serve(s serve, r *rule, reason Reason) Decision {
+	if s.rollout == nil {
+		return Decision{Variant: s.variant, rule: r, Reason: reason}
+	}
+	bucket, ok := e.bucket(&s.rollout.bucketing)
+	if !ok {
+		return Decision{Variant: s.rollout.ifMissing, rule: r, Reason: Split}
+	}
+	share, _ := slices.BinarySearch(s.rollout.ends, bucket+1)
+	return Decision{Variant: s.rollout.variants[share], rule: r, Bucket: bucket + 1, Reason: Split}
+}
+
+func (e *evaluation) bucket(b *bucketing) (uint32, bool) {
+	value := e.bucketingValue(b)
+	if value.Kind == host.Text {
+		return b.algorithm.Bucket(b.salt, value.Text, b.total), true
+	}
+	if integer, ok := value.Integer(); ok {
+		return b.algorithm.BucketInteger(b.salt, integer, b.total), true
+	}
+	return 0, false
+}
+
+// bucketingValue returns the first text or whole number among the attributes of bucket_by.
+func (e *evaluation) bucketingValue(b *bucketing) host.Value {
+	for i := range b.by {
+		value, _ := e.attribute(&b.by[i])
+		// Other vendors hash an empty attribute like any other.
+		mayBeEmpty := b.algorithm != operator.Murmur3V1 && !b.by[i].isKey
+		if value.Kind == host.Text && (value.Text != "" || mayBeEmpty) {
+			return value
+		}
+		if _, ok := value.Integer(); ok {
+			return value
+		}
+	}
+	return host.Value{}
+}

@@ -1,0 +1,253 @@
+package eval
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"pennon/internal/rawjson"
+)
+
+// Snapshot is all states of an environment at one version. It never changes.
+type Snapshot struct {
+	Version uint64
+	Digest  Digest
+	// Blocked lists the flags that need an unreadable state, sorted.
+	Blocked []string
+	// Unreadable describes one such state.
+	Unreadable string
+
+	flags  map[string]*Node
+	others map[Key]*Node
+	lastID uint32
+}
+
+// Delta is the difference between two versions.
+type Delta struct {
+	From, To uint64
+	Upserts  []rawjson.Value
+	Removals []Key
+	Digest   Digest
+}
+
+// ErrGap means that a delta does not start at the snapshot's version, or does not advance it.
+var ErrGap = errors.New("the versions do not continue the snapshot")
+
+// Load builds a snapshot. It takes over the usage marks of previous, which may be nil.
+func Load(version uint64, states []rawjson.Value, previous *Snapshot) (*Snapshot, error) {
+	s := &Snapshot{Version: version, flags: make(map[string]*Node, len(states)), others: map[Key]*Node{}}
+	for _, source := range states {
+		compiled, err := compile(source)
+		if err != nil {
+			return nil, err
+		}
+		if s.node(compiled.key) != nil {
+			return nil, fmt.Errorf("%s occurs twice", compiled.key)
+		}
+		s.put(compiled, previous)
+	}
+	s.linkAll()
+	return s, nil
+}
+
+// Check compares the digest with the one that came with the states.
+func (s *Snapshot) Check(digest Digest) error {
+	if s.Digest != digest {
+		return fmt.Errorf("the states add up to digest %s, not %s", s.Digest, digest)
+	}
+	return nil
+}
+
+// Apply returns the snapshot after a delta.
+func (s *Snapshot) Apply(delta *Delta) (*Snapshot, error) {
+	if delta.From != s.Version || delta.To <= s.Version {
+		return nil, fmt.Errorf("%w: from %d to %d, but the client has %d", ErrGap, delta.From, delta.To, s.Version)
+	}
+	next := &Snapshot{Version: delta.To, Digest: s.Digest, flags: maps.Clone(s.flags), others: maps.Clone(s.others), lastID: s.lastID}
+	named := slices.Clone(delta.Removals)
+	for _, key := range delta.Removals {
+		next.remove(key)
+	}
+	for _, upsert := range delta.Upserts {
+		source, err := s.withEdits(upsert)
+		if err != nil {
+			return nil, err
+		}
+		compiled, err := compile(source)
+		if err != nil {
+			return nil, err
+		}
+		named = append(named, compiled.key)
+		next.put(compiled, s)
+	}
+	if slices.SortFunc(named, compareKeys); len(slices.Compact(named)) != len(named) {
+		return nil, errors.New("a state occurs twice")
+	}
+	if err := next.Check(delta.Digest); err != nil {
+		return nil, err
+	}
+	next.linkAll()
+	return next, nil
+}
+
+// WithVersion returns the same states at another version.
+func (s *Snapshot) WithVersion(version uint64) *Snapshot {
+	next := *s
+	next.Version = version
+	return &next
+}
+
+// Flag returns nil for an unknown flag.
+func (s *Snapshot) Flag(key string) *Node { return s.flags[key] }
+
+// EachFlag visits the flags in no particular order.
+func (s *Snapshot) EachFlag(visit func(*Node)) {
+	for _, n := range s.flags {
+		visit(n)
+	}
+}
+
+// TakeUsed returns the flags that were marked since the last call.
+func (s *Snapshot) TakeUsed() (flags []string) {
+	for key, n := range s.flags {
+		if n.used.Load() && n.used.Swap(false) {
+			flags = append(flags, key)
+		}
+	}
+	return flags
+}
+
+// HasSubstitutes reports whether a node simplified a flag for an older client.
+func (s *Snapshot) HasSubstitutes() bool {
+	return slices.ContainsFunc(s.nodes(), func(n *Node) bool { return n.isSubstitute })
+}
+
+// Sources returns the states as JSON, sorted by key.
+func (s *Snapshot) Sources() []rawjson.Value {
+	nodes := s.nodes()
+	slices.SortFunc(nodes, func(a, b *Node) int { return compareKeys(a.key, b.key) })
+	sources := make([]rawjson.Value, len(nodes))
+	for i, n := range nodes {
+		sources[i] = n.source
+	}
+	return sources
+}
+
+// ChangedSince returns the flags, sorted, that may evaluate differently than in before, which may be nil.
+func (s *Snapshot) ChangedSince(before *Snapshot) (flags []string) {
+	if before == nil {
+		before = &Snapshot{}
+	}
+	if s.Digest == before.Digest && slices.Equal(s.Blocked, before.Blocked) {
+		return nil
+	}
+	for key, n := range s.flags {
+		if old := before.flags[key]; old == nil || old.fingerprint != n.fingerprint || old.isBlocked != n.isBlocked {
+			flags = append(flags, key)
+		}
+	}
+	for key := range before.flags {
+		if s.flags[key] == nil {
+			flags = append(flags, key)
+		}
+	}
+	slices.Sort(flags)
+	return flags
+}
+
+func compareKeys(a, b Key) int {
+	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
+}
+
+func (s *Snapshot) node(key Key) *Node {
+	if key.Kind == KindFlag {
+		return s.flags[key.Name]
+	}
+	return s.others[key]
+}
+
+func (s *Snapshot) nodes() []*Node {
+	nodes := make([]*Node, 0, len(s.flags)+len(s.others))
+	for _, n := range s.flags {
+		nodes = append(nodes, n)
+	}
+	for _, n := range s.others {
+		nodes = append(nodes, n)
+	}
+	return nodes
+}
+
+func (s *Snapshot) set(n *Node) {
+	if n.key.Kind == KindFlag {
+		s.flags[n.key.Name] = n
+	} else {
+		s.others[n.key] = n
+	}
+}
+
+func (s *Snapshot) put(compiled *state, previous *Snapshot) {
+	// Deleting first also releases the map's key, which points into the old state's source.
+	s.remove(compiled.key)
+	s.lastID++
+	n := &Node{state: compiled, id: s.lastID}
+	if previous != nil && previous.node(n.key) != nil {
+		n.used = previous.node(n.key).used
+	} else {
+		n.used = new(atomic.Bool)
+	}
+	s.set(n)
+	s.Digest = s.Digest.plus(n.hash)
+}
+
+func (s *Snapshot) remove(key Key) {
+	old := s.node(key)
+	if old == nil {
+		return
+	}
+	s.Digest = s.Digest.minus(old.hash)
+	if key.Kind == KindFlag {
+		delete(s.flags, key.Name)
+	} else {
+		delete(s.others, key)
+	}
+}
+
+// linkAll links the new nodes, and copies of all that have references. The others are shared between snapshots.
+func (s *Snapshot) linkAll() {
+	nodes := s.nodes()
+	for i, n := range nodes {
+		if n.progress == linked && len(n.uses) > 0 {
+			nodes[i] = &Node{state: n.state, used: n.used, id: n.id}
+			s.set(nodes[i])
+		}
+	}
+	for _, n := range nodes {
+		s.link(n)
+		if n.isBlocked && n.key.Kind == KindFlag {
+			s.Blocked = append(s.Blocked, n.key.Name)
+		}
+	}
+	if len(s.Blocked) > 0 {
+		slices.Sort(s.Blocked)
+		s.Unreadable = s.flags[s.Blocked[0]].cause(map[*Node]bool{})
+	}
+}
+
+// cause describes an unreadable state that blocks n.
+func (n *Node) cause(seen map[*Node]bool) string {
+	if n.unreadable != nil {
+		return fmt.Sprintf("%s: %v", n.key, n.unreadable)
+	}
+	seen[n] = true
+	for _, used := range n.links {
+		if used != nil && used.isBlocked && !seen[used] {
+			if cause := used.cause(seen); cause != "" {
+				return cause
+			}
+		}
+	}
+	return ""
+}

@@ -1,0 +1,108 @@
+// Package eval compiles the JSON states of client/conformance/states.md and evaluates flags on immutable snapshots.
+package eval
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"math/bits"
+	"slices"
+	"strings"
+
+	"pennon/internal/rawjson"
+)
+
+// The kinds of states that this release evaluates.
+const (
+	KindFlag    = "flag"
+	KindSegment = "segment"
+)
+
+// Key names a state.
+type Key struct {
+	Kind string
+	Name string
+}
+
+func (k Key) String() string { return fmt.Sprintf("%.20s %.256q", k.Kind, k.Name) }
+
+// Digest is the hash of a state, or the sum of such hashes modulo 2^128.
+type Digest struct {
+	high, low uint64
+}
+
+// ReadDigest reads 32 hexadecimal digits.
+func ReadDigest(r *rawjson.Reader, f rawjson.Field) Digest {
+	bytes, err := hex.DecodeString(r.Text(f))
+	if err != nil || len(bytes) != 16 {
+		r.Fail("field %q: expected 32 hexadecimal digits", f.Name)
+		return Digest{}
+	}
+	return Digest{binary.BigEndian.Uint64(bytes), binary.BigEndian.Uint64(bytes[8:])}
+}
+
+func (d Digest) String() string { return fmt.Sprintf("%016x%016x", d.high, d.low) }
+
+func (d Digest) plus(other Digest) Digest {
+	low, carry := bits.Add64(d.low, other.low, 0)
+	return Digest{d.high + other.high + carry, low}
+}
+
+func (d Digest) minus(other Digest) Digest {
+	low, borrow := bits.Sub64(d.low, other.low, 0)
+	return Digest{d.high - other.high - borrow, low}
+}
+
+// state is a compiled flag or segment. It refers to other states by their position in uses.
+type state struct {
+	flagState
+	segment *segmentState
+
+	key       Key
+	hash      Digest
+	changedAt uint64
+	source    rawjson.Value // the strings of the state point into it
+	uses      []Key         // with one entry for each reference
+	// unreadable says why the state cannot be evaluated, apart from a flag's off variant.
+	unreadable error
+}
+
+type compiler struct {
+	rawjson.Reader
+	state *state
+}
+
+// compile fails only if the state cannot even be identified.
+func compile(source rawjson.Value) (*state, error) {
+	// Without the copy, one state would keep its whole message in memory.
+	s := &state{source: rawjson.Value(strings.Clone(string(source)))}
+	c := compiler{state: s}
+	fields := c.Object(rawjson.Field{Name: "state", Value: s.source})
+	s.key = Key{c.Text(fields.Take("kind")), c.Text(fields.Take("key"))}
+	s.hash = ReadDigest(&c.Reader, fields.Take("hash"))
+	if c.Err != nil {
+		return nil, c.Err
+	}
+	s.changedAt = c.Version(fields.Take("changed_at"))
+	switch s.key.Kind {
+	case KindFlag:
+		c.flag(fields)
+	case KindSegment:
+		c.segment(fields)
+	}
+	s.unreadable = c.Err
+	return s, nil
+}
+
+func (c *compiler) use(kind, name string) int {
+	c.state.uses = append(c.state.uses, Key{kind, name})
+	return len(c.state.uses) - 1
+}
+
+func (c *compiler) oneOf(f rawjson.Field, known ...string) string {
+	text := c.Text(f)
+	if !slices.Contains(known, text) {
+		c.Fail("unknown %s %.40q", f.Name, text)
+	}
+	return text
+}
