@@ -125,7 +125,7 @@ func (c *compiler) clause(f rawjson.Field) clause {
 
 func (c *compiler) comparison(cl *clause, fields *rawjson.Members) {
 	cl.attribute = c.attribute(fields.Take("attribute"))
-	cl.isClock = cl.attribute.name == "$now"
+	cl.isClock = !c.Option(fields.Take("no_clock")) && cl.attribute.name == "$now"
 	cl.ifMissing = c.Option(fields.Take("if_missing"))
 	cl.lenient = c.Option(fields.Take("lenient"))
 	// Pattern tables already ignore case.

@@ -106,3 +106,12 @@ func (c *compiler) oneOf(f rawjson.Field, known ...string) string {
 	}
 	return text
 }
+
+// CheckKey validates the key of a flag, an environment or an application.
+func CheckKey(what, key string) error {
+	const allowed = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._:/-"
+	if key == "" || len(key) > 256 || strings.Trim(key, allowed) != "" {
+		return fmt.Errorf("invalid %s %.300q: a key has 1 to 256 characters of A-Z a-z 0-9 . _ : / -", what, key)
+	}
+	return nil
+}

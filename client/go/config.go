@@ -1,0 +1,216 @@
+package pennon
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pennon/internal/cache"
+	"pennon/internal/eval"
+	"pennon/internal/events"
+	"pennon/internal/host"
+	"pennon/internal/live"
+	"pennon/internal/session"
+	"pennon/internal/textfile"
+	"pennon/internal/transport"
+)
+
+const (
+	endpointsMax   = 64
+	clientIDLenMax = 256
+	caFileSizeMax  = 16 << 20
+)
+
+// StalePolicy says what evaluations return past the staleness bound.
+type StalePolicy string
+
+// A flag with "on_stale": "default" returns the default under both policies.
+const (
+	ServeLastGood StalePolicy = "serve-last-good"
+	ReturnDefault StalePolicy = "return-default"
+)
+
+// Polling says when the client polls instead of streaming.
+type Polling string
+
+// With PollingAuto, the client polls while a proxy buffers or cuts its streams.
+const (
+	PollingAuto  Polling = "auto"
+	PollingNever Polling = "never"
+	PollingOnly  Polling = "only"
+)
+
+// Exposures says which evaluations record an exposure.
+type Exposures string
+
+// ExposuresAutomatic records experiments and tracked flags, and ExposuresExplicit only [Flags.RecordExposure].
+const (
+	ExposuresAutomatic Exposures = "automatic"
+	ExposuresExplicit  Exposures = "explicit"
+	ExposuresOff       Exposures = "off"
+)
+
+// Config configures a client. Only URLs and Environment are required.
+type Config struct {
+	// URLs lists the nodes as http[s]://host[:port][/prefix]. The default port is 7400, or 443 with TLS.
+	URLs        []string
+	Environment string
+	// Application restricts the client to one application's flags.
+	Application string
+	// ClientID is the name in receipts. The default has the host name and the process id.
+	ClientID string
+
+	// Token is a server token. It takes precedence over TokenFile.
+	Token string
+	// TokenFile is read at the start, and again whenever a node rejects the token.
+	TokenFile string
+	// CAFile has the PEM certificates to trust instead of the system's.
+	CAFile string
+	// TLS sets other TLS options. CAFile replaces its RootCAs.
+	TLS *tls.Config
+	// Proxy is an HTTP proxy that allows CONNECT to the nodes: http://[user:password@]host[:port].
+	Proxy string
+
+	// CacheFile saves the snapshot, so that the process can restart during an outage.
+	CacheFile string
+	// Bootstrap is a snapshot to start from: a cache file, or the body of GET …/snapshot.
+	Bootstrap []byte
+
+	// StalenessMax is a stricter staleness bound than the environment's.
+	StalenessMax time.Duration
+	// StalePolicy defaults to ServeLastGood.
+	StalePolicy StalePolicy
+	// Polling defaults to PollingAuto.
+	Polling Polling
+	// Exposures defaults to ExposuresAutomatic.
+	Exposures Exposures
+	// ExposureCapacity is the number of events that can wait for upload. The default is 250,000.
+	ExposureCapacity int
+	// ConnectTimeout limits how long Connect waits for the first snapshot. The default is 10 seconds.
+	ConnectTimeout time.Duration
+	// Logger defaults to slog.Default().
+	Logger *slog.Logger
+}
+
+// ConfigFromEnv reads PENNON_URL (comma-separated), PENNON_ENV, PENNON_TOKEN, PENNON_TOKEN_FILE, PENNON_CA_FILE and
+// PENNON_PROXY. You can change the result before you connect.
+func ConfigFromEnv() Config {
+	get := func(name string) string { return strings.TrimSpace(os.Getenv(name)) }
+	return Config{
+		URLs:        strings.FieldsFunc(get("PENNON_URL"), func(r rune) bool { return r == ',' }),
+		Environment: get("PENNON_ENV"),
+		Token:       get("PENNON_TOKEN"),
+		TokenFile:   get("PENNON_TOKEN_FILE"),
+		CAFile:      get("PENNON_CA_FILE"),
+		Proxy:       get("PENNON_PROXY"),
+	}
+}
+
+func (c *Config) setDefaults() {
+	c.StalePolicy = cmp.Or(c.StalePolicy, ServeLastGood)
+	c.Polling = cmp.Or(c.Polling, PollingAuto)
+	c.Exposures = cmp.Or(c.Exposures, ExposuresAutomatic)
+	c.ExposureCapacity = cmp.Or(c.ExposureCapacity, events.CapacityDefault)
+	c.Logger = cmp.Or(c.Logger, slog.Default()).With("component", "pennon", "environment", c.Environment)
+	if c.ClientID == "" {
+		name, _ := os.Hostname() // The id need not be unique.
+		c.ClientID = fmt.Sprintf("%.200s-%d-%04x", cmp.Or(name, "unknown"), os.Getpid(), rand.N(1<<16))
+	}
+}
+
+func (c *Config) check() error {
+	switch {
+	case len(c.URLs) == 0:
+		return errors.New("no endpoint is configured: set URLs, or PENNON_URL for ConfigFromEnv")
+	case len(c.URLs) > endpointsMax:
+		return fmt.Errorf("too many endpoints: %d, at most %d", len(c.URLs), endpointsMax)
+	case c.Environment == "":
+		return errors.New("no environment is configured: set Environment, or PENNON_ENV for ConfigFromEnv")
+	case len(c.ClientID) > clientIDLenMax || host.Valid(c.ClientID) != c.ClientID:
+		return fmt.Errorf("ClientID must be at most %d bytes of UTF-8", clientIDLenMax)
+	case c.StalenessMax < 0:
+		return errors.New("StalenessMax must not be negative")
+	case c.ConnectTimeout < 0:
+		return errors.New("ConnectTimeout must not be negative")
+	case c.ExposureCapacity < 0 || c.ExposureCapacity > events.CapacityMax:
+		return fmt.Errorf("ExposureCapacity must be 1 to %d, not %d", events.CapacityMax, c.ExposureCapacity)
+	}
+	return errors.Join(
+		eval.CheckKey("environment", c.Environment),
+		eval.CheckKey("application", cmp.Or(c.Application, "none")),
+		checkChoice("StalePolicy", c.StalePolicy, ServeLastGood, ReturnDefault),
+		checkChoice("Polling", c.Polling, PollingAuto, PollingNever, PollingOnly),
+		checkChoice("Exposures", c.Exposures, ExposuresAutomatic, ExposuresExplicit, ExposuresOff),
+	)
+}
+
+func checkChoice[T ~string](option string, value T, choices ...T) error {
+	if !slices.Contains(choices, value) {
+		return fmt.Errorf("%s must be one of %q, not %q", option, choices, value)
+	}
+	return nil
+}
+
+// settings validates the configuration and reads the files that it names, except the cache.
+func (c *Config) settings() (s live.Settings, err error) {
+	if err := c.check(); err != nil {
+		return s, err
+	}
+	s.Environment, s.Application, s.ClientID, s.StalenessMax = c.Environment, c.Application, c.ClientID, c.StalenessMax
+	s.Polling = map[Polling]session.Polling{PollingNever: session.PollingNever, PollingOnly: session.PollingOnly}[c.Polling]
+	s.Endpoints = make([]string, len(c.URLs))
+	for i, url := range c.URLs {
+		if s.Endpoints[i], err = transport.ParseEndpoint(url); err != nil {
+			return s, err
+		}
+	}
+	if c.Proxy != "" {
+		if s.Proxy, err = transport.ParseProxy(c.Proxy); err != nil {
+			return s, err
+		}
+	}
+	if len(c.Bootstrap) > 0 {
+		if s.Bootstrap, err = cache.Bootstrap(c.Bootstrap, cache.Identity{Environment: c.Environment, Application: c.Application}); err != nil {
+			return s, fmt.Errorf("invalid bootstrap data: %w", err)
+		}
+	}
+	if s.Token, err = transport.NewToken(c.Token, absolute(c.TokenFile), c.Logger); err != nil {
+		return s, err
+	}
+	s.CacheFile = absolute(c.CacheFile)
+	s.TLS, err = c.tlsConfig()
+	return s, err
+}
+
+// absolute keeps a path valid if the process changes its directory.
+func absolute(path string) string {
+	if resolved, err := filepath.Abs(path); path != "" && err == nil {
+		return resolved
+	}
+	return path
+}
+
+func (c *Config) tlsConfig() (*tls.Config, error) {
+	config := cmp.Or(c.TLS, &tls.Config{}).Clone()
+	config.NextProtos = nil // The client speaks only HTTP/1.1.
+	if c.CAFile == "" {
+		return config, nil
+	}
+	pem, err := textfile.Read(c.CAFile, caFileSizeMax)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the CA file: %w", err)
+	}
+	if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("the CA file %s has no PEM certificate", c.CAFile)
+	}
+	return config, nil
+}
