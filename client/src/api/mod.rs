@@ -1,4 +1,4 @@
-//! The JSON bodies of the HTTP API.
+//! The [operations](ops) and JSON bodies of the HTTP API.
 //!
 //! Nodes serialize these types, [`Admin`](crate::admin::Admin) deserializes them, and `/openapi.json` is generated
 //! from them. Unknown fields are ignored and enumerations are open, so an older client can read a newer node.
@@ -24,6 +24,10 @@ mod fields;
 mod history;
 mod import;
 mod objects;
+#[macro_use]
+mod operation;
+pub mod ops;
+mod outlines;
 mod preview;
 mod problems;
 mod releases;
@@ -31,9 +35,10 @@ mod requests;
 #[cfg(feature = "schema")]
 pub mod schema;
 mod usage;
+mod values;
 
 pub use self::{
     cluster::*, delivery::*, descriptions::*, evaluation::*, events::*, experiments::*,
-    exposures::*, history::*, import::*, objects::*, preview::*, problems::*, releases::*,
-    requests::*, usage::*,
+    exposures::*, history::*, import::*, objects::*, operation::*, outlines::*, preview::*,
+    problems::*, releases::*, requests::*, usage::*, values::*,
 };

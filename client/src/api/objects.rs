@@ -145,3 +145,19 @@ api_types! {
         stored?: Object,
     }
 }
+
+impl ObjectName {
+    /// Names an object of a kind such as `flag` or `metric`. Only the kinds that belong to an environment take one.
+    pub fn new(kind: &str, environment: Option<&str>, key: &str) -> Self {
+        Self {
+            kind: kind.to_owned(),
+            environment: environment.map(str::to_owned),
+            key: key.to_owned(),
+        }
+    }
+
+    /// Names the TargetingPolicy of a flag.
+    pub fn policy(environment: &str, flag: &str) -> Self {
+        Self::new("policy", Some(environment), flag)
+    }
+}

@@ -32,6 +32,12 @@ api_types! {
         value: Value,
     }
 
+    /// The complete configuration to restore.
+    struct RestoreRequest {
+        /// Objects that are missing here are deleted, except tokens.
+        objects: Vec<NamedValue> [length(min = 1), description = ""],
+    }
+
     /// The subject to evaluate for.
     struct EvaluationRequest {
         /// The stable string that rollouts hash.

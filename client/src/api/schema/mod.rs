@@ -39,6 +39,7 @@ pub fn definitions() -> Map<String, Value> {
         super::problems::register,
         super::releases::register,
         super::requests::register,
+        super::values::register,
         requests::register,
         states::register,
         trace::register,

@@ -4,14 +4,9 @@ use schemars::JsonSchema;
 use serde_json::{Map, Value};
 
 use super::Version;
-use crate::api::{Change, NamedValue};
+use crate::api::Change;
 
 schema_types! {
-    /// The complete configuration to restore.
-    struct RestoreRequest {
-        objects: Vec<NamedValue> [length(min = 1)],
-    }
-
     /// An OFREP request.
     struct OpenFeatureContext {
         /// `targetingKey` and attributes. Lists of objects or lists are ignored.

@@ -1,0 +1,296 @@
+//! One type for each operation of the HTTP API. The node's routes, [`Admin`](crate::admin::Admin) and the CLI share them.
+//!
+//! `new` takes the parts of the path and the body. The other methods set query parameters, which `/openapi.json`
+//! describes; each takes a value or an `Option`.
+//!
+//! ```no_run
+//! use pennon_client::admin::Admin;
+//! use pennon_client::api::{Approval, WriteOperation, ops};
+//! # async fn example(admin: Admin) -> Result<(), pennon_client::Error> {
+//! let results = admin.call(ops::GetExperimentResults::new("production", "one-page")).await?;
+//! println!("{}", results.verdict.text);
+//!
+//! let enable = ops::EnableFlag::new("production", "checkout.new-ui")
+//!     .reason("launch")
+//!     .approval(Approval::Request);
+//! match admin.call(enable).await?.pending()? {
+//!     Some(change) => println!("{} awaits approval", change.pending),
+//!     None => println!("enabled"),
+//! }
+//! # Ok(())
+//! # }
+//! ```
+
+use std::time::Duration;
+
+use http::{HeaderName, HeaderValue};
+use pennon_evaluator::wire::HEADER_STATE_FORMAT;
+use pennon_evaluator::{STATE_FORMAT_MAX, Version};
+use serde_json::Value;
+
+use super::*;
+
+operations! {
+    /// Lists the objects of a kind, ordered by key.
+    ListObjects "list{Kinds}": Read Get "{collection}"
+        -> List { limit: u32, after: &'a str };
+    /// Gets an object.
+    GetObject "get{Kind}": Read Get "{object}"
+        new(object: &ObjectName) -> Object;
+    /// Creates or replaces an object. It needs [`Operation::expecting`].
+    PutObject "put{Kind}": Write Put "{object}"
+        new(object: &ObjectName; value: Value) -> Written;
+    /// Deletes an object that is no longer referenced. It needs [`Operation::expecting`].
+    DeleteObject "delete{Kind}": Write Delete "{object}"
+        new(object: &ObjectName) -> Written;
+    /// Lists the changes to an object, newest first.
+    ListHistory "{kind}History": Read Get "{object}/history"
+        new(object: &ObjectName) -> HistoryPage as "History" { limit: u32, before: &'a str, values: &'a str };
+    /// Gets an object as it was at a version.
+    GetObjectAt "{kind}History": Read Get "{object}/history"
+        -> Object as "History" { at: Version, wait: Duration };
+    /// Gets the effective, default and maximum values of a setting.
+    GetEffectiveSetting "effectiveSetting": Read Get "/v1/settings/{setting}/effective"
+        new(setting: &str) -> EffectiveSetting;
+    /// Lists the changes to all objects, newest first.
+    ListAudit "audit": Read Get "/v1/audit"
+        new() -> Audit {
+            actor: &'a str, kind: &'a str, environment: &'a str, key: &'a str, since_version: Version,
+            from: &'a str, to: &'a str, limit: u32, before: &'a str, values: &'a str, diff: &'a str
+        };
+
+    /// Enables a flag.
+    EnableFlag "enableFlag": Write Post "/v1/environments/{environment}/flags/{flag}:enable"
+        new(environment: &str, flag: &str) -> Written;
+    /// Disables a flag, so that it serves its off variant.
+    DisableFlag "disableFlag": Write Post "/v1/environments/{environment}/flags/{flag}:disable"
+        new(environment: &str, flag: &str) -> Written;
+    /// Applies a list of [`Change`]s atomically, such as [`Preview::changes`].
+    PostChanges "postChanges": Write Post "/v1/changes"
+        new(; changes: Value as "ChangeSet") -> ChangesWritten { restore: bool };
+    /// Turns an edit into a change set and shows its effects.
+    PreviewChanges "previewChanges": Read Post "/v1/changes:preview"
+        new(; edit: PreviewRequest) -> Preview;
+    /// Merges another vendor's flags into an environment, or previews that.
+    ImportFlags "importFlags": Write Post "/v1/import"
+        new(; import: ImportRequest) -> ImportReport;
+    /// Describes flags in words.
+    DescribeFlags "describeFlags": Read Post "/v1/environments/{environment}/describe"
+        new(environment: &str; flags: DescribeRequest) -> FlagDescriptions;
+
+    /// Evaluates a flag on the node.
+    EvaluateFlag "evaluateFlag": Read Post "/v1/environments/{environment}/evaluate/{flag}"
+        new(environment: &str, flag: &str; subject: EvaluationRequest) -> Evaluation as "EvaluationAnswer";
+    /// Evaluates a flag and returns the trace.
+    ExplainFlag "explainFlag": Read Post "/v1/environments/{environment}/explain/{flag}"
+        new(environment: &str, flag: &str; subject: EvaluationRequest) -> Explanation;
+    /// Evaluates all flags that are not archived.
+    EvaluateFlags "evaluateFlags": Read Post "/v1/environments/{environment}/evaluate"
+        new(environment: &str; subject: EvaluationRequest) -> EvaluationList { limit: u32, after: &'a str };
+    /// Lists compiled states, flags before segments.
+    ListStates "listStates": Read Get "/v1/environments/{environment}/states"
+        new(environment: &str) -> StateList { limit: u32, after: &'a str };
+    /// Gets the compiled state of a flag.
+    GetState "getState": Read Get "/v1/environments/{environment}/states/{flag}"
+        new(environment: &str, flag: &str) -> StateOutline as "EvaluationState";
+    /// Gets the latest snapshot, or the changes since a version. The response is `None` if `If-None-Match` matches.
+    GetSnapshot "getSnapshot": Read Get "/v1/environments/{environment}/snapshot"
+        -> Option<SnapshotOutline> as "SnapshotAnswer" {
+            client: &'a str, since: Version, cluster: &'a str, app: &'a str, min_version: Version
+        };
+    /// Gets the snapshot at a version.
+    GetSnapshotAt "getSnapshotAt": Read Get "/v1/environments/{environment}/snapshots/{version}"
+        -> SnapshotOutline as "ConfigSnapshot" { app: &'a str };
+
+    /// Counts the clients that acknowledged a version, and lists those that have not.
+    GetReceipts "getReceipts": Read Get "/v1/environments/{environment}/receipts"
+        new(environment: &str) -> Receipts { wait: Duration, version: Version };
+    /// Gets the version and delivery status of an environment.
+    GetStatus "getStatus": Read Get "/v1/environments/{environment}/status"
+        new(environment: &str) -> EnvironmentStatus;
+    /// Gets the last change and delivery status of a flag.
+    GetFlagStatus "getFlagStatus": Read Get "/v1/environments/{environment}/status/{flag}"
+        new(environment: &str, flag: &str) -> FlagStatus;
+    /// Finds unused flags, and flags that serve one variant.
+    ListUsage "listUsage": Read Get "/v1/environments/{environment}/usage"
+        new(environment: &str) -> UsageList { period: Duration };
+    /// Lists clients with their version and lag.
+    ListClients "listClients": Read Get "/v1/environments/{environment}/clients"
+        new(environment: &str) -> ClientList;
+
+    /// Records outcomes and exposures. An event that is sent again counts once.
+    PostEvents "postEvents": Action Post "/v1/environments/{environment}/events"
+        new(environment: &str; events: Events) -> ExposuresTaken;
+    /// Lists exposures and outcomes, at least once each.
+    ListEvents "listEvents": Read Get "/v1/environments/{environment}/events"
+        new(environment: &str) -> EventList { limit: u32, after: &'a str };
+    /// Gets the retention, evictions and sink lag of an environment.
+    GetEventStatus "getEventStatus": Read Get "/v1/environments/{environment}/events/status"
+        new(environment: &str) -> EventStatus;
+    /// Lists the node's exposures in the order received.
+    ListExposures "listExposures": Read Get "/v1/environments/{environment}/exposures"
+        new(environment: &str) -> ExposureList { limit: u32, after: &'a str };
+    /// Gets total exposures per variant.
+    CountExposures "countExposures": Read Get "/v1/environments/{environment}/exposures/counts"
+        new(environment: &str) -> ExposureCounts { flag: &'a str };
+
+    /// Starts an experiment.
+    StartExperiment "startExperiment": Write Post "/v1/environments/{environment}/experiments/{experiment}:start"
+        new(environment: &str, experiment: &str; start: ExperimentStart) -> Written;
+    /// Removes an experiment from its policy.
+    StopExperiment "stopExperiment": Write Post "/v1/environments/{environment}/experiments/{experiment}:stop"
+        new(environment: &str, experiment: &str) -> Written { backend: &'a str, late: Duration };
+    /// Stops an experiment and serves one variant to its audience.
+    ShipExperiment "shipExperiment": Write Post "/v1/environments/{environment}/experiments/{experiment}:ship"
+        new(environment: &str, experiment: &str; ship: ExperimentShip) -> Written { backend: &'a str, late: Duration };
+    /// Gets the results and verdict of an experiment.
+    GetExperimentResults "getExperimentResults": Read Get "/v1/environments/{environment}/experiments/{experiment}/results"
+        new(environment: &str, experiment: &str) -> ExperimentResults { backend: &'a str, phase: u32, effect: f64 };
+
+    /// Enables a flag and rolls out a variant in steps. The body has the schema `Ramp`.
+    StartRollout "startRollout": Write Post "/v1/environments/{environment}/flags/{flag}:rollout"
+        new(environment: &str, flag: &str; ramp: Value as "Ramp") -> PendingWritten;
+    /// Approves another person's change.
+    ApprovePending "approvePending": Action Post "/v1/pending-changes/{pending}:approve"
+        new(pending: &str) -> PendingWritten { reason: &'a str, approval: Approval };
+    /// Cancels or rejects a change. A rollout is taken back.
+    CancelPending "cancelPending": Action Post "/v1/pending-changes/{pending}:cancel"
+        new(pending: &str) -> PendingWritten { reason: &'a str };
+    /// Holds back further steps.
+    PausePending "pausePending": Action Post "/v1/pending-changes/{pending}:pause"
+        new(pending: &str) -> PendingWritten { reason: &'a str };
+    /// Resumes a paused or suspended change.
+    ResumePending "resumePending": Action Post "/v1/pending-changes/{pending}:resume"
+        new(pending: &str) -> PendingWritten { reason: &'a str };
+    /// Shows what a pending change does.
+    ReviewPending "reviewPending": Read Get "/v1/pending-changes/{pending}/review"
+        new(pending: &str) -> PendingReview;
+    /// Shows what the guards of a rollout see now.
+    ReadGuards "readGuards": Read Get "/v1/pending-changes/{pending}/guards"
+        new(pending: &str) -> GuardStatuses;
+
+    /// Shows how far a webhook has come.
+    GetWebhookStatus "webhookStatus": Read Get "/v1/webhooks/{webhook}/status"
+        new(webhook: &str) -> WebhookStatus;
+    /// Lists a webhook's undelivered events.
+    ListWebhookDeliveries "webhookDeliveries": Read Get "/v1/webhooks/{webhook}/deliveries"
+        new(webhook: &str) -> WebhookDeliveries;
+    /// Resumes a webhook that a 410 response disabled.
+    EnableWebhook "enableWebhook": Action Post "/v1/webhooks/{webhook}:enable"
+        new(webhook: &str) -> WebhookQueueChanged;
+    /// Sends undelivered events again now.
+    RedeliverWebhook "redeliverWebhook": Action Post "/v1/webhooks/{webhook}:redeliver"
+        new(webhook: &str) -> WebhookQueueChanged { id: &'a str };
+    /// Discards the failed events, or one event in any state.
+    DiscardWebhookEvents "discardWebhookEvents": Action Post "/v1/webhooks/{webhook}:discard"
+        new(webhook: &str) -> WebhookQueueChanged { id: &'a str };
+    /// Sends a test event.
+    TestWebhook "testWebhook": Action Post "/v1/webhooks/{webhook}:test"
+        new(webhook: &str) -> WebhookTest;
+
+    /// Says whether people can sign in.
+    GetSignInOptions "signInOptions": Read Get "/v1/sign-in"
+        new() -> SignInOptions;
+    /// Begins a sign-in with the identity provider.
+    StartSignIn "startSignIn": Read Post "/v1/sign-in:start"
+        new(; start: SignInStart) -> SignInStarted;
+    /// Exchanges the provider's code for a token.
+    FinishSignIn "signIn": Action Post "/v1/sign-in"
+        new(; sign_in: SignIn) -> Session;
+    /// Gets the caller's name and roles.
+    GetSession "session": Read Get "/v1/session"
+        new() -> Session;
+    /// Ends the caller's sign-in.
+    SignOut "signOut": Action Delete "/v1/session"
+        new() -> Written { reason: &'a str };
+
+    /// Gets the cluster's members and their health.
+    GetCluster "getCluster": Read Get "/v1/cluster"
+        new() -> Cluster;
+    /// Transfers leadership to another voter.
+    TransferLeader "transferLeader": Membership Post "/v1/cluster:transfer-leader"
+        new() -> MemberChanged { to: &'a str };
+    /// Promotes an up-to-date learner to voter.
+    PromoteMember "promoteMember": Membership Post "/v1/cluster/members/{member}:promote"
+        new(member: &str) -> MemberChanged;
+    /// Demotes a voter to learner.
+    DemoteMember "demoteMember": Membership Post "/v1/cluster/members/{member}:demote"
+        new(member: &str) -> MemberChanged;
+    /// Removes a member by name or id.
+    RemoveMember "removeMember": Membership Delete "/v1/cluster/members/{member}"
+        new(member: &str) -> MemberChanged;
+    /// Replaces the whole configuration atomically.
+    Restore "restore": Write Post "/v1/cluster:restore"
+        new(; objects: RestoreRequest) -> Restored { dry_run: bool, onto: &'a str };
+    /// Checks liveness.
+    CheckAlive "livez": Read Get "/livez"
+        new() -> Alive;
+    /// Checks readiness.
+    CheckReady "readyz": Read Get "/readyz"
+        new() -> Ready { r#for: &'a str };
+    /// Gets the OpenAPI document.
+    GetOpenApi "openapi": Read Get "/openapi.json"
+        new() -> Value as "OpenApi";
+}
+
+impl ListObjects {
+    /// Makes the request. Only the kinds that belong to an environment take one.
+    pub fn new(kind: &str, environment: Option<&str>) -> Self {
+        Self(Request::new(Self::SPEC).fill("{collection}", &collection_path(kind, environment)))
+    }
+}
+
+impl GetObjectAt {
+    /// Makes the request.
+    pub fn new(object: &ObjectName, version: Version) -> Self {
+        Self(Request::new(Self::SPEC).fill("{object}", &object.encode())).at(version)
+    }
+}
+
+impl GetSnapshot {
+    /// Makes the request.
+    pub fn new(environment: &str) -> Self {
+        Self(snapshot_request(Self::SPEC, environment))
+    }
+}
+
+impl GetSnapshotAt {
+    /// Makes the request.
+    pub fn new(environment: &str, version: Version) -> Self {
+        Self(snapshot_request(Self::SPEC, environment).fill("{version}", &version.encode()))
+    }
+}
+
+/// Without the header, a node replaces the states that the first clients could not read.
+fn snapshot_request(spec: Spec, environment: &str) -> Request {
+    let mut request = Request::new(spec).fill("{environment}", &environment.encode());
+    request
+        .headers
+        .insert(HEADER_STATE_FORMAT, u16::from(STATE_FORMAT_MAX).into());
+    request
+}
+
+macro_rules! paged {
+    ($($name:ident: $cursor:literal),*) => {$(
+        impl PagedOperation for $name {
+            const CURSOR: &'static str = $cursor;
+        }
+    )*};
+}
+
+paged!(ListObjects: "after", ListStates: "after", EvaluateFlags: "after", ListHistory: "before", ListAudit: "before");
+
+macro_rules! with_trial {
+    ($($name:ident),*) => {$(
+        impl $name {
+            /// Records no exposure, and does not count the flag as used.
+            pub fn trial(self) -> Self {
+                // Nodes before 0.3.0 know only the first header.
+                self.header(HeaderName::from_static("pennon-record"), HeaderValue::from_static("false"))
+                    .header(HeaderName::from_static("pennon-trial"), HeaderValue::from_static("true"))
+            }
+        }
+    )*};
+}
+
+with_trial!(EvaluateFlag, ExplainFlag, EvaluateFlags);
