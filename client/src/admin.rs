@@ -6,13 +6,14 @@
 //! happened comes back; an answer takes at most 160 times its length while it is read;
 //! nothing here is on the evaluation path.
 //!
-//! Left out: when a request is tried again (`attempts.rs`), paths and shapes (`objects.rs`), lists in
+//! Left out: typed operations (`call.rs`), when a request is tried again (`attempts.rs`), paths and shapes (`objects.rs`), lists in
 //! pages (`pages.rs`), what was (`history.rs`, `audit.rs`), what a node decides (`evaluate.rs`), what
 //! it would stream (`snapshot.rs`), tokens (`tokens.rs`), who is there (`cluster.rs`), who has what (`receipts.rs`), files
 //! (`download.rs`).
 
 mod attempts;
 mod audit;
+mod call;
 mod cluster;
 mod convert;
 mod download;
@@ -29,10 +30,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{
-    ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderName, IF_MATCH, IF_NONE_MATCH,
-};
-use http::{HeaderMap, HeaderValue, Method};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderName};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use pennon_evaluator::Version;
 use pennon_evaluator::wire::{HEADER_NODE, HEADER_STALENESS_MS};
 use serde::de::DeserializeOwned;
@@ -40,23 +39,25 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use self::attempts::{Limits, Pool, RawAnswer, Repeat};
+use crate::api::{Effect, Operation, ops};
 use crate::error::Error;
 use crate::net::endpoint::{Connector, Endpoint};
 use crate::net::http1::{self, Outgoing};
 
 pub use self::audit::{Audit, AuditFilter, AuditLine, Moment};
+pub use self::call::Response;
 pub use self::evaluate::{Evaluation, EvaluationList, Explanation};
 pub use self::history::{History, HistoryLine, Op};
 pub use self::objects::{
-    Change, ChangeWritten, ChangesWritten, Collection, Expected, Kind, Resource, Written,
+    Change, ChangeWritten, ChangesWritten, Collection, Kind, Resource, Written,
 };
 pub use self::pages::{Page, Pages};
 pub use self::receipts::{Ack, Delivery, EnvironmentStatus, FlagStatus, Receipts, Seen};
 pub use self::snapshot::EnvironmentSnapshot;
 pub use self::tokens::NewToken;
 pub use crate::api::{
-    Cluster, Laggard, LaggardState, LastChange, List, Member, MemberChanged, NodePart, Object,
-    Replaced, Role, Trace,
+    Cluster, Expected, Laggard, LaggardState, LastChange, List, Member, MemberChanged, NodePart,
+    Object, Replaced, Role, Trace,
 };
 
 /// The header under which a write is known when it comes again.
@@ -102,6 +103,8 @@ pub struct Admin {
     limits: Limits,
     ack: Option<Ack>,
     stale: bool,
+    actor: Option<HeaderValue>,
+    retries_rate_limits: bool,
 }
 
 /// An answer that is no refusal.
@@ -199,6 +202,8 @@ impl Admin {
             limits,
             ack: None,
             stale: false,
+            actor: None,
+            retries_rate_limits: false,
         })
     }
 
@@ -284,7 +289,7 @@ impl Admin {
         self
     }
 
-    /// Sends any request. `path` begins with a slash and may have a query; keys in it are encoded
+    /// Sends a request that has no type for [`Admin::call`]. `path` begins with a slash and may have a query; keys in it are encoded
     /// by the caller ([`Resource::path`] does). A write without an `Idempotency-Key` gets one. A change of
     /// members, which nodes do not know again, is sent once.
     ///
@@ -297,46 +302,28 @@ impl Admin {
         headers: HeaderMap,
         body: Option<&Value>,
     ) -> Result<Answer, Error> {
-        self.exchange(method, path, headers, body, |raw| Ok(self.answer(raw)))
+        let effect = if method.is_safe() {
+            Effect::Read
+        } else if NOT_REMEMBERED.iter().any(|begin| path.starts_with(begin)) {
+            Effect::Membership
+        } else {
+            Effect::Action
+        };
+        let body = body.map(|body| body.to_string().into());
+        let outgoing = self.outgoing(method, path, headers, body)?;
+        self.exchange(outgoing, effect, |raw| Ok(self.answer(raw)))
             .await
-    }
-
-    /// The same, with an answer that is read as a type.
-    async fn typed<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        path: &str,
-        headers: HeaderMap,
-        body: Option<&Value>,
-    ) -> Result<T, Error> {
-        self.exchange(method, path, headers, body, |raw| self.read(raw))
-            .await
-    }
-
-    /// Asks something that changes nothing, whatever the method.
-    async fn ask<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-    ) -> Result<T, Error> {
-        let outgoing = self.outgoing(method, path, HeaderMap::new(), body)?;
-        let answer = self.pool.send(&outgoing, Repeat::Safe, self.limits);
-        self.read(self.accepted(answer.await?)?)
     }
 
     async fn exchange<T>(
         &self,
-        method: Method,
-        path: &str,
-        headers: HeaderMap,
-        body: Option<&Value>,
+        mut outgoing: Outgoing,
+        effect: Effect,
         read: impl FnOnce(RawAnswer) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let mut outgoing = self.outgoing(method, path, headers, body)?;
-        let remembered = !NOT_REMEMBERED.iter().any(|begin| path.starts_with(begin));
+        let remembered = matches!(effect, Effect::Write | Effect::Action);
         let keyed = outgoing.headers.contains_key(HEADER_IDEMPOTENCY_KEY);
-        if !outgoing.method.is_safe() && remembered && !keyed {
+        if remembered && !keyed {
             let key = self.pool.random_key();
             let key = HeaderValue::from_str(&key).map_err(|e| Error::settings(e.to_string()))?;
             let name = HeaderName::from_static("idempotency-key");
@@ -344,7 +331,10 @@ impl Admin {
         }
         let key = outgoing.headers.get(HEADER_IDEMPOTENCY_KEY);
         let key = key.and_then(|key| key.to_str().ok());
-        let repeat = Repeat::of(&outgoing.method, key.is_some() && remembered);
+        let repeat = match effect {
+            Effect::Read => Repeat::Safe,
+            _ => Repeat::of(&outgoing.method, key.is_some() && remembered),
+        };
         let deadline = Instant::now() + self.limits.timeout;
         let result = match self.pool.send(&outgoing, repeat, self.limits).await {
             Ok(raw) if repeat == Repeat::Keyed => Ok(self.wait_on(&outgoing, raw, deadline).await),
@@ -395,7 +385,7 @@ impl Admin {
         method: Method,
         path: &str,
         mut headers: HeaderMap,
-        body: Option<&Value>,
+        body: Option<Bytes>,
     ) -> Result<Outgoing, Error> {
         headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
         if let Some(token) = &self.token {
@@ -405,14 +395,10 @@ impl Admin {
             let name = HeaderName::from_static("pennon-consistency");
             headers.insert(name, HeaderValue::from_static("stale"));
         }
-        let body = match body {
-            Some(body) => {
-                headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-                let body = serde_json::to_vec(body);
-                Bytes::from(body.map_err(|e| Error::settings(e.to_string()))?)
-            }
-            None => Bytes::new(),
-        };
+        if body.is_some() {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
+        let body = body.unwrap_or_default();
         let path = path.to_owned();
         Ok(Outgoing {
             method,
@@ -441,8 +427,12 @@ impl Admin {
     }
 
     /// Reads a body as a type, without a tree of all of it in between.
-    fn read<T: DeserializeOwned>(&self, raw: RawAnswer) -> Result<T, Error> {
-        serde_json::from_slice(&raw.body).map_err(|e| self.at(&raw, unexpected(&e)))
+    fn read<T: DeserializeOwned>(&self, raw: &RawAnswer) -> Result<T, Error> {
+        let json: &[u8] = match raw.status {
+            StatusCode::NOT_MODIFIED => b"null",
+            _ => &raw.body,
+        };
+        serde_json::from_slice(json).map_err(|e| self.at(raw, unexpected(&e)))
     }
 
     fn answer(&self, raw: RawAnswer) -> Answer {
@@ -472,8 +462,7 @@ impl Admin {
     /// # Errors
     /// `is_not_found()`, or as [`Admin::request`].
     pub async fn get(&self, resource: &Resource) -> Result<Object, Error> {
-        let path = resource.path();
-        self.typed(Method::GET, &path, HeaderMap::new(), None).await
+        self.typed(ops::GetObject::new(&resource.into())).await
     }
 
     /// Lists objects by key: the first thousand. [`Admin::pages`] goes on from there.
@@ -481,8 +470,7 @@ impl Admin {
     /// # Errors
     /// As [`Admin::request`].
     pub async fn list(&self, collection: &Collection) -> Result<List, Error> {
-        let path = collection.path();
-        self.typed(Method::GET, &path, HeaderMap::new(), None).await
+        self.typed(collection.list()).await
     }
 
     /// Creates or replaces an object.
@@ -496,9 +484,8 @@ impl Admin {
         value: &Value,
         expected: Expected,
     ) -> Result<Written, Error> {
-        let path = self.waiting(resource.path());
-        let headers = precondition(expected)?;
-        self.typed(Method::PUT, &path, headers, Some(value)).await
+        self.typed(ops::PutObject::new(&resource.into(), value).expecting(expected))
+            .await
     }
 
     /// Deletes an object.
@@ -507,9 +494,8 @@ impl Admin {
     /// `is_conflict()` when the expectation does not hold, `is_invalid()` when it is still in use,
     /// or as [`Admin::request`].
     pub async fn delete(&self, resource: &Resource, expected: Expected) -> Result<Written, Error> {
-        let path = self.waiting(resource.path());
-        let headers = precondition(expected)?;
-        self.typed(Method::DELETE, &path, headers, None).await
+        self.typed(ops::DeleteObject::new(&resource.into()).expecting(expected))
+            .await
     }
 
     /// Switches a flag on in an environment.
@@ -517,7 +503,7 @@ impl Admin {
     /// # Errors
     /// `is_not_found()`, or as [`Admin::request`].
     pub async fn enable(&self, environment: &str, flag: &str) -> Result<Written, Error> {
-        self.switch(environment, flag, "enable").await
+        self.typed(ops::EnableFlag::new(environment, flag)).await
     }
 
     /// Switches a flag off in an environment: the kill switch.
@@ -525,14 +511,7 @@ impl Admin {
     /// # Errors
     /// `is_not_found()`, or as [`Admin::request`].
     pub async fn disable(&self, environment: &str, flag: &str) -> Result<Written, Error> {
-        self.switch(environment, flag, "disable").await
-    }
-
-    async fn switch(&self, environment: &str, flag: &str, to: &str) -> Result<Written, Error> {
-        let (environment, flag) = (http1::segment(environment), http1::segment(flag));
-        let path = self.waiting(format!("/v1/environments/{environment}/flags/{flag}:{to}"));
-        self.typed(Method::POST, &path, HeaderMap::new(), None)
-            .await
+        self.typed(ops::DisableFlag::new(environment, flag)).await
     }
 
     /// Makes changes that happen together or not at all, in several environments if need be.
@@ -558,17 +537,7 @@ impl Admin {
     /// ```
     pub async fn changes(&self, changes: &[Change]) -> Result<ChangesWritten, Error> {
         let body = Value::Array(changes.iter().map(Change::to_json).collect());
-        let headers = HeaderMap::new();
-        let path = self.waiting("/v1/changes".into());
-        self.typed(Method::POST, &path, headers, Some(&body)).await
-    }
-
-    /// Adds what a write is to wait for.
-    fn waiting(&self, path: String) -> String {
-        match self.ack {
-            Some(ack) => format!("{path}?{}", ack.query(self.limits.timeout)),
-            None => path,
-        }
+        self.typed(ops::PostChanges::new(&body)).await
     }
 }
 
@@ -580,19 +549,8 @@ impl fmt::Debug for Admin {
     }
 }
 
-fn precondition(expected: Expected) -> Result<HeaderMap, Error> {
-    let (name, value) = match expected {
-        Expected::Absent => (IF_NONE_MATCH, "*".to_owned()),
-        Expected::Exists => (IF_MATCH, "*".to_owned()),
-        Expected::At(version) => (IF_MATCH, format!("\"{version}\"")),
-    };
-    let value = HeaderValue::from_str(&value).map_err(|e| Error::settings(e.to_string()))?;
-    Ok(HeaderMap::from_iter([(name, value)]))
-}
-
 #[cfg(test)]
 mod tests {
-    use http::StatusCode;
 
     use super::*;
 
@@ -661,7 +619,7 @@ mod tests {
             drop(admin.accepted(raw).map(|raw| admin.answer(raw)))
         });
         bounded(&raw, |raw| {
-            let read = admin.accepted(raw).and_then(|raw| admin.read::<T>(raw));
+            let read = admin.accepted(raw).and_then(|raw| admin.read::<T>(&raw));
             assert_eq!(read.is_ok(), status < 400, "{:?}", read.err());
         });
     }

@@ -1,21 +1,18 @@
 //! The audit list: who changed what, over all objects, newest first.
 //!
-//! What must hold: a filter is encoded into the query here and nowhere else; a line of an object of
-//! a kind that this release does not know is still a line.
+//! What must hold: a line of an object of a kind that this release does not know is still a line.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use http::Method;
 use pennon_evaluator::Version;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::history::Op;
 use super::objects::Kind;
-use super::pages::{Question, sealed::Sealed};
+use super::pages::sealed::Sealed;
 use super::{Admin, Page, Pages, Resource};
-use crate::api::{self, Replaced};
-use crate::net::http1::segment;
+use crate::api::{self, Replaced, ops};
 
 /// Which changes are wanted: those that everything said here holds for.
 ///
@@ -112,23 +109,16 @@ impl AuditFilter {
         self
     }
 
-    /// Returns the query, but for the place where it begins.
-    fn query(&self) -> Vec<String> {
-        let after = self.after.map(|version| version.to_string());
-        let moment = |moment: &Option<Moment>| moment.as_ref().map(|Moment(text)| text.clone());
-        let given = [
-            ("actor", self.actor.clone()),
-            ("kind", self.kind.map(|kind| kind.to_string())),
-            ("environment", self.environment.clone()),
-            ("key", self.key.clone()),
-            ("since_version", after),
-            ("from", moment(&self.from)),
-            ("to", moment(&self.to)),
-        ];
-        let given = given.into_iter();
-        given
-            .filter_map(|(name, value)| Some(format!("{name}={}", segment(&value?))))
-            .collect()
+    /// The request, without the place where it begins.
+    fn operation(&self) -> ops::ListAudit {
+        ops::ListAudit::new()
+            .actor(self.actor.as_deref())
+            .kind(self.kind.map(Kind::as_str))
+            .environment(self.environment.as_deref())
+            .key(self.key.as_deref())
+            .since_version(self.after)
+            .from(self.from.as_ref().map(|Moment(text)| text.as_str()))
+            .to(self.to.as_ref().map(|Moment(text)| text.as_str()))
     }
 }
 
@@ -231,14 +221,7 @@ impl Admin {
     /// # }
     /// ```
     pub fn audit(&self, filter: &AuditFilter) -> Pages<Audit> {
-        let question = Question {
-            method: Method::GET,
-            path: "/v1/audit".to_owned(),
-            query: filter.query(),
-            cursor: "before",
-            body: None,
-        };
-        let pages = Pages::new(self.clone(), question);
+        let pages = Pages::new(self.clone(), filter.operation());
         match filter.before {
             Some(before) => pages.resume(before),
             None => pages,
@@ -274,7 +257,8 @@ mod tests {
 
     #[test]
     fn every_part_of_a_filter_is_in_the_query() {
-        assert!(AuditFilter::new().query().is_empty());
+        let target = |filter: &AuditFilter| api::Request::from(filter.operation()).target();
+        assert_eq!(target(&AuditFilter::new()), "/v1/audit");
         let version = |n| Version::new(n).unwrap();
         let late = UNIX_EPOCH + Duration::from_micros(1_234_567);
         let filter = AuditFilter::new().by("a b&c").of_kind(Kind::Application);
@@ -292,9 +276,9 @@ mod tests {
             "from=2026-11-22T10%3A00%3A00%2B01%3A00",
             "to=1234",
         ];
-        assert_eq!(filter.query(), expected);
+        assert_eq!(target(&filter), format!("/v1/audit?{}", expected.join("&")));
         let of = filter.of(&Resource::flag("f"));
-        assert_eq!(of.query()[1..3], ["kind=flag", "key=f"]);
+        assert!(target(&of).contains("&kind=flag&key=f&"));
         let before_1970 = UNIX_EPOCH - Duration::from_secs(1);
         assert_eq!(Moment::from(before_1970), Moment::from("0"));
     }

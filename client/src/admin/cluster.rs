@@ -3,12 +3,9 @@
 //! What must hold: what a member did not say is missing, and never a number; a word that this release
 //! does not know is kept.
 
-use http::{HeaderMap, Method};
-
 use super::Admin;
-use crate::api::{Cluster, MemberChanged};
+use crate::api::{Cluster, MemberChanged, ops};
 use crate::error::Error;
-use crate::net::http1::segment;
 
 impl Admin {
     /// Reads who is in the cluster and how they are. The node asks every member, and waits a second at
@@ -33,7 +30,7 @@ impl Admin {
     /// # }
     /// ```
     pub async fn cluster(&self) -> Result<Cluster, Error> {
-        self.ask(Method::GET, "/v1/cluster", None).await
+        self.typed(ops::GetCluster::new()).await
     }
 
     /// Gives a member a vote, by name or id, when it has caught up. It waits until the change is over, and goes on
@@ -54,7 +51,7 @@ impl Admin {
     /// # }
     /// ```
     pub async fn promote(&self, member: &str) -> Result<MemberChanged, Error> {
-        self.change_member(Method::POST, member, ":promote").await
+        self.typed(ops::PromoteMember::new(member)).await
     }
 
     /// Takes the vote of a member; it goes on as a learner.
@@ -63,7 +60,7 @@ impl Admin {
     /// `is_not_found()` when there is no such member, `is_membership_refused()` when it has no vote, or when the
     /// voters that would be left could decide nothing, or as [`Admin::request`].
     pub async fn demote(&self, member: &str) -> Result<MemberChanged, Error> {
-        self.change_member(Method::POST, member, ":demote").await
+        self.typed(ops::DemoteMember::new(member)).await
     }
 
     /// Takes a member out of the cluster. It need not answer; its directory must be removed before it joins again.
@@ -72,7 +69,7 @@ impl Admin {
     /// `is_not_found()` when there is no such member, `is_membership_refused()` when the voters that would be
     /// left could decide nothing, or as [`Admin::request`].
     pub async fn remove_member(&self, member: &str) -> Result<MemberChanged, Error> {
-        self.change_member(Method::DELETE, member, "").await
+        self.typed(ops::RemoveMember::new(member)).await
     }
 
     /// Has another voter lead: the one that is named, else one that the cluster chooses. Waits until it does.
@@ -81,22 +78,7 @@ impl Admin {
     /// `is_not_found()` when there is no such member, `is_membership_refused()` when it has no vote, or as
     /// [`Admin::request`].
     pub async fn transfer_leader(&self, to: Option<&str>) -> Result<MemberChanged, Error> {
-        let to = to
-            .map(|to| format!("?to={}", segment(to)))
-            .unwrap_or_default();
-        let path = format!("/v1/cluster:transfer-leader{to}");
-        self.typed(Method::POST, &path, HeaderMap::new(), None)
-            .await
-    }
-
-    async fn change_member(
-        &self,
-        method: Method,
-        member: &str,
-        what: &str,
-    ) -> Result<MemberChanged, Error> {
-        let path = format!("/v1/cluster/members/{}{what}", segment(member));
-        self.typed(method, &path, HeaderMap::new(), None).await
+        self.typed(ops::TransferLeader::new().to(to)).await
     }
 }
 

@@ -5,16 +5,14 @@
 //!
 //! Left out: deciding. Applications use [`crate::Client`], which asks nobody.
 
-use http::Method;
 use pennon_evaluator::{Attribute, Freshness, Reason as DecidedReason, Scalar, Subject, Version};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::pages::{Question, sealed::Sealed};
+use super::pages::sealed::Sealed;
 use super::{Admin, Page, Pages};
-use crate::api::{self, Trace};
+use crate::api::{self, Trace, ops};
 use crate::error::Error;
-use crate::net::http1::segment;
 
 /// An attribute that would mean the subject key; nobody can set it.
 const SUBJECT_KEY: &str = "subject_key";
@@ -144,10 +142,8 @@ impl Admin {
         flag: &str,
         subject: &Subject,
     ) -> Result<Evaluation, Error> {
-        let (environment, flag) = (segment(environment), segment(flag));
-        let path = format!("/v1/environments/{environment}/evaluate/{flag}");
-        let body = asked(subject)?;
-        self.ask(Method::POST, &path, Some(&body)).await
+        self.typed(ops::EvaluateFlag::new(environment, flag, &asked(subject)?))
+            .await
     }
 
     /// Asks a node what a flag is for a subject, and why: every clause that was looked at. It needs the
@@ -176,10 +172,8 @@ impl Admin {
         flag: &str,
         subject: &Subject,
     ) -> Result<Explanation, Error> {
-        let (environment, flag) = (segment(environment), segment(flag));
-        let path = format!("/v1/environments/{environment}/explain/{flag}");
-        let body = asked(subject)?;
-        self.ask(Method::POST, &path, Some(&body)).await
+        self.typed(ops::ExplainFlag::new(environment, flag, &asked(subject)?))
+            .await
     }
 
     /// Asks a node what every flag of an environment is for a subject, by key, page after page. Pages
@@ -205,19 +199,13 @@ impl Admin {
         environment: &str,
         subject: &Subject,
     ) -> Result<Pages<EvaluationList>, Error> {
-        let question = Question {
-            method: Method::POST,
-            path: format!("/v1/environments/{}/evaluate", segment(environment)),
-            query: Vec::new(),
-            cursor: "after",
-            body: Some(asked(subject)?),
-        };
-        Ok(Pages::new(self.clone(), question))
+        let operation = ops::EvaluateFlags::new(environment, &asked(subject)?);
+        Ok(Pages::new(self.clone(), operation))
     }
 }
 
 /// Makes the body that asks about a subject.
-fn asked(subject: &Subject) -> Result<Value, Error> {
+fn asked(subject: &Subject) -> Result<api::EvaluationRequest, Error> {
     let mut attributes = Map::new();
     for (name, attribute) in subject.attributes() {
         // Setting it has no effect.
@@ -236,10 +224,7 @@ fn asked(subject: &Subject) -> Result<Value, Error> {
         };
         attributes.insert(name.to_owned(), value);
     }
-    Ok(json!(api::EvaluationRequest::new(
-        subject.key(),
-        attributes
-    )))
+    Ok(api::EvaluationRequest::new(subject.key(), attributes))
 }
 
 fn scalar(name: &str, value: &Scalar) -> Result<Value, Error> {
@@ -280,7 +265,7 @@ mod tests {
     fn a_subject_is_asked_about_as_it_is() {
         let subject = Subject::new("u").with("age", 42).with("tags", ["a", "b"]);
         let subject = subject.with("beta", true).with("subject_key", "no effect");
-        let body = asked(&subject).unwrap();
+        let body = json!(asked(&subject).unwrap());
         let expected = json!({"subject_key": "u",
             "attributes": {"age": 42.0, "beta": true, "tags": ["a", "b"]}});
         assert_eq!(body, expected);

@@ -6,14 +6,13 @@
 //!
 //! Left out: changes of all objects (`audit.rs`).
 
-use http::{HeaderMap, Method};
 use pennon_evaluator::Version;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::pages::{Question, sealed::Sealed};
+use super::pages::sealed::Sealed;
 use super::{Admin, Object, Page, Pages, Resource};
-use crate::api::{self, Replaced};
+use crate::api::{self, Replaced, ops};
 use crate::error::Error;
 
 /// One page of the history of an object.
@@ -112,14 +111,7 @@ impl Admin {
     /// # }
     /// ```
     pub fn history(&self, resource: &Resource) -> Pages<History> {
-        let question = Question {
-            method: Method::GET,
-            path: format!("{}/history", resource.path()),
-            query: Vec::new(),
-            cursor: "before",
-            body: None,
-        };
-        Pages::new(self.clone(), question)
+        Pages::new(self.clone(), ops::ListHistory::new(&resource.into()))
     }
 
     /// Reads one object as it was at a version. A version that no node has yet is waited for, within
@@ -150,8 +142,8 @@ impl Admin {
     /// # }
     /// ```
     pub async fn get_at(&self, resource: &Resource, version: Version) -> Result<Object, Error> {
-        let path = format!("{}/history?at={version}", resource.path());
-        self.typed(Method::GET, &path, HeaderMap::new(), None).await
+        self.typed(ops::GetObjectAt::new(&resource.into(), version))
+            .await
     }
 }
 

@@ -1,6 +1,6 @@
 //! What is read and written through `Admin`: where it is found and the shapes it has.
 //!
-//! What must hold: keys are encoded into paths here and nowhere else; a shape takes fields it does
+//! What must hold: a shape takes fields it does
 //! not know, so that newer nodes can add some.
 //!
 //! Left out: what the values mean. They are JSON as people write it, checked by the node.
@@ -12,8 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::receipts::Delivery;
-use crate::api;
-use crate::net::http1::segment;
+use crate::api::{self, Encode, ObjectName, ops};
 
 /// One object of ground state.
 ///
@@ -138,8 +137,7 @@ impl Resource {
     /// assert_eq!(path, "/v1/environments/prod/policies/web%2Fnew%3Aui");
     /// ```
     pub fn path(&self) -> String {
-        let (collection, key) = (self.collection().path(), segment(self.key()));
-        format!("{collection}/{key}")
+        (&ObjectName::from(self)).encode()
     }
 
     /// Returns the key of the object in its collection.
@@ -205,6 +203,12 @@ impl Resource {
             Kind::Setting => Resource::setting(key),
             Kind::Token => Resource::token(key),
         })
+    }
+}
+
+impl From<&Resource> for ObjectName {
+    fn from(resource: &Resource) -> ObjectName {
+        ObjectName::new(resource.kind().as_str(), resource.scope(), resource.key())
     }
 }
 
@@ -291,31 +295,21 @@ pub enum Collection {
 impl Collection {
     /// Returns the path, with the keys encoded.
     pub fn path(&self) -> String {
-        match self {
-            Collection::Flags => "/v1/flags".to_owned(),
-            Collection::Environments => "/v1/environments".to_owned(),
-            Collection::Policies { environment } => {
-                format!("/v1/environments/{}/policies", segment(environment))
-            }
-            Collection::Segments { environment } => {
-                format!("/v1/environments/{}/segments", segment(environment))
-            }
-            Collection::Applications => "/v1/applications".to_owned(),
-            Collection::Settings => "/v1/settings".to_owned(),
-            Collection::Tokens => "/v1/tokens".to_owned(),
-        }
+        api::Request::from(self.list()).target()
     }
-}
 
-/// What must be so for a conditional write to happen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expected {
-    /// The object exists, at any version.
-    Exists,
-    /// The object does not exist.
-    Absent,
-    /// The object is at exactly this version.
-    At(Version),
+    pub(super) fn list(&self) -> ops::ListObjects {
+        let (kind, environment) = match self {
+            Collection::Flags => (Kind::Flag, None),
+            Collection::Environments => (Kind::Environment, None),
+            Collection::Policies { environment } => (Kind::Policy, Some(environment.as_str())),
+            Collection::Segments { environment } => (Kind::Segment, Some(environment.as_str())),
+            Collection::Applications => (Kind::Application, None),
+            Collection::Settings => (Kind::Setting, None),
+            Collection::Tokens => (Kind::Token, None),
+        };
+        ops::ListObjects::new(kind.as_str(), environment)
+    }
 }
 
 /// One write of a change set.
@@ -354,11 +348,7 @@ impl Change {
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let object = api::ObjectName {
-            kind: self.resource.kind().as_str().into(),
-            environment: self.resource.scope().map(Into::into),
-            key: self.resource.key().into(),
-        };
+        let object = ObjectName::from(&self.resource);
         json!(api::Change::new(object, self.value.clone(), self.expected))
     }
 }

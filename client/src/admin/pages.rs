@@ -9,14 +9,17 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use http::Method;
 use pennon_evaluator::Version;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Admin, Collection, List, Object};
+use super::{Admin, Collection, List, Object, Response, unexpected};
+use crate::api::{PagedOperation, Request};
 use crate::error::Error;
-use crate::net::http1::segment;
+
+/// The most pages that are joined. Beyond that, something is wrong with the node.
+const PAGES_MAX: usize = 10_000;
 
 /// One page of a list: [`List`], [`History`](super::History), [`Audit`](super::Audit) or
 /// [`EvaluationList`](super::EvaluationList).
@@ -68,22 +71,12 @@ pub(super) mod sealed {
 #[must_use = "nothing is sent before a page is asked for"]
 pub struct Pages<P> {
     admin: Admin,
-    question: Question,
+    request: Request,
+    /// The parameter that takes the `next` of a page.
+    cursor: &'static str,
     page_len: Option<u32>,
     place: Place,
     page: PhantomData<fn() -> P>,
-}
-
-/// What is asked for every page.
-#[derive(Clone, Debug)]
-pub(super) struct Question {
-    pub(super) method: Method,
-    pub(super) path: String,
-    /// The query without its question mark: names and encoded values.
-    pub(super) query: Vec<String>,
-    /// The parameter that takes the `next` of a page.
-    pub(super) cursor: &'static str,
-    pub(super) body: Option<Value>,
 }
 
 /// How far a list was read.
@@ -102,14 +95,15 @@ enum Next {
 }
 
 impl<P: Page> Pages<P> {
-    pub(super) fn new(admin: Admin, question: Question) -> Pages<P> {
+    pub(super) fn new<O: PagedOperation>(admin: Admin, operation: O) -> Pages<P> {
         let place = Place {
             next: Next::First,
             version: None,
         };
         Pages {
             admin,
-            question,
+            request: operation.into(),
+            cursor: O::CURSOR,
             page_len: None,
             place,
             page: PhantomData,
@@ -154,7 +148,7 @@ impl<P: Page> Pages<P> {
             return Ok(None);
         };
         self.place = place;
-        Ok(Some(page))
+        Ok(Some(page.typed))
     }
 
     /// Reads pages until there are `enough` items or no more. The last page is kept whole, so there
@@ -168,7 +162,7 @@ impl<P: Page> Pages<P> {
             let Some((page, place)) = self.read(&reached).await? else {
                 break;
             };
-            items.extend(page.into_items());
+            items.extend(page.typed.into_items());
             reached = place;
         }
         self.place = reached;
@@ -176,16 +170,24 @@ impl<P: Page> Pages<P> {
     }
 
     /// Reads the page at a place, and says where the one after it is.
-    async fn read(&self, place: &Place) -> Result<Option<(P, Place)>, Error> {
-        let Some(path) = self.path(place) else {
-            return Ok(None);
+    async fn read(&self, place: &Place) -> Result<Option<(Response<P>, Place)>, Error> {
+        let mut request = self.request.clone();
+        match &place.next {
+            Next::First => {}
+            Next::At(next) => _ = request.set(self.cursor, Some(next.as_str())),
+            Next::Done => return Ok(None),
+        }
+        if self.page_len.is_some() {
+            request.set("limit", self.page_len);
+        }
+        request.set("min_version", place.version);
+        let page = match self.admin.send::<P>(&request).await {
+            // Nodes before 0.3.0 do not know the parameter, which only saves bytes.
+            Err(error) if rejects_values(&error) && request.set("values", None::<&str>) => {
+                self.admin.send(&request).await?
+            }
+            page => page?,
         };
-        let question = &self.question;
-        let method = question.method.clone();
-        let page: P = self
-            .admin
-            .ask(method, &path, question.body.as_ref())
-            .await?;
         let next = match page.next() {
             None => Next::Done,
             Some(next) => Next::At(next.to_owned()),
@@ -197,28 +199,12 @@ impl<P: Page> Pages<P> {
         let version = Some(page.version());
         Ok(Some((page, Place { next, version })))
     }
-
-    fn path(&self, place: &Place) -> Option<String> {
-        let mut query = self.question.query.clone();
-        match &place.next {
-            Next::First => {}
-            Next::At(next) => query.push(format!("{}={}", self.question.cursor, segment(next))),
-            Next::Done => return None,
-        }
-        query.extend(self.page_len.map(|len| format!("limit={len}")));
-        query.extend(place.version.map(|it| format!("min_version={it}")));
-        let (path, query) = (&self.question.path, query.join("&"));
-        Some(match query.is_empty() {
-            true => path.clone(),
-            false => format!("{path}?{query}"),
-        })
-    }
 }
 
 impl<P> fmt::Debug for Pages<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Pages")
-            .field("question", &self.question)
+            .field("request", &self.request)
             .field("place", &self.place)
             .finish_non_exhaustive()
     }
@@ -227,14 +213,91 @@ impl<P> fmt::Debug for Pages<P> {
 impl Admin {
     /// Lists objects by key, page after page.
     pub fn pages(&self, collection: &Collection) -> Pages<List> {
-        let question = Question {
-            method: Method::GET,
-            path: collection.path(),
-            query: Vec::new(),
-            cursor: "after",
-            body: None,
+        Pages::new(self.clone(), collection.list())
+    }
+
+    /// Reads every page of a list, and returns the last one with the items of all.
+    ///
+    /// # Errors
+    /// As [`Pages::next`], and beyond 10,000 pages.
+    pub async fn call_all<O: PagedOperation>(
+        &self,
+        operation: O,
+    ) -> Result<Response<O::Response>, Error> {
+        join(Pages::new(self.clone(), operation), None).await
+    }
+
+    /// The same, but stops at `count` items, 1 to 10,000. A page of the audit log also has the rest of its last change set.
+    ///
+    /// # Errors
+    /// As [`Admin::call_all`].
+    pub async fn call_first<O: PagedOperation>(
+        &self,
+        operation: O,
+        count: u32,
+    ) -> Result<Response<O::Response>, Error> {
+        join(Pages::new(self.clone(), operation), Some(count)).await
+    }
+}
+
+fn rejects_values(error: &Error) -> bool {
+    let faults = error.problem().and_then(|problem| problem.field("faults"));
+    faults.is_some_and(|faults| faults[0]["parameter"] == "values")
+}
+
+async fn join<T: DeserializeOwned>(
+    mut pages: Pages<AnyPage>,
+    count: Option<u32>,
+) -> Result<Response<T>, Error> {
+    let mut items = Vec::new();
+    for _ in 0..PAGES_MAX {
+        let missing = |items: &[Value]| {
+            count.map(|count| count.saturating_sub(items.len().try_into().unwrap_or(u32::MAX)))
         };
-        Pages::new(self.clone(), question)
+        pages.page_len = missing(&items);
+        let Some((mut page, place)) = pages.read(&pages.place).await? else {
+            break;
+        };
+        items.append(&mut page.typed.items);
+        pages.place = place;
+        if pages.is_done() || missing(&items) == Some(0) {
+            let mut json = page.json();
+            if let Some(fields) = json.as_object_mut() {
+                fields.insert("items".into(), items.into());
+            }
+            let typed = T::deserialize(&json).map_err(|e| unexpected(&e))?;
+            page.bytes = json.to_string().into();
+            return Ok(page.map(|_| typed));
+        }
+    }
+    Err(Error::protocol(format!(
+        "the list has more than {PAGES_MAX} pages"
+    )))
+}
+
+/// A page of any list, with its items as they were sent.
+#[derive(Deserialize)]
+struct AnyPage {
+    items: Vec<Value>,
+    version: Version,
+    next: Option<String>,
+}
+
+impl sealed::Sealed for AnyPage {}
+
+impl Page for AnyPage {
+    type Item = Value;
+
+    fn version(&self) -> Version {
+        self.version
+    }
+
+    fn next(&self) -> Option<&str> {
+        self.next.as_deref()
+    }
+
+    fn into_items(self) -> Vec<Value> {
+        self.items
     }
 }
 

@@ -7,14 +7,12 @@
 
 use std::time::Duration;
 
-use http::Method;
 use pennon_evaluator::Version;
 use serde::Deserialize;
 
 use super::Admin;
-use crate::api::{self, Laggard, LaggardState, LastChange, NodePart};
+use crate::api::{self, Laggard, LaggardState, LastChange, NodePart, ops};
 use crate::error::Error;
-use crate::net::http1::segment;
 
 /// The longest time that a node lets a write wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -205,12 +203,12 @@ impl Admin {
         version: Option<Version>,
         wait: Duration,
     ) -> Result<Receipts, Error> {
-        let environment = segment(environment);
-        let wait = wait.as_millis();
-        let version = version.map(|version| format!("&version={version}"));
-        let version = version.unwrap_or_default();
-        let path = format!("/v1/environments/{environment}/receipts?wait={wait}ms{version}");
-        self.ask(Method::GET, &path, None).await
+        self.typed(
+            ops::GetReceipts::new(environment)
+                .wait(wait)
+                .version(version),
+        )
+        .await
     }
 
     /// Asks how an environment is and who has its last change.
@@ -218,8 +216,7 @@ impl Admin {
     /// # Errors
     /// `is_not_found()`, or as [`Admin::request`].
     pub async fn environment_status(&self, environment: &str) -> Result<EnvironmentStatus, Error> {
-        let path = format!("/v1/environments/{}/status", segment(environment));
-        self.ask(Method::GET, &path, None).await
+        self.typed(ops::GetStatus::new(environment)).await
     }
 
     /// Asks how a flag is in an environment, who changed it last, and who has that.
@@ -227,9 +224,7 @@ impl Admin {
     /// # Errors
     /// `is_not_found()`, or as [`Admin::request`].
     pub async fn flag_status(&self, environment: &str, flag: &str) -> Result<FlagStatus, Error> {
-        let (environment, flag) = (segment(environment), segment(flag));
-        let path = format!("/v1/environments/{environment}/status/{flag}");
-        self.ask(Method::GET, &path, None).await
+        self.typed(ops::GetFlagStatus::new(environment, flag)).await
     }
 }
 

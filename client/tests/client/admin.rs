@@ -7,6 +7,7 @@ use crate::common::net::{Door, Net, Request, Requests};
 use crate::common::states::{environment, snapshot, version};
 use http::{HeaderMap, Method};
 use pennon_client::admin::{Ack, Admin, AuditFilter, Change, Collection, Expected, Resource};
+use pennon_client::api::{PreviewRequest, ops};
 use pennon_client::{Error, Freshness, Subject};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -748,4 +749,61 @@ async fn a_snapshot_that_does_not_add_up_is_not_handed_out() {
         let refused = answered(changed, at).await.unwrap_err();
         assert!(refused.to_string().contains(why), "{refused}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operation_keeps_the_fields_and_values_that_its_type_does_not_know() {
+    let (net, mut requests) = Net::new();
+    let admin = admin(&net, &["n1:1"]);
+    let body = json!({"items": [{"guard": "g", "verdict": "later", "text": "t", "more": 1}]});
+    let guards = during(
+        admin.call(ops::ReadGuards::new("a/{pending}")),
+        async || {
+            let request = next(&mut requests).await;
+            assert_eq!(request.path, "/v1/pending-changes/a%2F%7Bpending%7D/guards");
+            request.json(200, &[], &body.to_string());
+        },
+    );
+    let guards = guards.await.unwrap();
+    assert_eq!(guards.items[0].verdict, "later");
+    assert_eq!(guards.json(), body);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_operation_that_changes_something_has_an_unknown_outcome() {
+    let (net, _requests) = Net::new();
+    net.door("n1:1", Door::Swallows);
+    let admin = admin(&net, &["n1:1"]);
+    let preview = admin.call(ops::PreviewChanges::new(&PreviewRequest::default()));
+    assert!(!preview.await.unwrap_err().outcome_unknown());
+    let cancel = admin.call(ops::CancelPending::new("prod-12"));
+    assert!(cancel.await.unwrap_err().outcome_unknown());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rate_limit_is_waited_out_on_request_but_not_after_a_lost_attempt() {
+    let (net, mut requests) = Net::new();
+    let plain = admin(&net, &["n1:1"]);
+    let patient = plain.clone().with_rate_limit_retries();
+    let limited = |request: Request| request.problem(429, "rate-limited", "too many requests");
+
+    let refused = during(plain.enable("prod", "dark"), async || {
+        limited(next(&mut requests).await)
+    });
+    assert_eq!(refused.await.unwrap_err().status(), Some(429));
+
+    let written = during(patient.enable("prod", "dark"), async || {
+        limited(next(&mut requests).await);
+        next(&mut requests).await.json(200, &[], WRITTEN);
+    });
+    assert_eq!(written.await.unwrap().version, version(12));
+
+    let doubtful = during(patient.enable("prod", "dark"), async || {
+        next(&mut requests)
+            .await
+            .problem(504, "outcome-unknown", "timed out");
+        limited(next(&mut requests).await);
+    });
+    assert!(doubtful.await.unwrap_err().outcome_unknown());
+    assert!(requests.try_recv().is_err());
 }
