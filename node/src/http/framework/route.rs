@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+pub(crate) use pennon_client::api::Verb;
+
 use super::answer::Answer;
 use super::call::Call;
 use super::problem::{Problem, Slug};
@@ -57,28 +59,6 @@ impl Permission {
             Self::Write { scoped: false } => "write",
             Self::WriteEach => "write-each",
             Self::Admin => "admin",
-        }
-    }
-}
-
-/// The methods that rows have. HEAD and OPTIONS follow from them. Apart from `http::Method`
-/// because rows are made at compile time, which must have nothing to drop.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verb {
-    Get,
-    Put,
-    Post,
-    Delete,
-}
-
-impl Verb {
-    /// The method as it stands in a request.
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::Get => "GET",
-            Self::Put => "PUT",
-            Self::Post => "POST",
-            Self::Delete => "DELETE",
         }
     }
 }
@@ -184,6 +164,22 @@ pub(crate) struct Route {
 }
 
 impl Route {
+    /// The same row with another limit for its body, in bytes.
+    pub(crate) const fn body_max(mut self, max: usize) -> Route {
+        if let Some(body) = &mut self.body {
+            body.max = max;
+        }
+        self
+    }
+
+    /// The same row, whose JSON response has an entity tag or has none.
+    pub(crate) const fn etag(mut self, is_tagged: bool) -> Route {
+        if let Gives::Json { etag, .. } = &mut self.gives {
+            *etag = is_tagged;
+        }
+        self
+    }
+
     /// Whether the request changes anything: ground state, the membership, what is known of an
     /// evaluator, exposures.
     pub(crate) fn is_change(&self) -> bool {

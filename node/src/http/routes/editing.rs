@@ -1,11 +1,10 @@
 //! The routes of previews, imports, flag usage and connected clients.
 
 use super::params::{READ, RESTORE_ERRORS, WRITE_ERRORS};
-use super::rows::{MIB, derived, json, switch};
-use crate::http::framework::route::{
-    Body, Conditions, Gives, Param, ParamKind, Permission, Route, Verb,
-};
+use super::rows::{MIB, derived, sdk_post, switch};
+use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
 use crate::http::handlers::{import, preview, usage};
+use pennon_client::api::{Operation, ops};
 
 const PERIOD: &[Param] = &[Param {
     name: "period",
@@ -17,67 +16,49 @@ const PERIOD: &[Param] = &[Param {
 
 pub(super) const ROUTES: &[Route] = &[
     Route {
-        method: Verb::Post,
         permission: Permission::WriteEach,
         tag: "changes",
-        body: Some(Body {
-            schema: "PreviewRequest",
-            max: 64 * MIB,
-        }),
         conditions: Conditions::Nothing,
-        gives: json("Preview"),
         errors: WRITE_ERRORS,
         ..derived(
-            "/v1/changes:preview",
-            "previewChanges",
+            ops::PreviewChanges::SPEC,
             "Turn an edit into a change set and show its effects, without writing.",
             |call| Box::pin(preview::post(call)),
         )
+        .body_max(64 * MIB)
     },
     Route {
         permission: Permission::WriteEach,
         tag: "changes",
-        body: Some(Body {
-            schema: "ImportRequest",
-            max: 64 * MIB,
-        }),
         conditions: Conditions::WriteInBody,
-        gives: json("ImportReport"),
         errors: RESTORE_ERRORS,
         ..switch(
-            "/v1/import",
-            "importFlags",
+            ops::ImportFlags::SPEC,
             "Merge another vendor's flags into an environment, or preview that.",
             |call| Box::pin(import::post(call)),
         )
+        .body_max(64 * MIB)
+        .etag(false)
     },
     Route {
-        method: Verb::Post,
-        body: Some(Body {
-            schema: "DescribeRequest",
-            max: MIB,
-        }),
         conditions: Conditions::Nothing,
-        gives: json("FlagDescriptions"),
         ..derived(
-            "/v1/environments/{environment}/describe",
-            "describeFlags",
+            ops::DescribeFlags::SPEC,
             "Describe flags in words, with their rollouts, experiments and pending changes.",
             |call| Box::pin(preview::describe(call)),
         )
     },
     Route {
-        method: Verb::Post,
         permission: Permission::Stream,
-        body: Some(Body {
-            schema: "UsageReport",
-            max: MIB,
-        }),
         conditions: Conditions::Nothing,
         gives: Gives::Nothing,
         ..derived(
-            "/v1/environments/{environment}/usage",
-            "postUsage",
+            sdk_post(
+                "/v1/environments/{environment}/usage",
+                "postUsage",
+                "UsageReport",
+                "",
+            ),
             "Report which flags a client evaluated.",
             |call| Box::pin(usage::post(call)),
         )
@@ -85,20 +66,16 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         query: &[READ, PERIOD],
         conditions: Conditions::Nothing,
-        gives: json("UsageList"),
         ..derived(
-            "/v1/environments/{environment}/usage",
-            "listUsage",
+            ops::ListUsage::SPEC,
             "Find unused flags, and flags that serve one variant.",
             |call| Box::pin(usage::list(call)),
         )
     },
     Route {
         conditions: Conditions::Nothing,
-        gives: json("ClientList"),
         ..derived(
-            "/v1/environments/{environment}/clients",
-            "listClients",
+            ops::ListClients::SPEC,
             "List clients with their version and lag.",
             |call| Box::pin(usage::clients(call)),
         )

@@ -1,13 +1,12 @@
 //! The routes of events and experiments.
 
+use pennon_client::api::{Operation, ops};
 use std::time::Duration;
 
 use super::params::*;
-use super::rows::{MIB, derived, json, switch};
+use super::rows::{derived, sdk_post, switch};
 use crate::http::framework::problem::Slug;
-use crate::http::framework::route::{
-    Body, Conditions, Gives, Param, ParamKind, Permission, Route, Verb,
-};
+use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
 use crate::http::handlers::{events, experiments, exposures, ingest};
 
 const BACKEND: &[Param] = &[Param {
@@ -37,110 +36,87 @@ const PHASE: &[Param] = &[Param {
 }];
 
 /// A read of this node's event store.
-const fn stored(gives: Gives, query: &'static [&'static [Param]], route: Route) -> Route {
+const fn stored(query: &'static [&'static [Param]], route: Route) -> Route {
     Route {
         tag: "exposures",
         query,
         min_version: false,
         conditions: Conditions::Nothing,
-        gives,
         errors: &[Slug::NotFound, Slug::NotReady],
         ..route
     }
 }
 
-const fn report(schema: &'static str, route: Route) -> Route {
+/// A page of stored events, as JSON or one event per line.
+const fn lines(mut route: Route) -> Route {
+    if let Gives::Json { schema, .. } = route.gives {
+        route.gives = Gives::Lines { schema };
+    }
+    stored(&[EXPOSURES], route)
+}
+
+const fn report(route: Route) -> Route {
     Route {
-        method: Verb::Post,
         permission: Permission::Report,
-        body: Some(Body { schema, max: MIB }),
+
         errors: EXPOSURE_ERRORS,
-        ..stored(json("ExposuresTaken"), &[], route)
+        ..stored(&[], route)
     }
 }
 
 pub(super) const ROUTES: &[Route] = &[
-    report(
-        "Exposures",
-        derived(
+    report(derived(
+        sdk_post(
             "/v1/environments/{environment}/exposures",
             "postExposures",
-            "Record exposures, deduplicated by id. Retry until every event has a result.",
-            |call| Box::pin(ingest::post(call, true)),
+            "Exposures",
+            "ExposuresTaken",
         ),
-    ),
+        "Record exposures, deduplicated by id. Retry until every event has a result.",
+        |call| Box::pin(ingest::post(call, true)),
+    )),
+    lines(derived(
+        ops::ListExposures::SPEC,
+        "List this node's exposures in the order received.",
+        |call| Box::pin(exposures::list(call)),
+    )),
     stored(
-        Gives::Lines {
-            schema: "ExposureList",
-        },
-        &[EXPOSURES],
-        derived(
-            "/v1/environments/{environment}/exposures",
-            "listExposures",
-            "List this node's exposures in the order received.",
-            |call| Box::pin(exposures::list(call)),
-        ),
-    ),
-    stored(
-        json("ExposureCounts"),
         &[EXPOSURE_COUNTS],
         derived(
-            "/v1/environments/{environment}/exposures/counts",
-            "countExposures",
+            ops::CountExposures::SPEC,
             "Get total exposures per variant.",
             |call| Box::pin(exposures::counts(call)),
         ),
     ),
-    report(
-        "Events",
-        derived(
-            "/v1/environments/{environment}/events",
-            "postEvents",
-            "Record outcomes and exposures. Retry until every event has a result.",
-            |call| Box::pin(ingest::post(call, false)),
-        ),
-    ),
+    report(derived(
+        ops::PostEvents::SPEC,
+        "Record outcomes and exposures. Retry until every event has a result.",
+        |call| Box::pin(ingest::post(call, false)),
+    )),
+    lines(derived(
+        ops::ListEvents::SPEC,
+        "List exposures and outcomes, at least once each.",
+        |call| Box::pin(events::list(call)),
+    )),
     stored(
-        Gives::Lines {
-            schema: "EventList",
-        },
-        &[EXPOSURES],
-        derived(
-            "/v1/environments/{environment}/events",
-            "listEvents",
-            "List exposures and outcomes, at least once each.",
-            |call| Box::pin(events::list(call)),
-        ),
-    ),
-    stored(
-        json("EventStatus"),
         &[],
         derived(
-            "/v1/environments/{environment}/events/status",
-            "getEventStatus",
+            ops::GetEventStatus::SPEC,
             "Get the retention, evictions and sink lag of an environment.",
             |call| Box::pin(events::status(call)),
         ),
     ),
     Route {
         tag: "experiments",
-        body: Some(Body {
-            schema: "ExperimentStart",
-            max: MIB,
-        }),
-        ..switch(
-            "/v1/environments/{environment}/experiments/{experiment}:start",
-            "startExperiment",
-            "Start an experiment.",
-            |call| Box::pin(experiments::start(call)),
-        )
+        ..switch(ops::StartExperiment::SPEC, "Start an experiment.", |call| {
+            Box::pin(experiments::start(call))
+        })
     },
     Route {
         tag: "experiments",
         query: &[WRITE, BACKEND, LATE],
         ..switch(
-            "/v1/environments/{environment}/experiments/{experiment}:stop",
-            "stopExperiment",
+            ops::StopExperiment::SPEC,
             "Remove an experiment from its policy. Its results become final when its windows have closed.",
             |call| Box::pin(experiments::finish(call, false)),
         )
@@ -148,13 +124,8 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         tag: "experiments",
         query: &[WRITE, BACKEND, LATE],
-        body: Some(Body {
-            schema: "ExperimentShip",
-            max: MIB,
-        }),
         ..switch(
-            "/v1/environments/{environment}/experiments/{experiment}:ship",
-            "shipExperiment",
+            ops::ShipExperiment::SPEC,
             "Stop an experiment and serve one variant to its audience.",
             |call| Box::pin(experiments::finish(call, true)),
         )
@@ -163,7 +134,6 @@ pub(super) const ROUTES: &[Route] = &[
         tag: "experiments",
         query: &[READ, BACKEND, PHASE, EFFECT],
         conditions: Conditions::Nothing,
-        gives: json("ExperimentResults"),
         errors: &[
             Slug::NotFound,
             Slug::NoQuorum,
@@ -171,8 +141,7 @@ pub(super) const ROUTES: &[Route] = &[
             Slug::NotReady,
         ],
         ..derived(
-            "/v1/environments/{environment}/experiments/{experiment}/results",
-            "getExperimentResults",
+            ops::GetExperimentResults::SPEC,
             "Get the results and verdict of an experiment.",
             |call| Box::pin(experiments::results(call)),
         )

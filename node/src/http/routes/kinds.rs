@@ -1,10 +1,17 @@
 //! The routes of every object kind.
 
 use super::params::*;
-use super::rows::{json, tagged_json};
-use crate::http::framework::route::{Body, Conditions, Permission, Route, Verb};
+use super::rows::{json, node, tagged_json};
+use crate::http::framework::route::{Body, Conditions, Handler, Permission, Route};
 use crate::http::handlers::{history, objects};
 use crate::kinds::{Access, KindSpec};
+use pennon_client::api::{Operation, Spec, ops};
+
+/// The path template of a generic operation for one kind.
+pub(super) fn path(kind: &KindSpec, operation: &Spec) -> String {
+    let path = operation.path.replace("{object}", &kind.object_path());
+    path.replace("{collection}", &kind.collection_path())
+}
 
 /// List, get, put, delete and history. Called once per process: the names are leaked.
 pub(super) fn routes(spec: &'static KindSpec) -> Vec<Route> {
@@ -14,66 +21,69 @@ pub(super) fn routes(spec: &'static KindSpec) -> Vec<Route> {
         true => (Permission::Admin, Permission::Admin),
         false => (Permission::Read, Permission::Write { scoped }),
     };
-    let list = Route {
-        method: Verb::Get,
-        path: spec.collection_path().leak(),
-        permission: read,
-        operation: format!("list{}", spec.plural_title()).leak(),
-        tag: spec.plural,
-        summary: format!("List {}, ordered by key.", spec.plural).leak(),
-        body: None,
-        query: &[PAGE, READ],
-        min_version: true,
-        conditions: Conditions::Nothing,
-        gives: json(format!("{title}List").leak()),
-        errors: READ_ERRORS,
-        kind: Some(spec),
-        handler: |call| Box::pin(objects::list(call)),
+    let row = |operation: Spec, summary: String, handler: Handler| {
+        let id = operation.id.replace("{Kinds}", &spec.plural_title());
+        Route {
+            path: path(spec, &operation).leak(),
+            permission: read,
+            operation: id.replace("{Kind}", &title).replace("{kind}", name).leak(),
+            tag: spec.plural,
+            min_version: true,
+            errors: READ_ERRORS,
+            kind: Some(spec),
+            ..node(operation, summary.leak(), handler)
+        }
     };
-    let get = Route {
-        path: spec.object_path().leak(),
-        operation: format!("get{title}").leak(),
-        summary: format!("Get {one}.").leak(),
-        query: &[READ],
-        conditions: Conditions::Read,
-        gives: tagged_json(format!("{title}Object").leak()),
-        handler: |call| Box::pin(objects::get(call)),
-        ..list
-    };
-    let delete = Route {
-        method: Verb::Delete,
+    let writing = |route| Route {
         permission: write,
-        operation: format!("delete{title}").leak(),
-        summary: format!("Delete {one} that is no longer referenced.").leak(),
         query: &[WRITE],
         min_version: false,
         conditions: Conditions::WriteRequired,
-        gives: json("Written"),
         errors: WRITE_ERRORS,
-        handler: |call| Box::pin(objects::delete(call)),
-        ..get
+        ..route
     };
-    let put = Route {
-        method: Verb::Put,
-        operation: format!("put{title}").leak(),
-        summary: format!("Create or replace {one}.").leak(),
+    let list = Route {
+        query: &[PAGE, READ],
+        gives: json(format!("{title}List").leak()),
+        ..row(
+            ops::ListObjects::SPEC,
+            format!("List {}, ordered by key.", spec.plural),
+            |call| Box::pin(objects::list(call)),
+        )
+    };
+    let get = Route {
+        query: &[READ],
+        conditions: Conditions::Read,
+        gives: tagged_json(format!("{title}Object").leak()),
+        ..row(ops::GetObject::SPEC, format!("Get {one}."), |call| {
+            Box::pin(objects::get(call))
+        })
+    };
+    let delete = writing(row(
+        ops::DeleteObject::SPEC,
+        format!("Delete {one} that is no longer referenced."),
+        |call| Box::pin(objects::delete(call)),
+    ));
+    let put = writing(Route {
         body: Some(Body {
             schema: spec.schema,
             max: spec.value_len_max,
         }),
-        gives: tagged_json("Written"),
-        handler: |call| Box::pin(objects::put(call)),
-        ..delete
-    };
+        ..row(
+            ops::PutObject::SPEC,
+            format!("Create or replace {one}."),
+            |call| Box::pin(objects::put(call)),
+        )
+        .etag(true)
+    });
     let history = Route {
-        path: format!("{}/history", get.path).leak(),
-        operation: format!("{name}History").leak(),
-        summary: format!("List the changes to {one}, or get it at a version.").leak(),
         query: &[HISTORY, READ],
-        gives: json("History"),
         errors: HISTORY_ERRORS,
-        handler: |call| Box::pin(history::of(call)),
-        ..list
+        ..row(
+            ops::ListHistory::SPEC,
+            format!("List the changes to {one}, or get it at a version."),
+            |call| Box::pin(history::of(call)),
+        )
     };
     match spec.access {
         Access::Actions => vec![list, get, history],

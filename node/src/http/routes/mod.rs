@@ -1,5 +1,6 @@
 //! The route table: every path of the surface, once.
 //!
+//! A row takes its method, path and schemas from its operation in `pennon_client::api::ops`.
 //! The router, the OpenAPI document and the check of tokens are made from these rows. A
 //! path that is not here does not exist. Keys in paths may hold `/` (as `%2F`) and `:`; an action
 //! is what follows the last colon. What rows have in common is in `routes/`.
@@ -12,6 +13,7 @@ mod releases;
 mod rows;
 mod webhooks;
 
+use pennon_client::api::{Operation, ops};
 use std::sync::{Arc, LazyLock};
 
 use self::params::*;
@@ -19,7 +21,7 @@ use self::rows::*;
 use crate::http::App;
 use crate::http::framework::dispatch;
 use crate::http::framework::problem::Slug;
-use crate::http::framework::route::{Body, Conditions, Gives, Permission, Route, Verb};
+use crate::http::framework::route::{Conditions, Gives, Permission, Route};
 use crate::http::handlers::{
     audit, backup, changes, cluster, console, evaluate, health, objects, ofrep_stream, openfeature,
     receipts, settings, snapshots, states, stream,
@@ -49,10 +51,8 @@ static OTHER_ROUTES: &[Route] = &[
     Route {
         tag: "settings",
         conditions: Conditions::Nothing,
-        gives: json("EffectiveSetting"),
         ..derived(
-            "/v1/settings/{setting}/effective",
-            "effectiveSetting",
+            ops::GetEffectiveSetting::SPEC,
             "Get the effective, default and maximum values of a setting.",
             |call| Box::pin(settings::effective(call)),
         )
@@ -61,76 +61,62 @@ static OTHER_ROUTES: &[Route] = &[
         tag: "history",
         query: &[AUDIT, READ],
         conditions: Conditions::Nothing,
-        gives: json("Audit"),
         errors: &[Slug::NoQuorum, Slug::NotFreshEnough, Slug::NotReady],
         ..derived(
-            "/v1/audit",
-            "audit",
+            ops::ListAudit::SPEC,
             "List changes to all objects, newest first.",
             |call| Box::pin(audit::list(call)),
         )
     },
     switch(
-        "/v1/environments/{environment}/flags/{flag}:enable",
-        "enableFlag",
-        "Enable a flag. Idempotent. A missing policy is created: it serves the other variant of a two-variant \
-         flag, otherwise the off variant.",
+        ops::EnableFlag::SPEC,
+        "Enable a flag. Idempotent. A missing policy is created: it serves the other variant of a \
+         two-variant flag, otherwise the off variant.",
         |call| Box::pin(objects::set_enabled(call, true)),
     ),
     switch(
-        "/v1/environments/{environment}/flags/{flag}:disable",
-        "disableFlag",
+        ops::DisableFlag::SPEC,
         "Disable a flag, so that it serves its off variant (kill switch). Idempotent.",
         |call| Box::pin(objects::set_enabled(call, false)),
     ),
     Route {
-        body: Some(Body {
-            schema: "ChangeSet",
-            max: 64 * MIB,
-        }),
         query: &[CHANGES, WRITE],
         conditions: Conditions::WriteInBody,
         permission: Permission::WriteEach,
-        gives: json("ChangesWritten"),
         errors: RESTORE_ERRORS,
         tag: "changes",
         ..switch(
-            "/v1/changes",
-            "postChanges",
+            ops::PostChanges::SPEC,
             "Apply several writes atomically, across environments.",
             |call| Box::pin(changes::post(call)),
         )
+        .body_max(64 * MIB)
+        .etag(false)
     },
     Route {
         query: &[PAGE, READ],
         conditions: Conditions::Nothing,
-        gives: json("StateList"),
         ..derived(
-            "/v1/environments/{environment}/states",
-            "listStates",
+            ops::ListStates::SPEC,
             "List compiled states, flags before segments. Linearizable by default.",
             |call| Box::pin(states::list(call)),
         )
     },
-    Route {
-        gives: tagged_json("EvaluationState"),
-        ..derived(
-            "/v1/environments/{environment}/states/{flag}",
-            "getState",
-            "Get the compiled state of a flag. Linearizable by default.",
-            |call| Box::pin(states::get(call)),
-        )
-    },
+    derived(
+        ops::GetState::SPEC,
+        "Get the compiled state of a flag. Linearizable by default.",
+        |call| Box::pin(states::get(call)),
+    )
+    .etag(true),
     Route {
         query: &[SNAPSHOT, READ],
         permission: Permission::Stream,
         gives: Gives::Snapshot {
-            schema: "SnapshotAnswer",
+            schema: ops::GetSnapshot::SPEC.response,
             newest: true,
         },
         ..derived(
-            "/v1/environments/{environment}/snapshot",
-            "getSnapshot",
+            ops::GetSnapshot::SPEC,
             "Get the latest ConfigSnapshot, or the changes since a version. Bounded staleness by default.",
             |call| Box::pin(snapshots::newest(call)),
         )
@@ -140,12 +126,11 @@ static OTHER_ROUTES: &[Route] = &[
         min_version: false,
         permission: Permission::Stream,
         gives: Gives::Snapshot {
-            schema: "ConfigSnapshot",
+            schema: ops::GetSnapshotAt::SPEC.response,
             newest: false,
         },
         ..derived(
-            "/v1/environments/{environment}/snapshots/{version}",
-            "getSnapshotAt",
+            ops::GetSnapshotAt::SPEC,
             "Get the ConfigSnapshot at a version. The response is immutable and cacheable.",
             |call| Box::pin(snapshots::at(call)),
         )
@@ -163,37 +148,34 @@ static OTHER_ROUTES: &[Route] = &[
             Slug::NotAcceptable,
         ],
         ..derived(
-            "/v1/environments/{environment}/stream",
-            "openStream",
+            untyped_get("/v1/environments/{environment}/stream", "openStream"),
             "Stream hello, a snapshot or deltas, then deltas and heartbeats, each with its age.",
             |call| Box::pin(stream::open(call)),
         )
     },
     Route {
-        method: Verb::Post,
         permission: Permission::Stream,
-        body: Some(Body {
-            schema: "Receipt",
-            max: 4 << 10,
-        }),
         query: &[],
         min_version: false,
         gives: Gives::Nothing,
         errors: &[Slug::NotFound],
         ..derived(
-            "/v1/environments/{environment}/receipts",
-            "postReceipt",
+            sdk_post(
+                "/v1/environments/{environment}/receipts",
+                "postReceipt",
+                "Receipt",
+                "",
+            ),
             "Acknowledge a version to the node that serves the client's stream.",
             |call| Box::pin(receipts::post(call)),
         )
+        .body_max(4 << 10)
     },
     Route {
         query: &[RECEIPTS],
         min_version: false,
-        gives: json("Receipts"),
         ..derived(
-            "/v1/environments/{environment}/receipts",
-            "getReceipts",
+            ops::GetReceipts::SPEC,
             "Count the clients that acknowledged a version, and list those that have not.",
             |call| Box::pin(receipts::get(call)),
         )
@@ -201,10 +183,8 @@ static OTHER_ROUTES: &[Route] = &[
     Route {
         query: &[],
         min_version: false,
-        gives: json("EnvironmentStatus"),
         ..derived(
-            "/v1/environments/{environment}/status",
-            "getStatus",
+            ops::GetStatus::SPEC,
             "Get the version and delivery status of an environment.",
             |call| Box::pin(receipts::status(call)),
         )
@@ -212,39 +192,28 @@ static OTHER_ROUTES: &[Route] = &[
     Route {
         query: &[],
         min_version: false,
-        gives: json("FlagStatus"),
         errors: &[Slug::NotFound, Slug::NotReady],
         ..derived(
-            "/v1/environments/{environment}/status/{flag}",
-            "getFlagStatus",
+            ops::GetFlagStatus::SPEC,
             "Get the last change and delivery status of a flag.",
             |call| Box::pin(receipts::flag_status(call)),
         )
     },
-    evaluation(
-        "/v1/environments/{environment}/evaluate/{flag}",
-        "evaluateFlag",
-        "EvaluationAnswer",
-        |call| Box::pin(evaluate::one(call)),
-    ),
+    evaluation(ops::EvaluateFlag::SPEC, |call| {
+        Box::pin(evaluate::one(call))
+    }),
     Route {
         permission: Permission::Read,
         summary: "Evaluate a flag and return the trace.",
-        ..evaluation(
-            "/v1/environments/{environment}/explain/{flag}",
-            "explainFlag",
-            "Explanation",
-            |call| Box::pin(evaluate::explain(call)),
-        )
+        ..evaluation(ops::ExplainFlag::SPEC, |call| {
+            Box::pin(evaluate::explain(call))
+        })
     },
     Route {
         query: &[PAGE, READ],
-        ..evaluation(
-            "/v1/environments/{environment}/evaluate",
-            "evaluateFlags",
-            "EvaluationList",
-            |call| Box::pin(evaluate::all(call)),
-        )
+        ..evaluation(ops::EvaluateFlags::SPEC, |call| {
+            Box::pin(evaluate::all(call))
+        })
     },
     openfeature_one(
         "/v1/environments/{environment}/ofrep/v1/evaluate/flags/{*flag}",
@@ -273,19 +242,19 @@ static OTHER_ROUTES: &[Route] = &[
         conditions: Conditions::Nothing,
         gives: Gives::Bytes(pennon_evaluator::wire::MEDIA_TYPE_EVENTS),
         ..derived(
-            "/v1/environments/{environment}/ofrep/v1/stream",
-            "openFeatureStream",
+            untyped_get(
+                "/v1/environments/{environment}/ofrep/v1/stream",
+                "openFeatureStream",
+            ),
             "Stream OFREP's `refetchEvaluation` events.",
             |call| Box::pin(ofrep_stream::open(call)),
         )
     },
     Route {
         permission: Permission::Read,
-        gives: json("Cluster"),
         errors: &[Slug::NoQuorum],
         ..node(
-            "/v1/cluster",
-            "getCluster",
+            ops::GetCluster::SPEC,
             "Get cluster members and their health.",
             |call| Box::pin(cluster::get(call)),
         )
@@ -293,31 +262,23 @@ static OTHER_ROUTES: &[Route] = &[
     Route {
         query: &[TRANSFER, TIMEOUT],
         ..membership(
-            Verb::Post,
-            "/v1/cluster:transfer-leader",
-            "transferLeader",
+            ops::TransferLeader::SPEC,
             "Transfer leadership to another voter.",
             |call| Box::pin(cluster::transfer_leader(call)),
         )
     },
     membership(
-        Verb::Post,
-        "/v1/cluster/members/{member}:promote",
-        "promoteMember",
+        ops::PromoteMember::SPEC,
         "Promote an up-to-date learner to voter.",
         |call| Box::pin(cluster::promote(call)),
     ),
     membership(
-        Verb::Post,
-        "/v1/cluster/members/{member}:demote",
-        "demoteMember",
+        ops::DemoteMember::SPEC,
         "Demote a voter to learner.",
         |call| Box::pin(cluster::demote(call)),
     ),
     membership(
-        Verb::Delete,
-        "/v1/cluster/members/{member}",
-        "removeMember",
+        ops::RemoveMember::SPEC,
         "Remove a member by name or id. Its process exits within seconds.",
         |call| Box::pin(cluster::remove(call)),
     ),
@@ -329,74 +290,60 @@ static OTHER_ROUTES: &[Route] = &[
         gives: Gives::Bytes(backup::MEDIA_TYPE),
         errors: READ_ERRORS,
         ..node(
-            "/v1/backup",
-            "backup",
+            untyped_get("/v1/backup", "backup"),
             "Download a consistent backup with history, for `pennon backup verify`, `restore` and `recover`.",
             |call| Box::pin(backup::backup(call)),
         )
     },
     Route {
-        method: Verb::Post,
         permission: Permission::Admin,
         tag: "cluster",
-        body: Some(Body {
-            schema: "RestoreRequest",
-            max: RESTORE_LEN_MAX,
-        }),
         query: &[RESTORE, WRITE],
         conditions: Conditions::WriteInBody,
-        gives: json("Restored"),
         errors: RESTORE_ERRORS,
         ..node(
-            "/v1/cluster:restore",
-            "restore",
-            "Replace the whole configuration atomically. Objects missing from the body are deleted, except \
-             tokens.",
+            ops::Restore::SPEC,
+            "Replace the whole configuration atomically. Objects missing from the body are \
+             deleted, except tokens.",
             |call| Box::pin(backup::restore(call)),
         )
+        .body_max(RESTORE_LEN_MAX)
     },
-    Route {
-        gives: json("Alive"),
-        ..node("/livez", "livez", "Check liveness.", |call| {
-            Box::pin(health::live(call))
-        })
-    },
+    node(ops::CheckAlive::SPEC, "Check liveness.", |call| {
+        Box::pin(health::live(call))
+    }),
     Route {
         gives: Gives::Bytes(metrics::MEDIA_TYPE),
         ..node(
-            "/metrics",
-            "metrics",
+            untyped_get("/metrics", "metrics"),
             "Get this node's Prometheus metrics.",
             |call| Box::pin(health::metrics(call)),
         )
     },
     Route {
         query: &[PURPOSE],
-        gives: json("Ready"),
         errors: &[Slug::NotReady],
-        ..node("/readyz", "readyz", "Check readiness.", |call| {
+        ..node(ops::CheckReady::SPEC, "Check readiness.", |call| {
             Box::pin(health::ready(call))
         })
     },
-    Route {
-        gives: json("OpenApi"),
-        ..node("/openapi.json", "openapi", "This document.", |call| {
-            Box::pin(openapi::get(call))
-        })
-    },
+    node(ops::GetOpenApi::SPEC, "This document.", |call| {
+        Box::pin(openapi::get(call))
+    }),
     Route {
         tag: "console",
         gives: Gives::Elsewhere,
-        ..node("/", "begin", "Redirect to the console.", |call| {
-            Box::pin(console::begin(call))
-        })
+        ..node(
+            untyped_get("/", "begin"),
+            "Redirect to the console.",
+            |call| Box::pin(console::begin(call)),
+        )
     },
     Route {
         tag: "console",
         gives: Gives::Elsewhere,
         ..node(
-            "/console",
-            "beginConsole",
+            untyped_get("/console", "beginConsole"),
             "Redirect to the console.",
             |call| Box::pin(console::begin(call)),
         )
@@ -405,8 +352,7 @@ static OTHER_ROUTES: &[Route] = &[
         tag: "console",
         gives: Gives::Page(console::PAGE),
         ..node(
-            "/console/",
-            "openConsole",
+            untyped_get("/console/", "openConsole"),
             "Open the web console.",
             |call| Box::pin(console::page(call)),
         )
@@ -416,8 +362,7 @@ static OTHER_ROUTES: &[Route] = &[
         gives: Gives::Page(console::MEDIA_TYPES),
         errors: &[Slug::NotFound],
         ..node(
-            "/console/{*part}",
-            "consolePart",
+            untyped_get("/console/{*part}", "consolePart"),
             "Get a console asset.",
             |call| Box::pin(console::part(call)),
         )
@@ -425,8 +370,7 @@ static OTHER_ROUTES: &[Route] = &[
     Route {
         errors: &[Slug::NotFound],
         ..node(
-            "/problems/{slug}",
-            "explainProblem",
+            untyped_get("/problems/{slug}", "explainProblem"),
             "Explain an error type.",
             |call| Box::pin(openapi::explain(call)),
         )
@@ -441,6 +385,7 @@ pub(crate) fn router(app: Arc<App>) -> axum::Router {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use pennon_client::api::{Effect, ObjectName, Request, Spec, Verb};
     use std::collections::BTreeSet;
 
     #[test]
@@ -455,6 +400,103 @@ mod tests {
                 route.path
             );
             assert!(operations.insert(route.operation), "{}", route.operation);
+        }
+    }
+
+    /// The operations that `Admin::call` cannot send, and why.
+    const WITHOUT_TYPE: [(&str, &[&str]); 4] = [
+        (
+            "the SDKs' own protocol",
+            &["openStream", "postReceipt", "postUsage", "postExposures"],
+        ),
+        (
+            "defined by OFREP, for its providers",
+            &[
+                "openFeatureFlag",
+                "openFeatureFlagByHeader",
+                "openFeatureFlags",
+                "openFeatureFlagsByHeader",
+                "openFeatureStream",
+            ],
+        ),
+        (
+            "not JSON; Admin::download reads them",
+            &["backup", "metrics", "explainProblem"],
+        ),
+        (
+            "pages for browsers",
+            &["begin", "beginConsole", "openConsole", "consolePart"],
+        ),
+    ];
+
+    fn specs_of(route: &Route) -> Vec<&'static Spec> {
+        let path = |spec: &Spec| match route.kind {
+            Some(kind) => kinds::path(kind, spec),
+            None => spec.path.to_owned(),
+        };
+        let is_its = |spec: &&Spec| spec.method == route.method && path(spec) == route.path;
+        ops::ALL.iter().filter(is_its).collect()
+    }
+
+    #[test]
+    fn every_route_has_an_operation_type_or_a_reason() {
+        let untyped = ROUTES.iter().filter(|route| specs_of(route).is_empty());
+        let excused = WITHOUT_TYPE.iter().flat_map(|(_, ids)| *ids);
+        assert_eq!(
+            BTreeSet::from_iter(untyped.map(|route| route.operation)),
+            BTreeSet::from_iter(excused.copied())
+        );
+    }
+
+    #[test]
+    fn every_operation_type_has_a_route() {
+        let served = ROUTES.iter().flat_map(specs_of).map(|spec| spec.id);
+        assert_eq!(
+            BTreeSet::from_iter(served),
+            BTreeSet::from_iter(ops::ALL.iter().map(|spec| spec.id))
+        );
+    }
+
+    #[test]
+    fn an_operation_sets_the_query_parameters_of_its_route() {
+        // `Admin` decides these for all operations.
+        let shared = ["consistency", "min_version", "wait", "timeout"];
+        for route in ROUTES.iter() {
+            let specs = specs_of(route);
+            let own = specs.iter().flat_map(|spec| spec.query);
+            let mut settable = BTreeSet::from_iter(own.map(|name| name.trim_start_matches("r#")));
+            if specs.iter().any(|spec| spec.effect == Effect::Write) {
+                settable.extend(["reason", "at", "approval", "ack"]);
+            }
+            let mut accepted = BTreeSet::from_iter(route.params().map(|param| param.name));
+            accepted.retain(|name| settable.contains(name) || !shared.contains(name));
+            assert!(
+                specs.is_empty() || settable == accepted,
+                "{}: {settable:?}, not {accepted:?}",
+                route.operation
+            );
+        }
+    }
+
+    #[test]
+    fn only_an_operation_that_changes_nothing_is_retried_freely() {
+        for route in ROUTES.iter().filter(|route| route.is_change()) {
+            // Starting a sign-in stores nothing.
+            let is_sound = |spec: &&Spec| spec.effect != Effect::Read || spec.id == "startSignIn";
+            assert!(specs_of(route).iter().all(is_sound), "{}", route.operation);
+        }
+    }
+
+    #[test]
+    fn the_client_finds_the_objects_of_every_kind() {
+        for kind in &KINDS {
+            let environment = kind.kind.is_scoped().then_some("prod");
+            let object = ObjectName::new(kind.name(), environment, "a/b");
+            let expected = kind.collection_path().replace("{environment}", "prod") + "/a%2Fb";
+            assert_eq!(
+                Request::from(ops::GetObject::new(&object)).target(),
+                expected
+            );
         }
     }
 

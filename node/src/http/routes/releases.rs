@@ -1,31 +1,21 @@
 //! The routes of sign-in and pending changes.
 
+use pennon_client::api::{Operation, Spec, ops};
 use pennon_raft_store::command::ObjectKind;
 
 use super::params::{ACTION, APPROVAL_OVERRIDE};
-use super::rows::{derived, json, node, switch, tagged_json};
+use super::rows::{derived, node, switch};
 use crate::http::framework::problem::Slug;
-use crate::http::framework::route::{Body, Conditions, Handler, Permission, Route, Verb};
+use crate::http::framework::route::{Conditions, Handler, Permission, Route};
 use crate::http::handlers::{pending, sign_in};
 use crate::kinds::KindSpec;
 
 const BODY_LEN_MAX: usize = 64 << 10;
 
-fn sign_in_step(
-    path: &'static str,
-    operation: &'static str,
-    summary: &'static str,
-    [takes, gives]: [&'static str; 2],
-    handler: Handler,
-) -> Route {
+fn sign_in_step(spec: Spec, summary: &'static str, handler: Handler) -> Route {
     Route {
-        method: Verb::Post,
         tag: "sign-in",
-        body: Some(Body {
-            schema: takes,
-            max: BODY_LEN_MAX,
-        }),
-        gives: json(gives),
+
         errors: &[
             Slug::NotFound,
             Slug::Unauthenticated,
@@ -36,68 +26,52 @@ fn sign_in_step(
             Slug::QuotaExceeded,
             Slug::FeatureNotEnabled,
         ],
-        ..node(path, operation, summary, handler)
+        ..node(spec, summary, handler).body_max(BODY_LEN_MAX)
     }
 }
 
 pub(super) fn routes() -> [Route; 12] {
     let kind = Some(KindSpec::of(ObjectKind::Pending));
-    let action = |path, operation, summary| Route {
+    let action = |spec, summary| Route {
         permission: Permission::WriteEach,
         tag: "pending-changes",
         query: &[ACTION],
-        gives: json("PendingWritten"),
         kind,
-        ..switch(path, operation, summary, |call| {
-            Box::pin(pending::act(call))
-        })
+        ..switch(spec, summary, |call| Box::pin(pending::act(call))).etag(false)
     };
     [
         Route {
             tag: "pending-changes",
-            body: Some(Body {
-                schema: "Ramp",
-                max: BODY_LEN_MAX,
-            }),
-            gives: json("PendingWritten"),
             ..switch(
-                "/v1/environments/{environment}/flags/{flag}:rollout",
-                "startRollout",
+                ops::StartRollout::SPEC,
                 "Roll out a variant in steps, optionally with a guard. It enables the flag.",
                 |call| Box::pin(pending::start_rollout(call)),
             )
+            .body_max(BODY_LEN_MAX)
+            .etag(false)
         },
         Route {
             query: &[ACTION, APPROVAL_OVERRIDE],
             ..action(
-                "/v1/pending-changes/{pending}:approve",
-                "approvePending",
+                ops::ApprovePending::SPEC,
                 "Approve another person's change.",
             )
         },
         action(
-            "/v1/pending-changes/{pending}:cancel",
-            "cancelPending",
+            ops::CancelPending::SPEC,
             "Cancel or reject a change. A rollout is taken back.",
         ),
+        action(ops::PausePending::SPEC, "Hold back further steps."),
         action(
-            "/v1/pending-changes/{pending}:pause",
-            "pausePending",
-            "Hold back further steps.",
-        ),
-        action(
-            "/v1/pending-changes/{pending}:resume",
-            "resumePending",
+            ops::ResumePending::SPEC,
             "Resume a paused or suspended change.",
         ),
         Route {
             tag: "pending-changes",
             conditions: Conditions::Nothing,
-            gives: json("PendingReview"),
             kind,
             ..derived(
-                "/v1/pending-changes/{pending}/review",
-                "reviewPending",
+                ops::ReviewPending::SPEC,
                 "Show what a pending change does.",
                 |call| Box::pin(pending::review(call)),
             )
@@ -105,37 +79,29 @@ pub(super) fn routes() -> [Route; 12] {
         Route {
             tag: "pending-changes",
             conditions: Conditions::Nothing,
-            gives: json("GuardStatuses"),
             kind,
             ..derived(
-                "/v1/pending-changes/{pending}/guards",
-                "readGuards",
+                ops::ReadGuards::SPEC,
                 "Show what the guards of a rollout see now.",
                 |call| Box::pin(pending::guards(call)),
             )
         },
         Route {
             tag: "sign-in",
-            gives: json("SignInOptions"),
             ..node(
-                "/v1/sign-in",
-                "signInOptions",
+                ops::GetSignInOptions::SPEC,
                 "Say whether people can sign in.",
                 |call| Box::pin(sign_in::options(call)),
             )
         },
         sign_in_step(
-            "/v1/sign-in:start",
-            "startSignIn",
+            ops::StartSignIn::SPEC,
             "Begin a sign-in with the identity provider.",
-            ["SignInStart", "SignInStarted"],
             |call| Box::pin(sign_in::start(call)),
         ),
         sign_in_step(
-            "/v1/sign-in",
-            "signIn",
+            ops::FinishSignIn::SPEC,
             "Exchange the provider's code for a token.",
-            ["SignIn", "Session"],
             |call| Box::pin(sign_in::finish(call)),
         ),
         Route {
@@ -143,27 +109,21 @@ pub(super) fn routes() -> [Route; 12] {
             query: &[],
             min_version: false,
             conditions: Conditions::Nothing,
-            gives: json("Session"),
             ..derived(
-                "/v1/session",
-                "session",
+                ops::GetSession::SPEC,
                 "Get the caller's name and roles.",
                 |call| Box::pin(sign_in::session(call)),
             )
         },
         Route {
-            method: Verb::Delete,
             permission: Permission::WriteEach,
             tag: "sign-in",
             query: &[ACTION],
             conditions: Conditions::WriteInBody,
-            gives: tagged_json("Written"),
-            ..switch(
-                "/v1/session",
-                "signOut",
-                "End the caller's sign-in.",
-                |call| Box::pin(sign_in::sign_out(call)),
-            )
+
+            ..switch(ops::SignOut::SPEC, "End the caller's sign-in.", |call| {
+                Box::pin(sign_in::sign_out(call))
+            })
         },
     ]
 }

@@ -3,6 +3,7 @@
 use super::params::*;
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Body, Conditions, Gives, Handler, Permission, Route, Verb};
+use pennon_client::api::Spec;
 
 pub(super) const MIB: usize = 1 << 20;
 
@@ -18,165 +19,122 @@ pub(super) const fn tagged_json(schema: &'static str) -> Gives {
     Gives::Json { schema, etag: true }
 }
 
-pub(super) const fn switch(
-    path: &'static str,
-    operation: &'static str,
-    summary: &'static str,
-    handler: Handler,
-) -> Route {
+pub(super) const fn switch(spec: Spec, summary: &'static str, handler: Handler) -> Route {
     Route {
-        method: Verb::Post,
-        path,
         permission: Permission::Write { scoped: true },
-        operation,
         tag: "policies",
-        summary,
-        body: None,
         query: &[WRITE],
-        min_version: false,
         conditions: Conditions::WriteOptional,
-        gives: tagged_json("Written"),
         errors: WRITE_ERRORS,
-        kind: None,
-        handler,
+        ..node(spec, summary, handler).etag(true)
     }
 }
 
 /// A change of the membership.
-pub(super) const fn membership(
-    method: Verb,
-    path: &'static str,
-    operation: &'static str,
-    summary: &'static str,
-    handler: Handler,
-) -> Route {
+pub(super) const fn membership(spec: Spec, summary: &'static str, handler: Handler) -> Route {
     Route {
-        method,
-        path,
         permission: Permission::Admin,
-        operation,
         tag: "cluster",
-        summary,
-        body: None,
         query: &[TIMEOUT],
-        min_version: false,
-        conditions: Conditions::Nothing,
-        gives: json("MemberChanged"),
         errors: &[
             Slug::NotFound,
             Slug::MembershipRefused,
             Slug::NoQuorum,
             Slug::OutcomeUnknown,
         ],
-        kind: None,
-        handler,
+        ..node(spec, summary, handler)
     }
 }
 
 /// A GET of something derived, in an environment.
-pub(super) const fn derived(
-    path: &'static str,
-    operation: &'static str,
-    summary: &'static str,
-    handler: Handler,
-) -> Route {
+pub(super) const fn derived(spec: Spec, summary: &'static str, handler: Handler) -> Route {
     Route {
-        method: Verb::Get,
-        path,
         permission: Permission::Read,
-        operation,
         tag: "evaluation",
-        summary,
-        body: None,
         query: &[READ],
         min_version: true,
         conditions: Conditions::Read,
-        gives: Gives::Text,
         errors: READ_ERRORS,
-        kind: None,
-        handler,
+        ..node(spec, summary, handler)
     }
 }
 
-/// What a provider of OpenFeature sends.
-const OPENFEATURE_CONTEXT: Body = Body {
-    schema: "OpenFeatureContext",
-    max: 512 << 10,
-};
+/// A GET whose response is not JSON, and that therefore has no operation type.
+pub(super) const fn untyped_get(path: &'static str, id: &'static str) -> Spec {
+    Spec::untyped(Verb::Get, path, id)
+}
+
+/// A POST that only the SDKs send, and that therefore has no operation type.
+pub(super) const fn sdk_post(
+    path: &'static str,
+    id: &'static str,
+    body: &'static str,
+    response: &'static str,
+) -> Spec {
+    let mut spec = Spec::untyped(Verb::Post, path, id);
+    spec.body = body;
+    spec.response = response;
+    spec
+}
 
 pub(super) const fn openfeature_one(
     path: &'static str,
-    operation: &'static str,
+    id: &'static str,
     handler: Handler,
 ) -> Route {
+    let spec = sdk_post(path, id, "OpenFeatureContext", "OpenFeatureEvaluation");
     Route {
-        body: Some(OPENFEATURE_CONTEXT),
         summary: "Evaluate a flag over OFREP. Errors also have `key`, `errorCode` and `errorDetails`.",
-        ..evaluation(path, operation, "OpenFeatureEvaluation", handler)
+        ..evaluation(spec, handler)
     }
 }
 
 pub(super) const fn openfeature_all(
     path: &'static str,
-    operation: &'static str,
+    id: &'static str,
     handler: Handler,
 ) -> Route {
-    let schema = "OpenFeatureEvaluations";
+    let spec = sdk_post(path, id, "OpenFeatureContext", "OpenFeatureEvaluations");
     Route {
-        body: Some(OPENFEATURE_CONTEXT),
         query: &[READ, REFETCH],
         summary: "Evaluate all flags that are not archived over OFREP.",
         conditions: Conditions::Read,
-        gives: Gives::Json { schema, etag: true },
-        ..evaluation(path, operation, schema, handler)
+        ..evaluation(spec, handler).etag(true)
     }
 }
 
-pub(super) const fn evaluation(
-    path: &'static str,
-    operation: &'static str,
-    schema: &'static str,
-    handler: Handler,
-) -> Route {
+pub(super) const fn evaluation(spec: Spec, handler: Handler) -> Route {
+    let summary = "Evaluate on this node. Bounded staleness by default.";
     Route {
-        method: Verb::Post,
         permission: Permission::Evaluate,
-        body: Some(Body {
-            schema: "EvaluationRequest",
-            max: 512 << 10,
-        }),
         conditions: Conditions::Nothing,
-        gives: Gives::Json {
-            schema,
-            etag: false,
-        },
-        ..derived(
-            path,
-            operation,
-            "Evaluate on this node. Bounded staleness by default.",
-            handler,
-        )
+        ..derived(spec, summary, handler).body_max(512 << 10)
     }
 }
 
-pub(super) const fn node(
-    path: &'static str,
-    operation: &'static str,
-    summary: &'static str,
-    handler: Handler,
-) -> Route {
+/// A public route. Every row starts here, and so takes its method, path, id and schemas from its operation.
+pub(super) const fn node(spec: Spec, summary: &'static str, handler: Handler) -> Route {
     Route {
-        method: Verb::Get,
-        path,
+        method: spec.method,
+        path: spec.path,
         permission: Permission::Public,
-        operation,
+        operation: spec.id,
         tag: "node",
         summary,
-        body: None,
+        body: match spec.body.is_empty() {
+            true => None,
+            false => Some(Body {
+                schema: spec.body,
+                max: MIB,
+            }),
+        },
         query: &[],
         min_version: false,
         conditions: Conditions::Nothing,
-        gives: Gives::Text,
+        gives: match spec.response.is_empty() {
+            true => Gives::Text,
+            false => json(spec.response),
+        },
         errors: &[],
         kind: None,
         handler,

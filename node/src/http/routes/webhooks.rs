@@ -1,11 +1,12 @@
 //! The routes of webhook delivery.
 
+use pennon_client::api::{Operation, ops};
 use pennon_raft_store::command::ObjectKind;
 
 use super::params::TIMEOUT;
-use super::rows::{derived, json};
+use super::rows::derived;
 use crate::http::framework::problem::Slug;
-use crate::http::framework::route::{Conditions, Param, ParamKind, Permission, Route, Verb};
+use crate::http::framework::route::{Conditions, Param, ParamKind, Permission, Route};
 use crate::http::handlers::webhooks;
 use crate::kinds::KindSpec;
 
@@ -16,16 +17,15 @@ const EVENT: &[Param] = &[Param {
 }];
 
 pub(super) fn routes() -> [Route; 6] {
-    let read = |path, operation, summary, schema, handler| Route {
+    let read = |spec, summary, handler| Route {
         permission: Permission::Admin,
         tag: "webhooks",
         conditions: Conditions::Nothing,
-        gives: json(schema),
+
         kind: Some(KindSpec::of(ObjectKind::Webhook)),
-        ..derived(path, operation, summary, handler)
+        ..derived(spec, summary, handler)
     };
-    let command = |path, operation, summary| Route {
-        method: Verb::Post,
+    let command = |spec, summary| Route {
         query: &[TIMEOUT],
         min_version: false,
         errors: &[
@@ -34,55 +34,43 @@ pub(super) fn routes() -> [Route; 6] {
             Slug::FeatureNotEnabled,
             Slug::OutcomeUnknown,
         ],
-        ..read(path, operation, summary, "WebhookQueueChanged", |call| {
-            Box::pin(webhooks::change_queue(call))
-        })
+        ..read(spec, summary, |call| Box::pin(webhooks::change_queue(call)))
     };
     [
         read(
-            "/v1/webhooks/{webhook}/status",
-            "webhookStatus",
+            ops::GetWebhookStatus::SPEC,
             "Show how far a webhook has come.",
-            "WebhookStatus",
             |call| Box::pin(webhooks::status(call)),
         ),
         read(
-            "/v1/webhooks/{webhook}/deliveries",
-            "webhookDeliveries",
+            ops::ListWebhookDeliveries::SPEC,
             "List a webhook's undelivered events.",
-            "WebhookDeliveries",
             |call| Box::pin(webhooks::deliveries(call)),
         ),
         command(
-            "/v1/webhooks/{webhook}:enable",
-            "enableWebhook",
+            ops::EnableWebhook::SPEC,
             "Resume a webhook that a 410 response disabled.",
         ),
         Route {
             query: &[EVENT, TIMEOUT],
             ..command(
-                "/v1/webhooks/{webhook}:redeliver",
-                "redeliverWebhook",
+                ops::RedeliverWebhook::SPEC,
                 "Send undelivered events again now, including the failed ones.",
             )
         },
         Route {
             query: &[EVENT, TIMEOUT],
             ..command(
-                "/v1/webhooks/{webhook}:discard",
-                "discardWebhookEvents",
+                ops::DiscardWebhookEvents::SPEC,
                 "Discard the failed events and reset the counts of lost ones, or discard one event in any state.",
             )
         },
         Route {
-            method: Verb::Post,
             query: &[TIMEOUT],
             min_version: false,
             ..read(
-                "/v1/webhooks/{webhook}:test",
-                "testWebhook",
+                ops::TestWebhook::SPEC,
                 "Send a test event from this node, once.",
-                "WebhookTest",
                 |call| Box::pin(webhooks::test(call)),
             )
         },
