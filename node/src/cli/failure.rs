@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use std::io;
 
 use pennon_client::Error;
-use pennon_client::api::VersionConflictProblem;
+use pennon_client::api::{Problem, VersionConflictProblem};
 use pennon_evaluator::Version;
 use serde_json::{Map, Value, json};
 
@@ -154,6 +154,11 @@ impl Failure {
         Some(conflict.current_version).filter(|version| version.get() > 0)
     }
 
+    /// Returns what the node said; empty if it said nothing.
+    pub(crate) fn refusal(&self) -> Problem {
+        serde_json::from_value(self.problem()).unwrap_or_default()
+    }
+
     /// Replaces the message and its hints.
     pub(crate) fn reworded(mut self, message: String) -> Failure {
         self.message = message;
@@ -220,13 +225,13 @@ impl Exit {
 }
 
 impl Failure {
-    /// The failure of a request that cannot have changed anything. The client takes every POST for
-    /// a write; here an outcome that nobody heard of is only a missing answer.
+    /// The failure of a request that cannot have changed anything. An unknown outcome is then only a missing response.
     pub(crate) fn of_question(error: Error, late: bool) -> Failure {
-        if !error.outcome_unknown() {
+        let is_from_proxy = error.status() >= Some(500) && error.slug().is_empty();
+        if !(error.outcome_unknown() || error.is_timeout() || is_from_proxy) {
             return Failure::from(error);
         }
-        let exit = match (error.status(), late) {
+        let exit = match (error.status(), late || error.is_timeout()) {
             (Some(408 | 504), _) | (None, true) => Exit::Timeout,
             (None, false) => Exit::Unreachable,
             (Some(_), _) => Exit::Failure,

@@ -6,16 +6,13 @@
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use pennon_client::Version;
-use pennon_client::api::{AuditLine, Origin};
+use pennon_client::api::{Audit, AuditLine, Origin, ops};
 use pennon_raft_store::command::ObjectKind;
-use serde_json::{Value, json};
 
 use crate::cli::commands::objects::lists::{moment, print_rows};
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, object_name};
-use crate::cli::remote::connection::{Asking, decode};
-use crate::cli::remote::pages::read_changes;
-use crate::cli::remote::place::encoded;
+use crate::cli::remote::connection::Asking;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -67,30 +64,31 @@ pub(crate) struct AuditCommand {
 impl AuditCommand {
     /// Lists the changes, from the newest.
     pub(crate) async fn run(&self, asking: Asking) -> Result<(), Failure> {
-        let mut items: Vec<Value> = Vec::new();
-        let mut before = self.before.map(|version| version.to_string());
-        // A page may be short or empty, and have a next: the node looks at so many changes a time.
-        let version = loop {
-            let left = self.limit as usize - items.len();
-            let path = self.path(left, before.as_deref());
-            let mut body = read_changes(&asking, &path).await?;
-            if let Some(found) = body["items"].as_array_mut() {
-                items.append(found);
-            }
-            before = body["next"].as_str().map(str::to_owned);
-            if before.is_none() || items.len() >= self.limit as usize {
-                break body["version"].take();
-            }
-        };
+        let before = self.before.map(|version| version.to_string());
+        let list = ops::ListAudit::new()
+            .actor(self.actor.as_deref())
+            .kind(self.kind.as_deref())
+            .environment(self.env.as_deref())
+            .key(self.key.as_deref())
+            .since_version(self.since)
+            .from(self.from.as_deref())
+            .to(self.to.as_deref())
+            .before(before.as_deref())
+            .values(asking.values());
+        let audit = asking.admin.call_first(list, self.limit).await?;
         if !asking.terminal.is_table() {
-            let mut body = json!({"items": items, "version": version});
-            if let Some(next) = before {
-                body["next"] = json!(next);
-            }
+            let mut body = audit.json();
+            // It counts only the last page.
+            body.as_object_mut()
+                .map(|fields| fields.shift_remove("scanned"));
             return asking.terminal.value(&body);
         }
         let header = ["VERSION", "WHEN", "WHO", "WHAT", "OBJECT", "WHY"];
-        let mut lines: Vec<AuditLine> = decode(&items.into())?;
+        let Audit {
+            items: mut lines,
+            next,
+            ..
+        } = audit.into_inner();
         let rest = lines.split_off(lines.len().min(self.limit as usize));
         print_rows(&asking, &header, lines.into_iter().map(row))?;
         if let Some(version) = rest.first().map(|line| line.version.get()) {
@@ -101,31 +99,10 @@ impl AuditCommand {
                 version + 1
             ));
         }
-        if let Some(next) = before {
+        if let Some(next) = next {
             asking.terminal.note(format!("Next page: --before {next}"));
         }
         Ok(())
-    }
-
-    fn path(&self, limit: usize, before: Option<&str>) -> String {
-        let since = self.since.map(|version| version.to_string());
-        let given = [
-            ("actor", self.actor.as_deref()),
-            ("kind", self.kind.as_deref()),
-            ("environment", self.env.as_deref()),
-            ("key", self.key.as_deref()),
-            ("since_version", since.as_deref()),
-            ("from", self.from.as_deref()),
-            ("to", self.to.as_deref()),
-            ("before", before),
-        ];
-        let mut path = format!("/v1/audit?limit={limit}");
-        for (name, value) in given {
-            if let Some(value) = value {
-                path.push_str(&format!("&{name}={}", encoded(value)));
-            }
-        }
-        path
     }
 }
 

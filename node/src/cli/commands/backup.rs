@@ -11,9 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use http::Method;
 use pennon_client::Version;
-use pennon_client::api::{NamedValue, ObjectName, Restored, RestoredObject};
+use pennon_client::api::{NamedValue, ObjectName, RestoreRequest, Restored, RestoredObject, ops};
 use pennon_raft_store::backup::{self, Backup, FirstNode, MAGIC, Recovered, Source};
 use pennon_raft_store::command::{ClusterId, ObjectId, ObjectKind};
 use pennon_raft_store::disk::{Disk, RealDisk};
@@ -262,34 +261,26 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         .map(|(id, object)| (id, serde_json::from_str(&object.value).unwrap_or_default()))
         .collect();
     let objects = wanted.iter().map(|(id, value)| {
-        json!(build!(NamedValue {
+        build!(NamedValue {
             object: named(id),
             value: value.clone()
-        }))
+        })
     });
-    let mut body = json!({});
-    body["objects"] = objects.collect();
-    let path = "/v1/cluster:restore";
-    let mut look = asking
-        .question(&format!("{path}?dry_run=true"), &body)
-        .await?
-        .into_body();
-    let Restored {
-        objects,
-        onto,
-        deleted,
-        ..
-    } = decode(&look)?;
+    let restore = ops::Restore::new(&build!(RestoreRequest {
+        objects: objects.collect()
+    }));
+    let preview = asking.question(restore.clone().dry_run(true)).await?;
+    let objects = &preview.objects;
     let ids: Vec<_> = objects
         .iter()
         .map(|one| id_of(&one.object))
         .collect::<Result<_, _>>()?;
     // Deletions are ordered by what the objects refer to.
-    let current = match deleted > 0 {
+    let current = match preview.deleted > 0 {
         true => repository::values(&asking).await?,
         false => BTreeMap::new(),
     };
-    let writes = ids.iter().zip(&objects).map(|(object, one)| Write {
+    let writes = ids.iter().zip(objects).map(|(object, one)| Write {
         object,
         version: one.version.map_or(0, Version::get),
         before: current.get(object),
@@ -298,30 +289,24 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     let sets = ChangeSets::new(writes.collect());
     sets.announce(&asking);
     if command.dry_run || objects.is_empty() {
-        return report(&asking, &look, "would");
+        return report(&asking, &preview, &preview.json(), "would");
     }
     if !command.yes {
-        report(&asking, &look, "would")?;
+        report(&asking, &preview, &preview.json(), "would")?;
         agree("Restore?", "use --yes to restore or --dry-run to preview")?;
     }
-    if sets.is_atomic() {
-        let path = command.why.onto(&asking, format!("{path}?onto={onto}"));
-        look = send(&asking, Method::POST, path, None, Some(&body))
-            .await?
-            .into_body();
+    let (json, restored) = if sets.is_atomic() {
+        let done = send(&asking, restore.onto(preview.onto.as_str()), &command.why).await?;
+        (done.json(), done.into_inner())
     } else {
         let mut last = sets.post(&asking, &command.why, true).await?;
-        for name in ["version", "delivery", "change_sets"] {
-            look[name] = last[name].take();
+        let mut json = preview.json();
+        for name in ["version", "delivery", "change_sets", "warnings"] {
+            json[name] = last.json[name].take();
         }
-        look["warnings"] = last["warnings"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default()
-            .into();
-    }
-    report(&asking, &look, "did")?;
-    let restored: Restored = decode(&look)?;
+        (json.clone(), decode(&json)?)
+    };
+    report(&asking, &restored, &json, "did")?;
     if asking.terminal.is_table() {
         let (unhidden, others): (Vec<_>, Vec<_>) = restored
             .warnings
@@ -353,7 +338,7 @@ fn id_of(name: &ObjectName) -> Result<ObjectId, Failure> {
     })
 }
 
-fn report(asking: &Asking, body: &Value, word: &str) -> Result<(), Failure> {
+fn report(asking: &Asking, restored: &Restored, body: &Value, word: &str) -> Result<(), Failure> {
     let terminal = &asking.terminal;
     if !terminal.is_table() {
         return terminal.value(body);
@@ -368,8 +353,8 @@ fn report(asking: &Asking, body: &Value, word: &str) -> Result<(), Failure> {
         objects: all,
         warnings,
         ..
-    } = decode(body)?;
-    if tokens_kept > 0 && word == "would" {
+    } = restored;
+    if *tokens_kept > 0 && word == "would" {
         terminal.note("tokens are not restored; the cluster keeps its current tokens");
     }
     if all.is_empty() {
@@ -398,7 +383,7 @@ fn report(asking: &Asking, body: &Value, word: &str) -> Result<(), Failure> {
         if all.len() > SHOWN_MAX {
             terminal.line(format!("… and {} more", all.len() - SHOWN_MAX))?;
         }
-        warnings::report(terminal, &warnings);
+        warnings::report(terminal, warnings);
     }
     terminal.line(match word {
         "would" => format!(

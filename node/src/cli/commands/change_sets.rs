@@ -4,9 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use http::Method;
-use pennon_client::admin::Answer;
-use pennon_client::api::Change;
+use pennon_client::admin::Response;
+use pennon_client::api::{Change, ChangesWritten, PendingWritten, ops};
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{DEPTH_MAX, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
@@ -34,6 +33,14 @@ pub(crate) struct Write<'a> {
     pub(crate) before: Option<&'a Value>,
     /// `None` deletes.
     pub(crate) after: Option<&'a Value>,
+}
+
+/// The response to the last change set, with the results and warnings of all.
+pub(crate) struct Posted {
+    pub(crate) written: ChangesWritten,
+    pub(crate) pending: Option<PendingWritten>,
+    /// For `-o json`.
+    pub(crate) json: Value,
 }
 
 pub(crate) struct ChangeSets<'a> {
@@ -123,20 +130,21 @@ impl<'a> ChangeSets<'a> {
         }
     }
 
-    /// Sends the change sets in order, and returns the last response with the results and warnings of all. Pointers in
-    /// it, and in a failure, start with an index into the writes.
+    /// Sends the change sets in order. Pointers in the result, and in a failure, start with an index into the writes.
     pub(crate) async fn post(
         &self,
         asking: &Asking,
         why: &ReasonArgs,
         restores: bool,
-    ) -> Result<Value, Failure> {
+    ) -> Result<Posted, Failure> {
         if why.is_deferred() && !self.is_atomic() {
             return Err(Failure::usage(
                 "only one change set can be scheduled or approved; split the change",
             ));
         }
-        let (mut body, mut results, mut warnings) = (Value::Null, Vec::new(), Vec::new());
+        let mut all = ChangesWritten::default();
+        let mut json = Value::Null;
+        let mut results = Vec::new();
         for (done, set) in self.sets.iter().enumerate() {
             let relocated = |pointer: &str| {
                 let pointer = pointer.strip_prefix('/')?;
@@ -149,12 +157,12 @@ impl<'a> ChangeSets<'a> {
             } else {
                 why.committed()
             };
-            body = match self
+            let response = match self
                 .send(asking, set, &why, restores)
                 .await
                 .map_err(|failure| failure.with_places(relocated))
             {
-                Ok(answer) => answer.into_body(),
+                Ok(response) => response,
                 Err(failure) if done == 0 => return Err(failure),
                 Err(failure) => {
                     return Err(failure.hint(format!(
@@ -164,33 +172,39 @@ impl<'a> ChangeSets<'a> {
                     )));
                 }
             };
+            json = response.json();
+            let pending = response.pending()?;
+            let written = response.into_inner();
             if self.is_atomic() {
-                return Ok(body);
+                return Ok(Posted {
+                    written,
+                    pending,
+                    json,
+                });
             }
-            results.extend(
-                body["results"]
-                    .as_array_mut()
-                    .map(std::mem::take)
-                    .unwrap_or_default(),
-            );
-            for mut warning in list(&body["warnings"]).iter().cloned() {
-                warning["pointer"] = warning["pointer"]
-                    .as_str()
-                    .and_then(relocated)
-                    .unwrap_or_default()
-                    .into();
-                warnings.push(warning);
+            results.extend_from_slice(list(&json["results"]));
+            all.results.extend(written.results);
+            for mut warning in written.warnings {
+                warning.pointer = relocated(&warning.pointer).unwrap_or_default();
+                all.warnings.push(warning);
             }
+            all.version = written.version;
+            all.delivery = written.delivery;
             asking.terminal.note(format!(
                 "change set {} of {}: version {}",
                 done + 1,
                 self.sets.len(),
-                body["version"]
+                all.version
             ));
         }
-        (body["results"], body["warnings"], body["change_sets"]) =
-            (results.into(), warnings.into(), self.sets.len().into());
-        Ok(body)
+        json["results"] = results.into();
+        json["warnings"] = json!(all.warnings);
+        json["change_sets"] = self.sets.len().into();
+        Ok(Posted {
+            written: all,
+            pending: None,
+            json,
+        })
     }
 
     async fn send(
@@ -199,7 +213,7 @@ impl<'a> ChangeSets<'a> {
         set: &[usize],
         why: &ReasonArgs,
         restores: bool,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response<ChangesWritten>, Failure> {
         let changes = set.iter().map(|at| {
             let write = &self.writes[*at];
             let expected = Version::new(write.version).unwrap_or(Version::MAX); // I2
@@ -209,16 +223,10 @@ impl<'a> ChangeSets<'a> {
                 Some(expected)
             ))
         });
-        let path = if restores {
-            "/v1/changes?restore=true"
-        } else {
-            "/v1/changes"
-        };
-        let path = why.onto(asking, path.into());
-        let body = json!(Vec::from_iter(changes));
+        let post = ops::PostChanges::new(&changes.collect()).restore(restores.then_some(true));
         match self.reports_pending {
-            true => write::send(asking, Method::POST, path, None, Some(&body)).await,
-            false => write::request(asking, Method::POST, path, None, Some(&body)).await,
+            true => write::send(asking, post, why).await,
+            false => why.send(asking, post).await,
         }
     }
 }

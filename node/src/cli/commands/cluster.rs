@@ -6,18 +6,13 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use http::{HeaderMap, Method};
-use pennon_client::api::{Cluster, Member, MemberChanged, Role};
-use serde_json::Value;
+use pennon_client::api::{Cluster, Member, MemberChanged, Operation, Role, ops};
 
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, age, json_name, or_dash, shown};
-use crate::cli::remote::connection::{Asking, decode, parse_duration};
-use crate::cli::remote::place::encoded;
+use crate::cli::remote::connection::{Asking, parse_duration};
 use crate::cli::signals::Signals;
 use crate::version::{mixed_releases, release, with_true_releases};
-
-const PATH: &str = "/v1/cluster";
 
 /// Digits of a digest in the table: enough to see that two differ.
 const DIGEST_CHARS: usize = 8;
@@ -103,47 +98,32 @@ pub(crate) async fn run(command: ClusterCommand, asking: Asking) -> Result<(), F
         ClusterCommand::Status(args) if args.watch => watch(&asking, args.interval).await,
         ClusterCommand::Status(_) => once(&asking).await,
         ClusterCommand::Promote(args) => {
-            change(&asking, Method::POST, &args.member, ":promote").await
+            change(&asking, ops::PromoteMember::new(&args.member)).await
         }
-        ClusterCommand::Demote(args) => {
-            change(&asking, Method::POST, &args.member, ":demote").await
-        }
-        ClusterCommand::Remove(args) => change(&asking, Method::DELETE, &args.member, "").await,
+        ClusterCommand::Demote(args) => change(&asking, ops::DemoteMember::new(&args.member)).await,
+        ClusterCommand::Remove(args) => change(&asking, ops::RemoveMember::new(&args.member)).await,
         ClusterCommand::Add(args) => {
             caught_up(&asking, &args.member, args.within).await?;
             match args.learner {
                 true => Ok(()),
-                false => change(&asking, Method::POST, &args.member, ":promote").await,
+                false => change(&asking, ops::PromoteMember::new(&args.member)).await,
             }
         }
         ClusterCommand::Replace(args) => replace(&asking, &args).await,
         ClusterCommand::TransferLeader { member } => {
-            let to = member.map(|member| format!("?to={}", encoded(&member)));
-            let path = format!("/v1/cluster:transfer-leader{}", to.unwrap_or_default());
-            show_change(&asking, Method::POST, &path).await
+            change(&asking, ops::TransferLeader::new().to(member.as_deref())).await
         }
     }
 }
 
 async fn change(
     asking: &Asking,
-    method: Method,
-    member: &str,
-    action: &str,
+    operation: impl Operation<Response = MemberChanged>,
 ) -> Result<(), Failure> {
-    let path = format!("/v1/cluster/members/{}{action}", encoded(member));
-    show_change(asking, method, &path).await
-}
-
-async fn show_change(asking: &Asking, method: Method, path: &str) -> Result<(), Failure> {
-    let answer = asking
-        .admin
-        .request(method, path, HeaderMap::new(), None)
-        .await?;
+    let changed = asking.call(operation).await?;
     if !asking.terminal.is_table() {
-        return asking.terminal.value(answer.body());
+        return asking.terminal.value(&changed.json());
     }
-    let changed: MemberChanged = decode(answer.body())?;
     let became = match changed.role.as_str() {
         "voter" => "is now a voter",
         "leader" => "is now the leader",
@@ -171,9 +151,9 @@ async fn replace(asking: &Asking, args: &ReplaceArgs) -> Result<(), Failure> {
     caught_up(asking, &args.new, args.within).await?;
     let now = asking.admin.cluster().await?;
     if !now.member(&args.new).is_some_and(|member| member.voter) {
-        change(asking, Method::POST, &args.new, ":promote").await?;
+        change(asking, ops::PromoteMember::new(&args.new)).await?;
     }
-    change(asking, Method::DELETE, &args.old, "").await
+    change(asking, ops::RemoveMember::new(&args.old)).await
 }
 
 /// Waits until a member is there and has what the others have; says how far it is.
@@ -209,16 +189,11 @@ async fn caught_up(asking: &Asking, name: &str, within: Duration) -> Result<(), 
     }
 }
 
-async fn status(asking: &Asking) -> Result<Value, Failure> {
-    asking.read(PATH).await.map(with_true_releases)
-}
-
 async fn once(asking: &Asking) -> Result<(), Failure> {
-    let body = status(asking).await?;
-    let cluster: Cluster = decode(&body)?;
+    let cluster = asking.call(ops::GetCluster::new()).await?;
     match asking.terminal.is_table() {
         true => asking.terminal.line(screen(asking, &cluster))?,
-        false => asking.terminal.value(&body)?,
+        false => asking.terminal.value(&with_true_releases(cluster.json()))?,
     }
     match cluster.is_healthy() {
         true => Ok(()),
@@ -237,11 +212,13 @@ async fn watch(asking: &Asking, interval: Duration) -> Result<(), Failure> {
         }
         let answer = tokio::select! {
             _ = signals.next() => return Ok(()),
-            answer = status(asking) => answer,
+            answer = asking.call(ops::GetCluster::new()) => answer,
         };
         match answer {
-            Ok(cluster) if !asking.terminal.is_table() => asking.terminal.item(&cluster)?,
-            Ok(cluster) => redraw(asking, &screen(asking, &decode(&cluster)?))?,
+            Ok(cluster) if !asking.terminal.is_table() => {
+                asking.terminal.item(&with_true_releases(cluster.json()))?
+            }
+            Ok(cluster) => redraw(asking, &screen(asking, &cluster))?,
             Err(failure) => redraw(asking, &failure.text())?,
         }
     }
@@ -359,7 +336,8 @@ fn member(member: &Member) -> Vec<Cell> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::cli::remote::connection::decode;
+    use serde_json::{Value, json};
 
     /// Fills in the required fields that a test leaves out.
     fn typed(fields: &Value) -> Cluster {

@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use clap::Args;
 use pennon_client::api::{
-    Delivery, EnvironmentStatus, ExposureCount, FlagStatus, Laggard, LaggardState, NodePart,
-    WriteDelivery,
+    Delivery, ExposureCount, FlagStatus, Laggard, LaggardState, NodePart, ObjectName,
+    WriteDelivery, ops,
 };
 
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, counted, json_name, or_dash, shown};
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
-use crate::cli::remote::place::{Place, encoded};
 
 /// Laggards shown in a table at most.
 const SHOWN_MAX: usize = 50;
@@ -38,42 +37,33 @@ pub(crate) struct StatusCommand {
 
 /// `pennon status`.
 pub(crate) async fn status(command: StatusCommand, asking: Asking) -> Result<(), Failure> {
-    let place = encoded(&command.env);
-    let path = match &command.flag {
-        Some(flag) => format!("/v1/environments/{place}/status/{}", encoded(flag)),
-        None => format!("/v1/environments/{place}/status"),
+    let env = &command.env;
+    let response = match &command.flag {
+        Some(flag) => match asking.call(ops::GetFlagStatus::new(env, flag)).await {
+            Ok(response) => response.map(|status| (flag_headline(&status), status.delivery)),
+            Err(failure) => {
+                return Err(
+                    hints::with_place(&asking, &ObjectName::policy(env, flag), failure).await,
+                );
+            }
+        },
+        None => match asking.call(ops::GetStatus::new(env)).await {
+            Ok(response) => response.map(|status| {
+                let headline = format!(
+                    "{}: last changed at version {}, now at {}",
+                    status.environment, status.changed_at, status.version
+                );
+                (headline, status.delivery)
+            }),
+            Err(failure) => return Err(hints::with_environment(&asking, env, failure).await),
+        },
     };
-    let body = match asking.read(&path).await {
-        Ok(body) => body,
-        Err(failure) => {
-            return Err(match &command.flag {
-                Some(flag) => {
-                    let place = Place::policy(&command.env, flag);
-                    hints::with_place(&asking, &place, failure).await
-                }
-                None => hints::with_environment(&asking, &command.env, failure).await,
-            });
-        }
-    };
-    let (headline, delivery) = match command.flag {
-        Some(_) => {
-            let status: FlagStatus = decode(&body)?;
-            (flag_headline(&status), status.delivery)
-        }
-        None => {
-            let status: EnvironmentStatus = decode(&body)?;
-            let headline = format!(
-                "{}: last changed at version {}, now at {}",
-                status.environment, status.changed_at, status.version
-            );
-            (headline, status.delivery)
-        }
-    };
+    let (headline, delivery) = &*response;
     if asking.terminal.is_table() {
-        asking.terminal.line(shown(&headline))?;
-        people(&asking, &delivery)?;
+        asking.terminal.line(shown(headline))?;
+        people(&asking, delivery)?;
     } else {
-        asking.terminal.value(&body)?;
+        asking.terminal.value(&response.json())?;
     }
     let mut laggards = delivery.laggards.iter().flatten();
     match laggards.any(|one| one.state != LaggardState::Disconnected) {
@@ -242,6 +232,7 @@ fn seconds(time: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::remote::connection::decode;
     use serde_json::{Value, json};
 
     #[test]

@@ -17,18 +17,17 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::{join_all, select_all};
-use pennon_client::TcpConnector;
-use pennon_client::admin::Admin;
+use pennon_client::api::{WriteOperation, ops};
+use pennon_raft_store::command::ObjectKind;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
 use crate::cli::commands::serve::{self, Wires};
-use crate::cli::commands::write::change_set;
+
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Terminal, counted};
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::pages::read_list;
 use crate::cli::signals::Signals;
 use crate::net::TcpConnect;
 use crate::server::{Extensions, Node, NodeOptions};
@@ -335,25 +334,28 @@ async fn show(
         )
         .hint("Run it again with --log info to see why."));
     }
-    let admin = Admin::new(urls, None, Arc::new(TcpConnector))?.with_timeout(READY_MAX);
+
     let asking = Asking {
-        admin,
+        admin: Asking::admin(urls, None, READY_MAX)?,
         terminal,
         urls: urls.to_vec(),
         token: None,
         authority: None,
         timeout: READY_MAX,
     };
-    let is_new = read_list(&asking, "/v1/environments")
+    let is_new = asking
+        .list(ObjectKind::Environment, None)
         .await?
         .items
         .is_empty()
-        && read_list(&asking, "/v1/flags").await?.items.is_empty();
+        && asking.list(ObjectKind::Flag, None).await?.items.is_empty();
     let sampled = is_new && !command.no_sample;
     if sampled {
         let sample: Value = serde_json::from_str(SAMPLE)
             .map_err(|why| Failure::new(Exit::Failure, format!("the sample is not JSON: {why}")))?;
-        change_set(&asking, &sample, "sample of pennon dev").await?;
+        asking
+            .call(ops::PostChanges::new(&sample).reason("sample of pennon dev"))
+            .await?;
         if let Some(node) = nodes.first() {
             simulated::load(&*node.core().await).await?;
         }

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use pennon_client::api::{
-    ChangesWritten, EvaluationRequest, HistoryLine, HistoryPage, MembersEdit, Object, Preview,
+    Change, DraftEdit, EvaluationRequest, HistoryLine, ObjectName, Preview, PreviewRequest,
+    UndoEdit, ops,
 };
 use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::lint::Warning;
@@ -25,9 +26,8 @@ use crate::cli::output::terminal::{
     Paint, Terminal, agree, ask_reason, is_interactive, object_name, shown,
 };
 use crate::cli::output::warnings;
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
-use crate::cli::remote::place::Place;
 use crate::editing::EditError;
 use crate::editing::ids::read_edit;
 use crate::editing::targeting::{Edit, Targeting, initial_policy};
@@ -56,7 +56,12 @@ pub(crate) struct ReviewArgs {
 
 impl ReviewArgs {
     /// `summary` is the default reason.
-    async fn save(&self, asking: &Asking, request: Value, summary: &str) -> Result<(), Failure> {
+    async fn save(
+        &self,
+        asking: &Asking,
+        request: PreviewRequest,
+        summary: &str,
+    ) -> Result<(), Failure> {
         self.save_noting(asking, request, summary, &[]).await
     }
 
@@ -64,23 +69,18 @@ impl ReviewArgs {
     async fn save_noting(
         &self,
         asking: &Asking,
-        mut request: Value,
+        mut request: PreviewRequest,
         summary: &str,
         notes: &[Warning],
     ) -> Result<(), Failure> {
         let (terminal, attributes, mut retries) =
             (&asking.terminal, self.attributes.read()?, 0..RETRIES_MAX);
-        request["subjects"] = self
-            .subjects
-            .iter()
-            .map(|key| json!(EvaluationRequest::new(key, attributes.clone())))
-            .collect();
+        let subject = |key| json!(EvaluationRequest::new(key, attributes.clone()));
+        request.subjects = Some(self.subjects.iter().map(subject).collect());
         loop {
-            let mut body = asking
-                .question("/v1/changes:preview", &request)
-                .await?
-                .into_body();
-            let mut preview: Preview = decode(&body)?;
+            let response = asking.question(ops::PreviewChanges::new(&request)).await?;
+            let mut body = response.json();
+            let mut preview = response.into_inner();
             preview.warnings.extend_from_slice(notes);
             if self.why.is_deferred() {
                 self.defer(&request, &mut preview)?;
@@ -106,15 +106,14 @@ impl ReviewArgs {
                 return finish(&body, "dry run: nothing was changed");
             }
             let why = self
-                .confirm(&preview, request.get("promote").is_some())?
+                .confirm(&preview, request.promote.is_some())?
                 .or(summary.into());
-            let answer = match write::post(asking, &preview.changes.into(), &why).await {
+            let written = match write::post(asking, &preview.changes.into(), &why).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
                     continue;
                 }
-                answer => answer?,
+                response => response?.into_inner(),
             };
-            let written: ChangesWritten = decode(answer.body())?;
             (body["version"], body["delivery"]) = (json!(written.version), json!(written.delivery));
             finish(&body, &format!("saved as version {}", written.version))?;
             if terminal.is_table() {
@@ -125,24 +124,23 @@ impl ReviewArgs {
     }
 
     /// Adapts a preview, which is of the present, to a change that runs later.
-    fn defer(&self, request: &Value, preview: &mut Preview) -> Result<(), Failure> {
+    fn defer(&self, request: &PreviewRequest, preview: &mut Preview) -> Result<(), Failure> {
         // The response to the write says how it interferes with other changes.
         preview
             .warnings
             .retain(|warning| warning.code != "pending-change");
         // Members are added or removed whatever the segment has by then.
-        if let Some(members) = request.get("members") {
-            let members: MembersEdit = decode(members)?;
-            let edit = read_edit(&members, &mut Vec::new())
+        if let Some(members) = &request.members {
+            let edit = read_edit(members, &mut Vec::new())
                 .map_err(|why| Failure::usage(why.to_string()))?;
-            let MembersEdit {
-                environment,
-                segment,
-                ..
-            } = members;
-            preview.changes = vec![
-                json!({"op": "members", "kind": "segment", "environment": environment, "key": segment, "value": edit}),
-            ];
+            let segment = ObjectName::new(
+                ObjectKind::Segment.as_str(),
+                Some(&members.environment),
+                &members.segment,
+            );
+            let mut change = Change::new(segment, Some(json!(edit)), None);
+            change.op = "members".into();
+            preview.changes = vec![json!(change)];
         }
         match preview.changes.is_empty() && self.why.is_scheduled() && !self.dry_run {
             true => Err(scheduled::unchanged()),
@@ -200,7 +198,11 @@ impl ReviewArgs {
             let shares = RuleShare::find(&policy.flag, &targeting.policy, read);
             let edited = targeting.edit_share(&shares, &edit);
             if let Some(edited) = edited.map_err(|why| policy.failure(why))? {
-                let place = Place::new(ObjectKind::Segment, Some(&policy.scope.env), &edited.key);
+                let place = ObjectName::new(
+                    ObjectKind::Segment.as_str(),
+                    Some(&policy.scope.env),
+                    &edited.key,
+                );
                 let base = segments.remove(&edited.key).unwrap_or_default();
                 let value = edited.segment.to_json_like(&base);
                 let request = draft(&place, base, value);
@@ -208,7 +210,11 @@ impl ReviewArgs {
                     .save_noting(asking, request, summary, &edited.notes)
                     .await;
             }
-            let namesake = Place::new(ObjectKind::Segment, Some(&policy.scope.env), &policy.flag);
+            let namesake = ObjectName::new(
+                ObjectKind::Segment.as_str(),
+                Some(&policy.scope.env),
+                &policy.flag,
+            );
             targeting.shares_salt = !read_or_null(asking, &namesake).await?.is_null();
         }
         if !base.is_null() && !targeting.policy.enabled && targeting.serves_on_by_default_only() {
@@ -226,21 +232,18 @@ impl ReviewArgs {
 }
 
 /// The request to preview an object that was read as `base` and edited to `value`.
-fn draft(place: &Place, base: Value, value: Value) -> Value {
-    let kind = place.kind.as_str();
-    let object = json!({"kind": kind, "environment": place.environment, "key": place.key});
-    json!({"draft": {"object": object, "base": base, "value": value}})
+fn draft(place: &ObjectName, base: Value, value: Value) -> PreviewRequest {
+    let draft = build!(DraftEdit {
+        object: place.clone(),
+        base: Some(base),
+        value: Some(value)
+    });
+    build!(PreviewRequest { draft: Some(draft) })
 }
 
-async fn read(asking: &Asking, place: &Place) -> Result<Value, Failure> {
-    Ok(asking.get::<Object>(&place.path).await?.value)
-}
-
-async fn read_or_null(asking: &Asking, place: &Place) -> Result<Value, Failure> {
-    match read(asking, place).await {
-        Err(failure) if failure.exit() == Exit::NotFound => Ok(Value::Null),
-        other => other,
-    }
+async fn read_or_null(asking: &Asking, place: &ObjectName) -> Result<Value, Failure> {
+    let found = asking.find(place).await?;
+    Ok(found.map(|object| object.value).unwrap_or_default())
 }
 
 /// Reads a value from the node as a document.
@@ -260,16 +263,22 @@ pub(crate) struct PolicyArgs {
 }
 
 impl PolicyArgs {
-    fn place(&self) -> Place {
-        Place::policy(&self.scope.env, &self.flag)
+    fn place(&self) -> ObjectName {
+        ObjectName::policy(&self.scope.env, &self.flag)
     }
 
     /// The stored value, or null, and the policy to edit.
     async fn read(&self, asking: &Asking) -> Result<(Value, Targeting), Failure> {
         let base = read_or_null(asking, &self.place()).await?;
         let described = describe::rules(asking, &self.scope.env, &self.flag).await?;
-        let flag = read(asking, &Place::new(ObjectKind::Flag, None, &self.flag)).await?;
-        let flag: Flag = document(&flag)?;
+        let flag = asking
+            .get(&ObjectName::new(
+                ObjectKind::Flag.as_str(),
+                None,
+                &self.flag,
+            ))
+            .await?;
+        let flag: Flag = document(&flag.value)?;
         let policy = match &base {
             Value::Null => initial_policy(&flag),
             stored => document(stored)?,
@@ -295,7 +304,7 @@ impl PolicyArgs {
         keys.retain(|key| RuleShare::is_generated(&self.flag, key));
         let mut found = BTreeMap::new();
         for key in keys {
-            let place = Place::new(ObjectKind::Segment, Some(&self.scope.env), key);
+            let place = ObjectName::new(ObjectKind::Segment.as_str(), Some(&self.scope.env), key);
             found.insert(key.to_owned(), read_or_null(asking, &place).await?);
         }
         Ok(found)
@@ -303,9 +312,7 @@ impl PolicyArgs {
 
     /// A version that the history no longer has may have been enabled.
     async fn was_never_enabled(&self, asking: &Asking) -> Result<bool, Failure> {
-        let history: HistoryPage = asking
-            .get(&format!("{}/history", self.place().path))
-            .await?;
+        let history = asking.call(ops::ListHistory::new(&self.place())).await?;
         let is_off = |line: &HistoryLine| {
             let policy = line.value.as_ref().map(Policy::from_json);
             policy.is_some_and(|policy| policy.is_ok_and(|policy| !policy.enabled))
@@ -390,11 +397,15 @@ pub(crate) struct UndoCommand {
 
 impl UndoCommand {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        let undo = json!({"version": self.version, "key": self.key, "environment": self.env});
+        let undo = build!(UndoEdit {
+            version: self.version,
+            key: self.key,
+            environment: self.env
+        });
         self.review
             .save(
                 asking,
-                json!({"undo": undo}),
+                build!(PreviewRequest { undo: Some(undo) }),
                 &format!("undo version {}", self.version),
             )
             .await

@@ -4,15 +4,15 @@
 //! reason `FLAG_NOT_FOUND`.
 
 use clap::Args;
-use pennon_client::api::{Evaluation, EvaluationList, EvaluationRequest};
-use serde_json::{Value, json};
+use pennon_client::admin::Response;
+use pennon_client::api::{Evaluation, EvaluationRequest, ops};
+use serde_json::Value;
 
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::{AttributeArgs, EnvArgs};
 use crate::cli::output::terminal::{Cell, Paint, brief, cut, shown};
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
-use crate::cli::remote::place::encoded;
 
 /// The longest value shown in the table of all flags, in characters.
 const VALUE_CHARS_MAX: usize = 20;
@@ -47,67 +47,42 @@ pub(crate) struct EvalCommand {
 pub(crate) async fn run(command: EvalCommand, asking: Asking) -> Result<(), Failure> {
     command.attributes.note_numbers(&asking.terminal);
     let attributes = command.attributes.read()?;
-    let flag = command.flag.as_deref();
     let env = &command.scope.env;
-    let subject = json!(EvaluationRequest::new(&command.subject, attributes));
-    let mut path = format!("/v1/environments/{}/evaluate", encoded(env));
-    if let Some(flag) = flag {
-        path.push_str(&format!("/{}", encoded(flag)));
-    }
-    let answer = asking.question(&path, &subject).await;
-    let answer = match answer {
-        Ok(answer) => answer,
-        Err(failure) => return Err(hints::with_environment(&asking, env, failure).await),
-    };
-    match flag {
-        Some(flag) => one(&asking, flag, env, answer.body()).await,
-        None => {
-            let body = with_other_pages(&asking, env, answer.into_body(), &subject).await?;
-            match asking.terminal.is_table() {
-                true => all(&asking, &decode::<EvaluationList>(&body)?.items),
-                false => asking.terminal.value(&body),
-            }
-        }
-    }
-}
-
-/// Adds what did not fit into the first answer.
-async fn with_other_pages(
-    asking: &Asking,
-    env: &str,
-    mut body: Value,
-    subject: &Value,
-) -> Result<Value, Failure> {
-    while let Some(next) = body["next"].as_str() {
-        let path = format!(
-            "/v1/environments/{}/evaluate?after={}",
-            encoded(env),
-            encoded(next)
-        );
-        let mut page = asking.question(&path, subject).await?.into_body();
-        if let (Some(items), Some(more)) =
-            (body["items"].as_array_mut(), page["items"].as_array_mut())
+    let subject = EvaluationRequest::new(&command.subject, attributes);
+    if let Some(flag) = &command.flag {
+        return match asking
+            .question(ops::EvaluateFlag::new(env, flag, &subject).trial())
+            .await
         {
-            items.append(more);
-        }
-        match page["next"].take() {
-            Value::Null => body.as_object_mut().and_then(|body| body.remove("next")),
-            next => body
-                .as_object_mut()
-                .and_then(|body| body.insert("next".to_owned(), next)),
+            Ok(evaluation) => one(&asking, flag, env, &evaluation).await,
+            Err(failure) => Err(hints::with_environment(&asking, env, failure).await),
         };
     }
-    Ok(body)
+    match asking
+        .admin
+        .call_all(ops::EvaluateFlags::new(env, &subject).trial())
+        .await
+    {
+        Ok(list) if asking.terminal.is_table() => all(&asking, &list.items),
+        Ok(list) => asking.terminal.value(&list.json()),
+        Err(error) => {
+            Err(hints::with_environment(&asking, env, Failure::of_question(error, false)).await)
+        }
+    }
 }
 
-async fn one(asking: &Asking, flag: &str, env: &str, body: &Value) -> Result<(), Failure> {
-    let evaluation: &Evaluation = &decode(body)?;
+async fn one(
+    asking: &Asking,
+    flag: &str,
+    env: &str,
+    evaluation: &Response<Evaluation>,
+) -> Result<(), Failure> {
     let unknown = evaluation.reason == "FLAG_NOT_FOUND";
     if unknown && asking.terminal.is_table() {
         return Err(not_found(asking, flag, env, evaluation).await);
     }
     if !asking.terminal.is_table() {
-        asking.terminal.value(body)?;
+        asking.terminal.value(&evaluation.json())?;
         return if unknown {
             Err(Failure::silent(Exit::NotFound))
         } else {

@@ -6,15 +6,14 @@ mod import;
 mod writer;
 
 use clap::{Subcommand, ValueEnum};
-use pennon_client::api::EventStatus;
+use pennon_client::api::{EventStatus, ops};
 
 use self::export::Export;
 use self::import::Import;
 use crate::cli::failure::Failure;
 use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{counted, shown};
-use crate::cli::remote::connection::{Asking, decode};
-use crate::cli::remote::place::encoded;
+use crate::cli::remote::connection::Asking;
 
 /// The fields of an event, in the order of an export's columns.
 const FIELDS: [&str; 12] = [
@@ -48,19 +47,15 @@ pub(crate) enum EventsCommand {
     Status(EnvArgs),
 }
 
-pub(crate) fn path(environment: &str) -> String {
-    format!("/v1/environments/{}/events", encoded(environment))
-}
-
 impl EventsCommand {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         match self {
             Self::Export(export) => export.run(asking).await,
             Self::Import(import) => import.run(asking).await,
             Self::Status(EnvArgs { env }) => {
-                let body = asking.read(&format!("{}/status", path(&env))).await?;
+                let status = asking.call(ops::GetEventStatus::new(&env)).await?;
                 if !asking.terminal.is_table() {
-                    return asking.terminal.value(&body);
+                    return asking.terminal.value(&status.json());
                 }
                 let EventStatus {
                     retained,
@@ -70,7 +65,7 @@ impl EventsCommand {
                     sinks,
                     warnings,
                     ..
-                } = decode(&body)?;
+                } = status.into_inner();
                 let mut lines = vec![format!(
                     "{retained} of at most {max_events} events, kept for {days} days; {evicted} evicted"
                 )];

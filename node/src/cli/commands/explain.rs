@@ -7,16 +7,14 @@
 //! exit code 3.
 
 use clap::Args;
-use pennon_client::api::{Evaluation, EvaluationRequest, TraceLine};
-use serde_json::{Value, json};
+use pennon_client::api::{Evaluation, EvaluationRequest, Explanation, TraceLine, ops};
 
 use crate::cli::commands::evaluate::{detail, experiment, not_found, reason, served};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::{AttributeArgs, EnvArgs};
 use crate::cli::output::terminal::{Paint, Terminal, brief, cut, or_dash, shown};
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
-use crate::cli::remote::place::encoded;
 use crate::present::explanation::tree;
 
 /// The longest value shown, in characters; `-o json` shows all of it.
@@ -50,23 +48,16 @@ pub(crate) struct ExplainCommand {
 pub(crate) async fn run(command: ExplainCommand, asking: Asking) -> Result<(), Failure> {
     let (flag, env) = (&command.flag, &command.scope.env);
     command.attributes.note_numbers(&asking.terminal);
-    let subject = json!(EvaluationRequest::new(
-        &command.subject,
-        command.attributes.read()?
-    ));
-    let path = format!(
-        "/v1/environments/{}/explain/{}",
-        encoded(env),
-        encoded(flag)
-    );
-    let body = match asking.question(&path, &subject).await {
-        Ok(answer) => answer.into_body(),
+    let subject = EvaluationRequest::new(&command.subject, command.attributes.read()?);
+    let explain = ops::ExplainFlag::new(env, flag, &subject).trial();
+    let explanation = match asking.question(explain).await {
+        Ok(response) => response,
         Err(failure) => return Err(hints::with_environment(&asking, env, failure).await),
     };
-    let evaluation: &Evaluation = &decode(&body)?;
+    let evaluation = &explanation.evaluation;
     let unknown = evaluation.reason == "FLAG_NOT_FOUND";
     if !asking.terminal.is_table() {
-        asking.terminal.value(&body)?;
+        asking.terminal.value(&explanation.json())?;
         return match unknown {
             true => Err(Failure::silent(Exit::NotFound)),
             false => Ok(()),
@@ -75,16 +66,11 @@ pub(crate) async fn run(command: ExplainCommand, asking: Asking) -> Result<(), F
     if unknown {
         return Err(not_found(&asking, flag, env, evaluation).await);
     }
-    show(&asking, flag, env, evaluation, &body)
+    show(&asking, flag, env, &explanation)
 }
 
-fn show(
-    asking: &Asking,
-    flag: &str,
-    env: &str,
-    evaluation: &Evaluation,
-    body: &Value,
-) -> Result<(), Failure> {
+fn show(asking: &Asking, flag: &str, env: &str, explanation: &Explanation) -> Result<(), Failure> {
+    let evaluation = &explanation.evaluation;
     let terminal = &asking.terminal;
     let value = cut(&shown(&brief(served(evaluation))), VALUE_CHARS_MAX);
     let value = terminal.paint(value, Paint::Bold);
@@ -100,7 +86,7 @@ fn show(
         shown(evaluation.freshness.as_deref().unwrap_or("?"))
     ))?;
     terminal.line("")?;
-    let tree = tree(&decode(&body["trace"])?, evaluation.variant.as_deref());
+    let tree = tree(&explanation.trace, evaluation.variant.as_deref());
     for line in &tree.lines {
         terminal.line(step(terminal, line))?;
     }

@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use axum::extract::Query;
 use clap::Args;
-use http::{Method, StatusCode};
-use pennon_client::api::{Session, SignIn, SignInStarted};
-use serde_json::{Value, json};
+use http::StatusCode;
+use pennon_client::api::{Session, SignIn, SignInStart, ops};
+use serde_json::Value;
 use tokio::net::TcpListener;
 
-use super::write;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::shown;
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::connection::Asking;
 use crate::cli::remote::credentials;
 
 const BROWSER_WAIT_MAX: Duration = Duration::from_secs(300);
@@ -39,12 +38,13 @@ impl LoginCommand {
             .await
             .map_err(|why| Failure::usage(format!("cannot listen on port {}: {why}", self.port)))?;
         let redirect_uri = format!("http://{}/callback", listener.local_addr()?);
-        let started: SignInStarted = decode(
-            asking
-                .question("/v1/sign-in:start", &json!({"redirect_uri": redirect_uri}))
-                .await?
-                .body(),
-        )?;
+        let start = build!(SignInStart {
+            redirect_uri: redirect_uri.clone()
+        });
+        let started = asking
+            .question(ops::StartSignIn::new(&start))
+            .await?
+            .into_inner();
         asking.terminal.note(format!(
             "Open this address to sign in:\n  {}",
             shown(&started.url)
@@ -90,23 +90,25 @@ impl LoginCommand {
             nonce: started.nonce,
             code_verifier: started.code_verifier
         });
-        let mut body = asking
-            .question("/v1/sign-in", &json!(request))
+        let session = asking
+            .question(ops::FinishSignIn::new(&request))
             .await
-            .map_err(refused)?
-            .into_body();
-        credentials::store(&asking.urls, decode::<Session>(&body)?.token.as_deref())?;
+            .map_err(refused)?;
+        credentials::store(&asking.urls, session.token.as_deref())?;
+        let mut body = session.json();
         if let Some(fields) = body.as_object_mut() {
             fields.shift_remove("token");
         }
-        print(asking, &body)
+        print(asking, &session, &body)
     }
 }
 
 /// The usual advice for a denied request is to sign in.
 fn refused(failure: Failure) -> Failure {
-    match (failure.exit(), failure.problem()["detail"].as_str()) {
-        (Exit::Denied, Some(why)) => failure.reworded(format!("sign-in refused: {why}")),
+    match (failure.exit(), failure.refusal().detail) {
+        (Exit::Denied, why) if !why.is_empty() => {
+            failure.reworded(format!("sign-in refused: {why}"))
+        }
         _ => failure,
     }
 }
@@ -138,11 +140,11 @@ async fn callback(listener: TcpListener, state: String) -> Option<BTreeMap<Strin
         .ok()?
 }
 
-fn print(asking: &Asking, body: &Value) -> Result<(), Failure> {
+fn print(asking: &Asking, session: &Session, body: &Value) -> Result<(), Failure> {
     if !asking.terminal.is_table() {
         return asking.terminal.value(body);
     }
-    let Session { name, roles, .. } = decode(body)?;
+    let Session { name, roles, .. } = session;
     let roles = Vec::from_iter(
         roles
             .iter()
@@ -150,7 +152,7 @@ fn print(asking: &Asking, body: &Value) -> Result<(), Failure> {
     );
     asking.terminal.line(shown(&format!(
         "{}: {}",
-        if name.is_empty() { "anyone" } else { &name },
+        if name.is_empty() { "anyone" } else { name },
         match roles.is_empty() {
             true => "no role in any existing environment".into(),
             false => roles.join(", "),
@@ -159,11 +161,12 @@ fn print(asking: &Asking, body: &Value) -> Result<(), Failure> {
 }
 
 pub(crate) async fn whoami(asking: &Asking) -> Result<(), Failure> {
-    print(asking, &asking.read("/v1/session").await?)
+    let session = asking.call(ops::GetSession::new()).await?;
+    print(asking, &session, &session.json())
 }
 
 pub(crate) async fn logout(asking: &Asking) -> Result<(), Failure> {
-    match write::send(asking, Method::DELETE, "/v1/session".into(), None, None).await {
+    match asking.call(ops::SignOut::new()).await {
         Err(failure) if failure.exit() != Exit::Denied => return Err(failure),
         _ => credentials::store(&asking.urls, None)?,
     }

@@ -12,7 +12,7 @@ mod past;
 mod setting;
 pub(super) mod webhook;
 
-use pennon_client::api::Object;
+use pennon_client::api::{Object, ObjectName, ops};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::json;
 
@@ -20,9 +20,8 @@ use self::args::{EnvironmentVerb, ObjectCommand, Verb};
 use super::{token, write};
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Paint, pretty, shown};
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
-use crate::cli::remote::place::Place;
 
 pub(crate) async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> {
     match command {
@@ -38,7 +37,7 @@ pub(crate) async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Fa
         ObjectCommand::StaleFlags(args, env) => args.run(&asking, env).await,
         ObjectCommand::Flag(verb) => verb.run(&asking).await,
         ObjectCommand::Environment(EnvironmentVerb::Create { key, why }) => {
-            let place = Place::new(ObjectKind::Environment, None, &key);
+            let place = ObjectName::new(ObjectKind::Environment.as_str(), None, &key);
             write::create(&asking, &place, &json!({}), &why).await
         }
         ObjectCommand::Token(verb) => token::run(verb, asking).await,
@@ -53,8 +52,8 @@ async fn generic(
 ) -> Result<(), Failure> {
     // With --env, a flag's history, diff and revert are those of its policy.
     let place = |key: &str| match (kind, env) {
-        (ObjectKind::Flag, Some(env)) => Place::policy(env, key),
-        _ => Place::new(kind, env, key),
+        (ObjectKind::Flag, Some(env)) => ObjectName::policy(env, key),
+        _ => ObjectName::new(kind.as_str(), env, key),
     };
     let suggest_policy = |text: &str, command: String| {
         if kind == ObjectKind::Flag && env.is_none() && asking.terminal.is_table() {
@@ -92,15 +91,15 @@ async fn generic(
 }
 
 /// Shows one object.
-async fn get(asking: &Asking, place: &Place) -> Result<(), Failure> {
-    let body = match asking.read(&place.path).await {
-        Ok(body) => body,
+async fn get(asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
+    let object = match asking.call(ops::GetObject::new(place)).await {
+        Ok(object) => object,
         Err(failure) => return Err(hints::with_place(asking, place, failure).await),
     };
     if !asking.terminal.is_table() {
-        return asking.terminal.value(&body);
+        return asking.terminal.value(&object.json());
     }
-    let object: Object = decode(&body)?;
+
     heading(asking, &object)?;
     asking.terminal.line(shown(&pretty(&object.value)))
 }

@@ -4,21 +4,18 @@ mod print;
 mod start;
 
 use clap::{Args, Subcommand};
-use http::Method;
 use pennon_client::Version;
-use pennon_client::api::{Object, PendingWritten};
+use pennon_client::api::{Approval, Expected, Object, Operation, PendingWritten, ops};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::{PendingChange, PendingState};
 
 pub(crate) use self::print::{now_ms, report};
 use self::start::StartArgs;
-use super::write::{self, Precondition};
+
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{agree, is_interactive};
 use crate::cli::remote::connection::{Asking, decode};
-use crate::cli::remote::pages::read_list;
-use crate::cli::remote::place::{Place, collection, encoded};
 
 #[derive(Args, Debug)]
 pub(crate) struct ListArgs {
@@ -131,20 +128,14 @@ pub(crate) enum RolloutCommand {
     Abort(ActionArgs<FlagArgs>),
 }
 
-fn path(id: &str) -> String {
-    Place::new(ObjectKind::Pending, None, id).path
-}
-
 /// The matching changes, oldest first.
 pub(crate) async fn find(
     asking: &Asking,
     is_wanted: impl Fn(&PendingChange) -> bool,
 ) -> Result<Vec<(Object, PendingChange)>, Failure> {
     let mut found = Vec::new();
-    for object in read_list(asking, &collection(ObjectKind::Pending, None))
-        .await?
-        .items
-    {
+    let all = asking.list(ObjectKind::Pending, None).await?;
+    for object in all.into_inner().items {
         let change = decode(&object.value)?;
         found.extend(is_wanted(&change).then_some((object, change)));
     }
@@ -201,43 +192,39 @@ impl FlagArgs {
 
 async fn post(
     asking: &Asking,
-    path: String,
-    precondition: Option<&Precondition>,
-    body: Option<&serde_json::Value>,
+    operation: impl Operation<Response = PendingWritten>,
 ) -> Result<(), Failure> {
-    let answer = write::send(asking, Method::POST, path, precondition, body).await?;
-    report(
-        asking,
-        answer.body(),
-        &decode::<PendingWritten>(answer.body())?,
-    )
-    .await
+    let written = asking.call(operation).await?;
+    report(asking, &written.json(), &written).await
+}
+
+enum Action {
+    Cancel,
+    Pause,
+    Resume,
 }
 
 impl<T: Args> ActionArgs<T> {
-    fn path(&self, id: &str, verb: &str) -> String {
-        let query = self.reason.as_ref().map_or(String::new(), |reason| {
-            format!("?reason={}", encoded(reason))
-        });
-        format!("{}:{verb}{query}", path(id))
+    async fn act(&self, asking: &Asking, id: &str, action: Action) -> Result<(), Failure> {
+        let reason = self.reason.as_deref();
+        match action {
+            Action::Cancel => post(asking, ops::CancelPending::new(id).reason(reason)).await,
+            Action::Pause => post(asking, ops::PausePending::new(id).reason(reason)).await,
+            Action::Resume => post(asking, ops::ResumePending::new(id).reason(reason)).await,
+        }
     }
 }
 
 impl ActionArgs<IdArgs> {
-    async fn run(&self, asking: &Asking, verb: &str) -> Result<(), Failure> {
-        post(asking, self.path(&self.target.id, verb), None, None).await
+    async fn run(&self, asking: &Asking, action: Action) -> Result<(), Failure> {
+        self.act(asking, &self.target.id, action).await
     }
 }
 
 impl ActionArgs<FlagArgs> {
-    async fn run(&self, asking: &Asking, verb: &str) -> Result<(), Failure> {
-        post(
-            asking,
-            self.path(&self.target.rollout(asking).await?, verb),
-            None,
-            None,
-        )
-        .await
+    async fn run(&self, asking: &Asking, action: Action) -> Result<(), Failure> {
+        let id = self.target.rollout(asking).await?;
+        self.act(asking, &id, action).await
     }
 }
 
@@ -245,10 +232,10 @@ impl PendingVerb {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         match self {
             Self::List(args) => args.run(asking, |_| true).await,
-            Self::Show(IdArgs { id }) => print::show(asking, &path(&id)).await.map(drop),
-            Self::Cancel(args) => args.run(asking, "cancel").await,
-            Self::Pause(args) => args.run(asking, "pause").await,
-            Self::Resume(args) => args.run(asking, "resume").await,
+            Self::Show(IdArgs { id }) => print::show(asking, &id).await.map(drop),
+            Self::Cancel(args) => args.run(asking, Action::Cancel).await,
+            Self::Pause(args) => args.run(asking, Action::Pause).await,
+            Self::Resume(args) => args.run(asking, Action::Resume).await,
         }
     }
 }
@@ -264,7 +251,7 @@ impl ApprovalCommand {
                 .await
             }
             Self::Show(args) => PendingVerb::Show(args).run(asking).await,
-            Self::Reject(args) => args.run(asking, "cancel").await,
+            Self::Reject(args) => args.run(asking, Action::Cancel).await,
             Self::Approve {
                 action,
                 yes,
@@ -273,25 +260,19 @@ impl ApprovalCommand {
             } => {
                 let (id, mut seen) = (&action.target.id, if_version);
                 if asking.terminal.is_table() {
-                    seen = seen.or(Some(print::show(asking, &path(id)).await?));
+                    seen = seen.or(Some(print::show(asking, id).await?));
                     asking.terminal.line("")?;
                     if !yes && is_interactive() {
                         agree("Approve?", "use --yes to approve")?;
                     }
                 }
-                let seen = seen.map(Precondition::At);
-                let more = if is_override {
-                    "&approval=override"
-                } else {
-                    ""
-                };
-                post(
-                    asking,
-                    action.path(id, "approve") + more,
-                    seen.as_ref(),
-                    None,
-                )
-                .await
+                let mut approve = ops::ApprovePending::new(id)
+                    .reason(action.reason.as_deref())
+                    .approval(is_override.then_some(Approval::Override));
+                if let Some(version) = seen {
+                    approve = approve.expecting(Expected::At(version));
+                }
+                post(asking, approve).await
             }
         }
     }
@@ -301,8 +282,8 @@ impl ScheduleCommand {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         match self {
             Self::List(args) => args.run(asking, |change| change.at_ms.is_some()).await,
-            Self::Cancel(args) => args.run(asking, "cancel").await,
-            Self::Resume(args) => args.run(asking, "resume").await,
+            Self::Cancel(args) => args.run(asking, Action::Cancel).await,
+            Self::Resume(args) => args.run(asking, Action::Resume).await,
         }
     }
 }
@@ -312,12 +293,12 @@ impl RolloutCommand {
         match self {
             Self::Start(args) => args.run(asking).await,
             Self::List(args) => args.run(asking, |change| change.rollout.is_some()).await,
-            Self::Status(args) => print::show(asking, &path(&args.rollout(asking).await?))
+            Self::Status(args) => print::show(asking, &args.rollout(asking).await?)
                 .await
                 .map(drop),
-            Self::Pause(args) => args.run(asking, "pause").await,
-            Self::Resume(args) => args.run(asking, "resume").await,
-            Self::Abort(args) => args.run(asking, "cancel").await,
+            Self::Pause(args) => args.run(asking, Action::Pause).await,
+            Self::Resume(args) => args.run(asking, Action::Resume).await,
+            Self::Abort(args) => args.run(asking, Action::Cancel).await,
         }
     }
 }

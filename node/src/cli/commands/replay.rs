@@ -15,11 +15,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use http::{HeaderMap, Method};
+
+use pennon_client::api::ops;
 use pennon_client_core::snapshot::readable;
-use pennon_evaluator::wire::HEADER_STATE_FORMAT;
-use pennon_evaluator::{EnvironmentKey, STATE_FORMAT_MAX, Snapshot};
-use serde_json::{Value, json};
+
+use pennon_evaluator::{EnvironmentKey, Snapshot};
+use serde_json::json;
 
 use self::compare::Comparer;
 use self::entry::Entry;
@@ -29,7 +30,6 @@ use crate::cli::input::source::Lines;
 use crate::cli::input::values::EnvArgs;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
-use crate::cli::remote::place::encoded;
 use crate::import::Vendor;
 
 /// How often the download starts again because the environment changed in between.
@@ -138,29 +138,20 @@ fn verdict(name: &str, summary: &Summary) -> Result<(), Failure> {
 async fn download(asking: &Asking, env: &str) -> Result<Snapshot, Failure> {
     let key = EnvironmentKey::try_from(env)
         .map_err(|why| Failure::usage(format!("invalid environment {env:?}: {why}")))?;
-    let base = format!("/v1/environments/{}", encoded(env));
-    // Without it, a node leaves out what old clients cannot read, such as the vendors' bucketing.
-    let mut format = HeaderMap::new();
-    format.insert(HEADER_STATE_FORMAT, u16::from(STATE_FORMAT_MAX).into());
+
     let mut retries = 0;
     loop {
-        let path = format!("{base}/states?limit=1");
-        let latest = asking.request(Method::GET, &path, HeaderMap::new(), None);
-        let version = latest.await?.version();
-        let version = version.ok_or_else(|| failed("the response has no version"))?;
-        let path = format!("{base}/snapshots/{version}");
-        match asking
-            .request(Method::GET, &path, format.clone(), None)
-            .await
-        {
+        let latest = asking.call(ops::ListStates::new(env).limit(1)).await?;
+        let get = ops::GetSnapshotAt::new(env, latest.version);
+        match asking.admin.call(get).await {
             Err(why) if why.is_not_found() && retries < RETRIES_MAX => retries += 1,
-            response => return load(response?.body(), &key),
+            response => return load(response?.bytes(), &key),
         }
     }
 }
 
-fn load(body: &Value, env: &EnvironmentKey) -> Result<Snapshot, Failure> {
-    match readable::answer(body.to_string().as_bytes(), env) {
+fn load(body: &[u8], env: &EnvironmentKey) -> Result<Snapshot, Failure> {
+    match readable::answer(body, env) {
         Ok(readable::Answer::Full(config)) => Snapshot::load(&config).map_err(failed),
         Ok(_) => Err(failed("the response is not a full snapshot")),
         Err(why) => Err(failed(why).hint("Use the same release of pennon as the cluster.")),

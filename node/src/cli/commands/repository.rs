@@ -22,18 +22,19 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use pennon_client::api::ChangesWritten;
+use pennon_client::api::HistoryLine;
 use pennon_raft_store::command::ObjectId;
 use serde_json::Value;
 
 use self::export::export_to;
 use self::plan::Plan;
+use crate::cli::commands::change_sets::Posted;
 use crate::cli::commands::delivery;
 use crate::cli::commands::write::ReasonArgs;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::agree;
 use crate::cli::output::warnings::{self, Configuration};
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::connection::Asking;
 
 /// What the reason of a change begins with that came from files. What begins otherwise was done by hand.
 const APPLIED: &str = "applied from files";
@@ -158,15 +159,17 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
         agree("Apply?", "use --yes to apply or pennon diff to preview")?;
     }
     let why = command.why.beginning(APPLIED);
-    let mut body = sets
+    let Posted {
+        written, mut json, ..
+    } = sets
         .post(&asking, &why, false)
         .await
         .map_err(|failure| plan.explained(failure))?;
-    let written: ChangesWritten = decode(&body)?;
+
     match is_table {
         false => {
-            body["kept"] = plan.kept().into();
-            asking.terminal.value(&body)?;
+            json["kept"] = plan.kept().into();
+            asking.terminal.value(&json)?;
         }
         true => asking
             .terminal
@@ -190,9 +193,11 @@ pub(super) async fn values(asking: &Asking) -> Result<BTreeMap<ObjectId, Value>,
 }
 
 /// Whether a change came from files.
-fn is_applied(change: &Value) -> bool {
-    let rest = change["reason"]
-        .as_str()
+fn is_applied(change: &HistoryLine) -> bool {
+    let rest = change
+        .origin
+        .reason
+        .as_ref()
         .and_then(|reason| reason.strip_prefix(APPLIED));
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':') || rest.starts_with(" ("))
 }

@@ -4,17 +4,16 @@
 //! gets its hash.
 
 use clap::{Args, Subcommand};
-use http::Method;
 use jiff::Timestamp;
-use pennon_client::admin::{NewToken, Resource};
-use pennon_client::api::{Object, Written};
+use pennon_client::admin::NewToken;
+use pennon_client::api::{Expected, ObjectName, Operation, Token, ops};
 use pennon_evaluator::{TokenId, TokenKind};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
 use crate::cli::commands::delivery;
 use crate::cli::commands::objects::lists;
-use crate::cli::commands::write::{Precondition, ReasonArgs, send};
+use crate::cli::commands::write::{ReasonArgs, send};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::seconds;
 use crate::cli::output::terminal::shown;
@@ -132,8 +131,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     if let Some(description) = &command.description {
         token = token.described(description);
     }
-    let path = command.why.onto(asking, Resource::token(token.id()).path());
-    let (absent, mut value) = (Precondition::Absent, token.value());
+    let mut value = token.value();
     let guards = [
         ("name", json!(command.name)),
         (
@@ -147,7 +145,9 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     for (name, given) in guards.into_iter().filter(|(_, given)| !given.is_null()) {
         value[name] = given;
     }
-    let created = send(asking, Method::PUT, path, Some(&absent), Some(&value)).await;
+    let name = ObjectName::new(ObjectKind::Token.as_str(), None, token.id());
+    let put = ops::PutObject::new(&name, &value).expecting(Expected::Absent);
+    let created = send(asking, put, &command.why).await;
     let option = |pointer: &str| match pointer {
         "/name" => Some("--name".to_owned()),
         "/roles" => Some("--role".to_owned()),
@@ -174,7 +174,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         }
         (Err(failure), None) => return Err(failure),
     };
-    let written: Written = decode(answer.body())?;
+    let written = answer.into_inner();
     if !asking.terminal.is_table() {
         let mut shown = made(&token, &value);
         shown["version"] = json!(written.version);
@@ -215,15 +215,13 @@ fn made(token: &NewToken, value: &Value) -> Value {
 async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> {
     let id = TokenId::of(&command.id).map(|id| id.to_string());
     let id = id.unwrap_or(command.id);
-    let path = Resource::token(&id).path();
-    let found: Object = asking.get(&path).await?;
-    let path = command.why.onto(asking, path);
-    let exactly = Precondition::At(found.version);
-    let answer = send(asking, Method::DELETE, path, Some(&exactly), None).await?;
-    let written: Written = decode(answer.body())?;
+    let name = ObjectName::new(ObjectKind::Token.as_str(), None, &id);
+    let found = asking.get(&name).await?;
+    let delete = ops::DeleteObject::new(&name).expecting(Expected::At(found.version));
+    let written = send(asking, delete, &command.why).await?;
     if !asking.terminal.is_table() {
-        asking.terminal.value(answer.body())?;
-        return delivery::report(asking, written.delivery);
+        asking.terminal.value(&written.json())?;
+        return delivery::report(asking, written.into_inner().delivery);
     }
     asking.terminal.line(format!(
         "{}: revoked at version {}. It was {}; its open streams are closed and further requests \
@@ -233,24 +231,22 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
         described(&found.value)
     ))?;
     warnings::report(&asking.terminal, &written.warnings);
-    delivery::report(asking, written.delivery)
+    delivery::report(asking, written.into_inner().delivery)
 }
 
 /// `a server's for production (the shop)`.
 fn described(value: &Value) -> String {
-    let text = |value: &Value| shown(value.as_str().unwrap_or_default());
-    let environments = value["environments"].as_array().into_iter().flatten();
-    let environments: Vec<String> = environments.map(text).collect();
-    let place = match environments.join(", ").as_str() {
+    let token: Token = decode(value).unwrap_or_default();
+    let place = match shown(&token.environments.unwrap_or_default().join(", ")).as_str() {
         "" => "everything".to_owned(),
         "*" => "all environments".to_owned(),
         these => these.to_owned(),
     };
-    let what = match text(&value["description"]).as_str() {
+    let what = match shown(&token.description.unwrap_or_default()).as_str() {
         "" => String::new(),
         what => format!(" ({what})"),
     };
-    let kind = text(&value["kind"]);
+    let kind = shown(&token.kind);
     let article = if kind == "admin" { "an" } else { "a" };
     format!("{article} {kind} token for {place}{what}")
 }

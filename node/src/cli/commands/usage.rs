@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use pennon_client::api::{ClientList, FlagUsage, UsageList};
+use pennon_client::api::{ClientList, FlagUsage, ops};
+use pennon_raft_store::command::ObjectKind;
 use serde_json::json;
 
 use super::objects::lists::{moment, print_rows};
@@ -12,7 +13,6 @@ use crate::cli::failure::Failure;
 use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{Cell, Paint, or_dash, shown};
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::{pages::read_list, place::encoded};
 
 #[derive(Args, Debug)]
 #[group(multiple = false)]
@@ -37,8 +37,10 @@ impl StaleArgs {
     ) -> Result<(), Failure> {
         let environments = match environment {
             Some(key) => vec![key],
-            None => read_list(asking, "/v1/environments")
+            None => asking
+                .list(ObjectKind::Environment, None)
                 .await?
+                .into_inner()
                 .items
                 .into_iter()
                 .map(|one| one.key)
@@ -46,13 +48,8 @@ impl StaleArgs {
         };
         let (mut flags, mut unknown_because) = (BTreeMap::<_, FlagUsage>::new(), Vec::new());
         for key in environments {
-            let found: UsageList = asking
-                .get(&format!(
-                    "/v1/environments/{}/usage?period={}ms",
-                    encoded(&key),
-                    self.period().unwrap_or_default().as_millis()
-                ))
-                .await?;
+            let list = ops::ListUsage::new(&key).period(self.period());
+            let found = asking.call(list).await?.into_inner();
             unknown_because.extend(
                 found
                     .unknown_because
@@ -115,12 +112,8 @@ impl ClientsCommand {
     pub(crate) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
         let mut last = None;
         loop {
-            let found: ClientList = asking
-                .get(&format!(
-                    "/v1/environments/{}/clients",
-                    encoded(&self.scope.env)
-                ))
-                .await?;
+            let list = ops::ListClients::new(&self.scope.env);
+            let found = asking.call(list).await?.into_inner();
             if last.as_ref() != Some(&found) {
                 print_clients(asking, last.insert(found))?;
             }

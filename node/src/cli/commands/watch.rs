@@ -11,16 +11,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use http::{HeaderMap, Method};
 use jiff::Zoned;
+use pennon_client::api::{SnapshotOutline, ops};
 use pennon_client::{Client, Status, Version};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cli::failure::Failure;
 use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{Format, Paint, counted, shown};
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::place::encoded;
 use crate::cli::signals::Signals;
 
 /// Pause before the nodes are asked again what has changed.
@@ -51,14 +50,13 @@ pub(crate) async fn run(command: WatchCommand, asking: Asking) -> Result<(), Fai
 async fn follow(env: &str, asking: &Asking) -> Result<(), Failure> {
     // What is read beside the stream is read by the same name, and leaves no doubt who has what.
     let id = format!("watch-{}-{:08x}", std::process::id(), rand::random::<u32>());
-    let path = format!("/v1/environments/{}/snapshot?client={id}", encoded(env));
+    let get = ops::GetSnapshot::new(env).client(id.as_str());
     // A wrong environment or token is refused here, before a stream is tried again and again.
-    let first = asking
-        .admin
-        .request(Method::GET, &path, HeaderMap::new(), None)
-        .await?;
+    let first = asking.admin.call(get.clone()).await?;
     let mut seen = Seen::default();
-    seen.take(first.body());
+    if let Some(snapshot) = &*first {
+        seen.take(snapshot);
+    }
     let client = Client::builder(asking.urls.clone())
         .environment(env)
         .client_id(id);
@@ -80,7 +78,7 @@ async fn follow(env: &str, asking: &Asking) -> Result<(), Failure> {
     )?;
     loop {
         if before.version.is_some_and(|version| version > seen.version) {
-            show_changes(asking, &path, &mut seen, &client).await?;
+            show_changes(asking, &get, &mut seen, &client).await?;
         }
         let Some(now) = statuses.next().await else {
             return Ok(());
@@ -97,28 +95,24 @@ async fn follow(env: &str, asking: &Asking) -> Result<(), Failure> {
 /// Asks what is different since the version shown last, and shows it.
 async fn show_changes(
     asking: &Asking,
-    path: &str,
+    get: &ops::GetSnapshot,
     seen: &mut Seen,
     client: &Client,
 ) -> Result<(), Failure> {
     let Some(version) = client.version() else {
         return Ok(());
     };
-    let path = format!("{path}&since={}&min_version={version}", seen.version);
+    let get = get.clone().since(seen.version).min_version(version);
     let body = loop {
-        match asking
-            .admin
-            .request(Method::GET, &path, HeaderMap::new(), None)
-            .await
-        {
-            Ok(answer) => break answer.into_body(),
+        match asking.admin.call(get.clone()).await {
+            Ok(answer) => break answer.into_inner(),
             Err(error) if error.is_denied() || error.is_not_found() || error.is_settings() => {
                 return Err(error.into());
             }
             Err(_) => tokio::time::sleep(PAUSE).await,
         }
     };
-    for change in seen.take(&body) {
+    for change in body.iter().flat_map(|body| seen.take(body)) {
         change.show(asking, client.status().age)?;
     }
     Ok(())
@@ -249,18 +243,17 @@ impl Seen {
     }
 
     /// Takes over a whole snapshot or a delta, and returns what is different, by version.
-    fn take(&mut self, body: &Value) -> Vec<Change> {
-        let version = ["to", "version"]
-            .iter()
-            .find_map(|name| version(&body[*name]))
-            .unwrap_or(self.version);
-        let whole = body["states"].as_array();
-        let list = |name: &str| body[name].as_array().map_or(&[][..], Vec::as_slice);
+    fn take(&mut self, body: &SnapshotOutline) -> Vec<Change> {
+        let version = body.version;
+        let whole = body.states.as_ref();
         let mut changes = Vec::new();
         let mut named = Vec::new();
-        for state in whole.map_or_else(|| list("upserts"), Vec::as_slice) {
-            let Some((key, state)) = read_state(state) else {
-                continue;
+        for one in whole.unwrap_or(&body.upserts) {
+            let key = (one.kind.clone(), one.key.clone());
+            let state = State {
+                enabled: one.enabled.unwrap_or(true),
+                hash: one.hash.clone(),
+                changed_at: one.changed_at,
             };
             let what = match self.states.get(&key) {
                 Some(have) if have.hash == state.hash => None,
@@ -283,7 +276,11 @@ impl Seen {
                     .cloned()
                     .collect()
             }
-            None => list("removals").iter().filter_map(read_key).collect(),
+            None => body
+                .removals
+                .iter()
+                .map(|one| (one.kind.clone(), one.key.clone()))
+                .collect(),
         };
         for key in gone {
             if self.states.remove(&key).is_some() {
@@ -305,29 +302,15 @@ fn change((kind, key): &(String, String), version: Version, what: &'static str) 
     }
 }
 
-fn version(value: &Value) -> Option<Version> {
-    value.as_u64().and_then(Version::new)
-}
-
-fn read_key(value: &Value) -> Option<(String, String)> {
-    Some((
-        value["kind"].as_str()?.to_owned(),
-        value["key"].as_str()?.to_owned(),
-    ))
-}
-
-fn read_state(value: &Value) -> Option<((String, String), State)> {
-    let state = State {
-        enabled: value["enabled"].as_bool().unwrap_or(true),
-        hash: value["hash"].as_str()?.to_owned(),
-        changed_at: version(&value["changed_at"])?,
-    };
-    Some((read_key(value)?, state))
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
+
+    fn outline(json: Value) -> SnapshotOutline {
+        serde_json::from_value(json).unwrap()
+    }
 
     fn flag(key: &str, enabled: bool, changed_at: u64) -> Value {
         json!({"kind": "flag", "key": key, "enabled": enabled, "changed_at": changed_at, "hash": format!("{enabled}{changed_at}")})
@@ -343,12 +326,12 @@ mod tests {
     #[test]
     fn a_delta_says_what_became_of_each_flag() {
         let mut seen = Seen::default();
-        seen.take(&json!({"version": 5,
-            "states": [flag("a", true, 1), flag("b", true, 2), flag("c", true, 3)]}));
+        seen.take(&outline(json!({"version": 5,
+            "states": [flag("a", true, 1), flag("b", true, 2), flag("c", true, 3)]})));
         let delta = json!({"intent": "changes", "version": 9, "from": 5, "to": 9,
             "upserts": [flag("b", true, 8), flag("a", false, 7), flag("d", true, 9)],
             "removals": [{"kind": "flag", "key": "c"}, {"kind": "flag", "key": "never"}]});
-        let changes = seen.take(&delta);
+        let changes = seen.take(&outline(delta));
         assert_eq!(
             whats(&changes),
             [
@@ -359,17 +342,20 @@ mod tests {
             ]
         );
         assert_eq!((seen.version.get(), seen.flags()), (9, 3));
-        assert_eq!(seen.take(&json!({"intent": "none", "version": 11})), []);
+        assert_eq!(
+            seen.take(&outline(json!({"intent": "none", "version": 11}))),
+            []
+        );
         assert_eq!(seen.version.get(), 11);
     }
 
     #[test]
     fn a_whole_snapshot_shows_only_what_is_different() {
         let mut seen = Seen::default();
-        seen.take(&json!({"version": 5,
-            "states": [flag("a", true, 1), flag("b", true, 2)]}));
-        let changes = seen.take(&json!({"intent": "full", "version": 7,
-                "states": [flag("a", true, 1)]}));
+        seen.take(&outline(json!({"version": 5,
+            "states": [flag("a", true, 1), flag("b", true, 2)]})));
+        let changes = seen.take(&outline(json!({"intent": "full", "version": 7,
+                "states": [flag("a", true, 1)]})));
         assert_eq!(whats(&changes), [(7, "b", "removed")]);
     }
 }

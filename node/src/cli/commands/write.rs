@@ -9,22 +9,20 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use http::header::{IF_MATCH, IF_NONE_MATCH};
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use pennon_client::Version;
-use pennon_client::admin::{self, Answer};
-use pennon_client::api::{Change, ChangesWritten, Object, ObjectName, Written};
+use pennon_client::admin::{self, Response};
+use pennon_client::api::{
+    Approval, Change, ChangesWritten, Expected, ObjectName, Operation, WriteOperation, Written, ops,
+};
 use serde_json::{Value, json};
 
-use crate::auth::Caller;
 use crate::cli::commands::delivery;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::document::read_file;
 use crate::cli::input::values::InputArgs;
 use crate::cli::output::terminal::{Paint, object_name, shown};
 use crate::cli::output::warnings;
-use crate::cli::remote::connection::{Asking, decode};
-use crate::cli::remote::place::{Place, encoded};
+use crate::cli::remote::connection::Asking;
 use crate::cli::remote::{describe, hints};
 
 #[derive(Args, Clone, Debug)]
@@ -138,28 +136,18 @@ pub(crate) struct ChangeCommand {
     why: ReasonArgs,
 }
 
-/// Says who writes.
-const ACTOR: HeaderName = HeaderName::from_static("pennon-actor");
-
-/// What must be so for a write to happen.
-pub(crate) enum Precondition {
-    Absent,
-    At(Version),
-    Anything,
-}
-
 impl PutCommand {
     /// Creates or replaces the object.
-    pub(crate) async fn run(&self, asking: &Asking, place: &Place) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
         let value = self.input.read()?;
         let precondition = match &self.precondition {
-            PutPrecondition { create: true, .. } => Precondition::Absent,
-            PutPrecondition { force: true, .. } => Precondition::Anything,
+            PutPrecondition { create: true, .. } => Some(Expected::Absent),
+            PutPrecondition { force: true, .. } => None,
             PutPrecondition {
                 if_version: Some(version),
                 ..
-            } => Precondition::At(*version),
-            _ => current(asking, place).await?,
+            } => Some(Expected::At(*version)),
+            _ => Some(current(asking, place).await?),
         };
         put(asking, place, &value, precondition, &self.why)
             .await
@@ -169,14 +157,14 @@ impl PutCommand {
 
 impl DeleteCommand {
     /// Deletes the object.
-    pub(crate) async fn run(&self, asking: &Asking, place: &Place) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
         let precondition = match (self.force, self.if_version) {
-            (true, _) => Precondition::Anything,
-            (false, Some(version)) => Precondition::At(version),
-            (false, None) => Precondition::At(version_of(asking, place).await?),
+            (true, _) => Expected::Exists,
+            (false, Some(version)) => Expected::At(version),
+            (false, None) => Expected::At(asking.get(place).await?.version),
         };
-        let path = self.why.onto(asking, place.path.clone());
-        let answer = send(asking, Method::DELETE, path, Some(&precondition), None).await;
+        let delete = ops::DeleteObject::new(place).expecting(precondition);
+        let answer = send(asking, delete, &self.why).await;
         let answer = answer.map_err(|failure| again(failure, place, "delete"))?;
         report(asking, &place.key, &answer, |versions| match versions {
             (Some(previous), new) => format!("deleted, version {previous} -> {new}"),
@@ -188,11 +176,11 @@ impl DeleteCommand {
 /// Creates an object that must not exist.
 pub(crate) async fn create(
     asking: &Asking,
-    place: &Place,
+    place: &ObjectName,
     value: &Value,
     why: &ReasonArgs,
 ) -> Result<(), Failure> {
-    put(asking, place, value, Precondition::Absent, why)
+    put(asking, place, value, Some(Expected::Absent), why)
         .await
         .map_err(|failure| again(failure, place, "put"))
 }
@@ -200,25 +188,26 @@ pub(crate) async fn create(
 /// Writes an object under a precondition, and prints the old and the new version.
 pub(crate) async fn put(
     asking: &Asking,
-    place: &Place,
+    place: &ObjectName,
     value: &Value,
-    precondition: Precondition,
+    precondition: Option<Expected>,
     why: &ReasonArgs,
 ) -> Result<(), Failure> {
     let answer = match precondition {
-        // A PUT always has a precondition; a change set need not.
-        Precondition::Anything => post(asking, &json!([change_of(place, value)]), why).await,
-        precondition => {
+        Some(expected) => {
             send(
                 asking,
-                Method::PUT,
-                why.onto(asking, place.path.clone()),
-                Some(&precondition),
-                Some(value),
+                ops::PutObject::new(place, value).expecting(expected),
+                why,
             )
-            .await
+            .await?
         }
-    }?;
+        // A PUT always has a precondition; a change set need not.
+        None => {
+            let change = Change::new(place.clone(), Some(value.clone()), None);
+            post(asking, &json!([change]), why).await?.map(only_write)
+        }
+    };
     report(asking, &place.key, &answer, |versions| match versions {
         (Some(previous), new) if previous == new => format!("unchanged, version {new}"),
         (Some(previous), new) => format!("version {previous} -> {new}"),
@@ -226,26 +215,20 @@ pub(crate) async fn put(
     })
 }
 
-fn change_of(place: &Place, value: &Value) -> Change {
-    let object = build!(ObjectName {
-        kind: place.kind.as_str().into(),
-        environment: place.environment.clone(),
-        key: place.key.clone()
-    });
-    Change::new(object, Some(value.clone()), None)
+fn only_write(set: ChangesWritten) -> Written {
+    let result = set.results.first();
+    build!(Written {
+        version: result.map_or(set.version, |one| one.version),
+        previous_version: result.and_then(|one| one.previous_version),
+        delivery: set.delivery,
+        warnings: set.warnings
+    })
 }
 
 /// What a write must find to replace nothing but what is there now.
-pub(crate) async fn current(asking: &Asking, place: &Place) -> Result<Precondition, Failure> {
-    match version_of(asking, place).await {
-        Ok(version) => Ok(Precondition::At(version)),
-        Err(failure) if failure.exit() == Exit::NotFound => Ok(Precondition::Absent),
-        Err(failure) => Err(failure),
-    }
-}
-
-async fn version_of(asking: &Asking, place: &Place) -> Result<Version, Failure> {
-    Ok(asking.get::<Object>(&place.path).await?.version)
+pub(crate) async fn current(asking: &Asking, place: &ObjectName) -> Result<Expected, Failure> {
+    let found = asking.find(place).await?;
+    Ok(found.map_or(Expected::Absent, |object| Expected::At(object.version)))
 }
 
 /// Switches a flag on or off in an environment.
@@ -256,15 +239,14 @@ pub(crate) async fn switch(
     on: bool,
     why: &ReasonArgs,
 ) -> Result<(), Failure> {
-    let (place, word) = (encoded(environment), if on { "enable" } else { "disable" });
-    let path = why.onto(
-        asking,
-        format!("/v1/environments/{place}/flags/{}:{word}", encoded(flag)),
-    );
-    let answer = match send(asking, Method::POST, path, None, None).await {
+    let sent = match on {
+        true => send(asking, ops::EnableFlag::new(environment, flag), why).await,
+        false => send(asking, ops::DisableFlag::new(environment, flag), why).await,
+    };
+    let answer = match sent {
         Ok(answer) => answer,
         Err(failure) => {
-            let place = Place::policy(environment, flag);
+            let place = ObjectName::policy(environment, flag);
             return Err(hints::with_place(asking, &place, failure).await);
         }
     };
@@ -280,8 +262,7 @@ pub(crate) async fn switch(
         (Some(previous), new) => format!("{state} in {place}, version {previous} -> {new}"),
         (None, new) => format!("{state} in {place}, policy created at version {new}"),
     })?;
-    let written: Written = decode(answer.body())?;
-    if on && asking.terminal.is_table() && written.previous_version != Some(written.version) {
+    if on && asking.terminal.is_table() && answer.previous_version != Some(answer.version) {
         serves(asking, environment, flag).await;
     }
     Ok(())
@@ -310,12 +291,11 @@ async fn serves(asking: &Asking, environment: &str, flag: &str) {
 /// `pennon change`.
 pub(crate) async fn change(command: ChangeCommand, asking: Asking) -> Result<(), Failure> {
     let changes = read_file(&command.file)?;
-    let answer = post(&asking, &changes, &command.why).await?;
-    let written: ChangesWritten = decode(answer.body())?;
+    let written = post(&asking, &changes, &command.why).await?;
     let terminal = &asking.terminal;
     if !terminal.is_table() {
-        terminal.value(answer.body())?;
-        return delivery::report(&asking, written.delivery);
+        terminal.value(&written.json())?;
+        return delivery::report(&asking, written.into_inner().delivery);
     }
     for result in &written.results {
         let object = shown(&object_name(&result.object));
@@ -326,24 +306,7 @@ pub(crate) async fn change(command: ChangeCommand, asking: Asking) -> Result<(),
     }
     terminal.line(format!("all at version {}", written.version))?;
     warnings::report(terminal, &written.warnings);
-    delivery::report(&asking, written.delivery)
-}
-
-/// Makes several changes at once, for a reason.
-pub(crate) async fn change_set(
-    asking: &Asking,
-    changes: &Value,
-    reason: &str,
-) -> Result<Answer, Failure> {
-    post(
-        asking,
-        changes,
-        &ReasonArgs {
-            reason: Some(reason.to_owned()),
-            ..ReasonArgs::default()
-        },
-    )
-    .await
+    delivery::report(&asking, written.into_inner().delivery)
 }
 
 /// Sends a change set.
@@ -351,53 +314,39 @@ pub(crate) async fn post(
     asking: &Asking,
     changes: &Value,
     why: &ReasonArgs,
-) -> Result<Answer, Failure> {
-    send(
-        asking,
-        Method::POST,
-        why.onto(asking, "/v1/changes".into()),
-        None,
-        Some(changes),
-    )
-    .await
+) -> Result<Response<ChangesWritten>, Failure> {
+    send(asking, ops::PostChanges::new(changes), why).await
 }
 
 /// Prints the outcome of a write to one object.
 pub(crate) fn report(
     asking: &Asking,
     key: &str,
-    answer: &Answer,
+    written: &Response<Written>,
     say: impl Fn((Option<Version>, Version)) -> String,
 ) -> Result<(), Failure> {
-    let body = answer.body();
-    let written: Written = decode(body)?;
-    if !asking.terminal.is_table() {
-        asking.terminal.value(body)?;
-        return delivery::report(asking, written.delivery);
+    let terminal = &asking.terminal;
+    if terminal.is_table() {
+        let outcome = say((written.previous_version, written.version));
+        terminal.line(format!("{}: {outcome}", shown(key)))?;
+        warnings::report(terminal, &written.warnings);
+    } else {
+        terminal.value(&written.json())?;
     }
-    // A forced put is sent as a change set of one.
-    let versions = match decode::<ChangesWritten>(body)?.results.first() {
-        Some(result) => (result.previous_version, result.version),
-        None => (written.previous_version, written.version),
-    };
-    asking
-        .terminal
-        .line(format!("{}: {}", shown(key), say(versions)))?;
-    warnings::report(&asking.terminal, &written.warnings);
-    delivery::report(asking, written.delivery)
+    delivery::report(asking, written.delivery.clone())
 }
 
 /// Adds to a conflict how to try again.
-fn again(failure: Failure, place: &Place, verb: &str) -> Failure {
+fn again(failure: Failure, place: &ObjectName, verb: &str) -> Failure {
     if failure.exit() != Exit::Conflict {
         return failure;
     }
-    let retry = place.command(verb);
+    let retry = hints::command(place, verb);
     match failure.current_version() {
         None if verb == "delete" => failure,
         None => failure.hint(format!("To create it:  {retry} --create …")),
         Some(version) => failure
-            .hint(format!("Review it:     {}", place.command("get")))
+            .hint(format!("Review it:     {}", hints::command(place, "get")))
             .hint(format!(
                 "Then, to {verb} that version:  {retry} --if-version {version} …"
             )),
@@ -405,46 +354,17 @@ fn again(failure: Failure, place: &Place, verb: &str) -> Failure {
 }
 
 /// Sends a write. If it becomes a pending change, this reports that and ends the command.
-pub(crate) async fn send(
+pub(crate) async fn send<O: WriteOperation>(
     asking: &Asking,
-    method: Method,
-    path: String,
-    precondition: Option<&Precondition>,
-    body: Option<&Value>,
-) -> Result<Answer, Failure> {
-    let answer = request(asking, method, path, precondition, body).await?;
-    if answer.status() == 202 {
-        super::pending::report(asking, answer.body(), &decode(answer.body())?).await?;
+    operation: O,
+    why: &ReasonArgs,
+) -> Result<Response<O::Response>, Failure> {
+    let response = why.send(asking, operation).await?;
+    if let Some(pending) = response.pending()? {
+        super::pending::report(asking, &response.json(), &pending).await?;
         return Err(Failure::finished());
     }
-    Ok(answer)
-}
-
-/// Sends a write in the name of whoever is logged in.
-pub(crate) async fn request(
-    asking: &Asking,
-    method: Method,
-    path: String,
-    precondition: Option<&Precondition>,
-    body: Option<&Value>,
-) -> Result<Answer, Failure> {
-    let mut headers = HeaderMap::new();
-    let condition = precondition.map(|precondition| match precondition {
-        Precondition::Absent => (IF_NONE_MATCH, "*".to_owned()),
-        Precondition::Anything => (IF_MATCH, "*".to_owned()),
-        Precondition::At(version) => (IF_MATCH, format!("\"{version}\"")),
-    });
-    if let Some((name, value)) = condition {
-        let value = HeaderValue::try_from(value).map_err(|why| Failure::usage(why.to_string()))?;
-        headers.insert(name, value);
-    }
-    // Only a hint for the history: a name that does not fit into a header is left out, and one that only a token gives.
-    let actor = std::env::var("USER").ok();
-    let actor = actor.filter(|name| !name.is_empty() && !Caller::is_taken(name));
-    if let Some(actor) = actor.and_then(|name| HeaderValue::try_from(name).ok()) {
-        headers.insert(ACTOR, actor);
-    }
-    Ok(asking.request(method, &path, headers, body).await?)
+    Ok(response)
 }
 
 impl ReasonArgs {
@@ -499,25 +419,25 @@ impl ReasonArgs {
         self.at.is_some() || self.request_approval
     }
 
-    /// Adds what the node is to be told besides the change itself.
-    pub(crate) fn onto(&self, asking: &Asking, path: String) -> String {
-        let mut query = Vec::new();
-        if let Some(reason) = &self.reason {
-            query.push(format!("reason={}", encoded(reason)));
-        }
-        query.extend(self.at.iter().map(|time| format!("at={}", encoded(time))));
-        query.extend(self.request_approval.then(|| "approval=request".into()));
-        query.extend(self.is_override.then(|| "approval=override".into()));
-        let ack = match self.ack {
-            Ack::Committed => None,
-            Ack::Applied => Some(admin::Ack::Applied),
-            Ack::Delivered => Some(admin::Ack::Delivered),
+    /// Sends a write with these options. The response may be a pending change.
+    pub(crate) async fn send<O: WriteOperation>(
+        &self,
+        asking: &Asking,
+        operation: O,
+    ) -> Result<Response<O::Response>, Failure> {
+        let approval = match (self.request_approval, self.is_override) {
+            (true, _) => Some(Approval::Request),
+            (_, true) => Some(Approval::Override),
+            _ => None,
         };
-        query.extend(ack.map(|ack| ack.query(asking.timeout)));
-        match query.is_empty() {
-            true => path,
-            false if path.contains('?') => format!("{path}&{}", query.join("&")),
-            false => format!("{path}?{}", query.join("&")),
-        }
+        let operation = operation
+            .reason(self.reason.as_deref())
+            .at(self.at.as_deref());
+        let admin = match self.ack {
+            Ack::Committed => asking.admin.clone(),
+            Ack::Applied => asking.admin.clone().with_ack(admin::Ack::Applied),
+            Ack::Delivered => asking.admin.clone().with_ack(admin::Ack::Delivered),
+        };
+        Ok(admin.call(operation.approval(approval)).await?)
     }
 }

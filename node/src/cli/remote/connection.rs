@@ -11,13 +11,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::Args;
-use http::{HeaderMap, Method};
+
 use pennon_client::TcpConnector;
-use pennon_client::admin::{Admin, Answer};
+use pennon_client::admin::{Admin, Response};
+use pennon_client::api::{List, Object, ObjectName, Operation, ops};
+use pennon_raft_store::command::ObjectKind;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::auth::Caller;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Format, Terminal, age};
 
@@ -99,67 +102,70 @@ pub(crate) struct Asking {
     pub(crate) timeout: Duration,
 }
 
-/// Decodes a response into its API type. `-o json` prints the body instead, to keep unknown fields.
+/// Decodes a stored value.
 pub(crate) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
     T::deserialize(body)
         .map_err(|why| Failure::new(Exit::Failure, format!("unexpected response: {why}")))
 }
 
 impl Asking {
-    /// Sends a request, and waits out a rate limit for up to the timeout. A 429 means that it is safe to send again.
-    pub(crate) async fn request(
+    /// The client that every command uses. It writes in the name of the local user.
+    pub(crate) fn admin(
+        urls: &[String],
+        token: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Admin, Failure> {
+        let admin = Admin::new(urls, token, Arc::new(TcpConnector))?;
+        let admin = admin.with_timeout(timeout).with_rate_limit_retries();
+        // Only a hint for the history: a name that does not fit into a header is left out, and one that only a token gives.
+        let user = std::env::var("USER").ok();
+        let user = user.filter(|name| !name.is_empty() && !Caller::is_taken(name));
+        let named = user.and_then(|name| admin.clone().with_actor(&name).ok());
+        Ok(named.unwrap_or(admin))
+    }
+
+    pub(crate) async fn call<O: Operation>(
         &self,
-        method: Method,
-        path: &str,
-        headers: HeaderMap,
-        body: Option<&Value>,
-    ) -> Result<Answer, pennon_client::Error> {
-        let deadline = Instant::now() + self.timeout;
-        loop {
-            match self
-                .admin
-                .request(method.clone(), path, headers.clone(), body)
-                .await
-            {
-                Err(why)
-                    if why.status() == Some(429)
-                        && !why.outcome_unknown()
-                        && Instant::now() < deadline =>
-                {
-                    tokio::time::sleep(Duration::from_millis(200)).await
-                }
-                answer => return answer,
-            }
+        operation: O,
+    ) -> Result<Response<O::Response>, Failure> {
+        Ok(self.admin.call(operation).await?)
+    }
+
+    /// Sends a POST that is safe to repeat, so that its failure is never an unknown outcome.
+    pub(crate) async fn question<O: Operation>(
+        &self,
+        operation: O,
+    ) -> Result<Response<O::Response>, Failure> {
+        let began = Instant::now();
+        let response = self.admin.call(operation).await;
+        response.map_err(|error| Failure::of_question(error, began.elapsed() >= self.timeout))
+    }
+
+    pub(crate) async fn get(&self, object: &ObjectName) -> Result<Object, Failure> {
+        Ok(self.call(ops::GetObject::new(object)).await?.into_inner())
+    }
+
+    /// Reads an object that may not exist.
+    pub(crate) async fn find(&self, object: &ObjectName) -> Result<Option<Object>, Failure> {
+        match self.get(object).await {
+            Err(failure) if failure.exit() == Exit::NotFound => Ok(None),
+            found => found.map(Some),
         }
     }
 
-    /// Sends a GET request and decodes the response.
-    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        decode(&self.read(path).await?)
+    /// Reads all objects of a kind. Unscoped kinds ignore the environment.
+    pub(crate) async fn list(
+        &self,
+        kind: ObjectKind,
+        environment: Option<&str>,
+    ) -> Result<Response<List>, Failure> {
+        let list = ops::ListObjects::new(kind.as_str(), environment.filter(|_| kind.is_scoped()));
+        Ok(self.admin.call_all(list).await?)
     }
 
-    /// Reads what is at a path, as the node says it: for what is printed as it came.
-    ///
-    /// # Errors
-    /// Every answer of 400 and above, and no answer at all.
-    pub(crate) async fn read(&self, path: &str) -> Result<Value, Failure> {
-        let answer = self.request(Method::GET, path, HeaderMap::new(), None);
-        Ok(answer.await?.into_body())
-    }
-
-    /// Sends a POST that only asks: whatever becomes of it, nothing was changed.
-    ///
-    /// # Errors
-    /// Every answer of 400 and above, and no answer at all; never an unknown outcome.
-    pub(crate) async fn question(&self, path: &str, body: &Value) -> Result<Answer, Failure> {
-        let began = Instant::now();
-        // Trying out a flag is neither an exposure nor a use. Nodes before 0.3.0 know only the first header.
-        let mut headers = HeaderMap::new();
-        headers.insert("pennon-record", http::HeaderValue::from_static("false"));
-        headers.insert("pennon-trial", http::HeaderValue::from_static("true"));
-        let sent = self.request(Method::POST, path, headers, Some(body));
-        sent.await
-            .map_err(|error| Failure::of_question(error, began.elapsed() >= self.timeout))
+    /// The `values` parameter of histories. A table does not show large values, so it does not fetch them.
+    pub(crate) fn values(&self) -> Option<&'static str> {
+        self.terminal.is_table().then_some("small")
     }
 }
 
@@ -200,8 +206,7 @@ impl ConnectionArgs {
         let urls = self.url.iter().map(|url| with_scheme(scheme, url));
         let urls: Vec<String> = urls.collect();
         let token = self.token()?.or_else(|| super::credentials::find(&urls));
-        let admin = Admin::new(&urls, token.as_deref(), Arc::new(TcpConnector))?;
-        let mut admin = admin.with_timeout(self.timeout);
+        let mut admin = Asking::admin(&urls, token.as_deref(), self.timeout)?;
         if let Some(authority) = &authority {
             admin = admin.with_root_certificate(authority)?;
         }

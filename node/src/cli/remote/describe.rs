@@ -1,10 +1,8 @@
 //! Asks the node for flags in words.
 
-use pennon_client::api::{DescribeRequest, FlagDescription, FlagDescriptions};
-use serde_json::json;
+use pennon_client::api::{DescribeRequest, FlagDescription, ops};
 
-use super::connection::{Asking, decode};
-use super::place::encoded;
+use super::connection::Asking;
 use crate::cli::failure::{Exit, Failure};
 use crate::managed::{Owner, Owners};
 
@@ -13,9 +11,11 @@ pub(crate) async fn request(
     environment: &str,
     request: &DescribeRequest,
 ) -> Result<Vec<FlagDescription>, Failure> {
-    let path = format!("/v1/environments/{}/describe", encoded(environment));
-    match asking.question(&path, &json!(request)).await {
-        Ok(answer) => Ok(decode::<FlagDescriptions>(answer.body())?.items),
+    match asking
+        .question(ops::DescribeFlags::new(environment, request))
+        .await
+    {
+        Ok(response) => Ok(response.into_inner().items),
         Err(failure) if failure.text().contains("unknown path") => {
             // Not `Exit::NotFound`, which would tell a script that the flag does not exist.
             let why = "this command needs a node of release 0.3.0 or later";

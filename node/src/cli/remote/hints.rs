@@ -5,17 +5,17 @@
 
 use std::time::Duration;
 
-use pennon_client::api::List;
-use pennon_raft_store::command::ObjectKind;
+use pennon_client::api::{ObjectName, ops};
+
 use strsim::osa_distance;
 
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::shown;
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::place::Place;
+use crate::kinds::KINDS;
 
 /// So many flags are compared with what was typed; in a larger cluster only the first ones.
-const FLAGS_MAX: usize = 10_000;
+const FLAGS_MAX: u32 = 10_000;
 
 /// So many environments are named.
 const ENVIRONMENTS_MAX: usize = 10;
@@ -45,7 +45,7 @@ pub(crate) async fn why_it_takes_long(asking: Option<Asking>) {
 
 /// Adds the flag that was probably meant.
 pub(crate) async fn with_flag(asking: &Asking, flag: &str, failure: Failure) -> Failure {
-    let keys = keys(asking, &format!("/v1/flags?limit={FLAGS_MAX}")).await;
+    let keys = keys(asking, ops::ListObjects::new("flag", None).limit(FLAGS_MAX)).await;
     match nearest(flag, &keys.unwrap_or_default()) {
         Some(meant) => failure.hint(format!("Did you mean {}?", shown(meant))),
         None => failure,
@@ -57,7 +57,7 @@ pub(crate) async fn with_environment(asking: &Asking, env: &str, failure: Failur
     if failure.exit() != Exit::NotFound {
         return failure;
     }
-    let keys = match keys(asking, "/v1/environments").await {
+    let keys = match keys(asking, ops::ListObjects::new("environment", None)).await {
         Some(keys) if keys.is_empty() => {
             return failure.hint(format!(
                 "No environments exist yet: pennon env create {}",
@@ -86,23 +86,31 @@ pub(crate) async fn with_environment(asking: &Asking, env: &str, failure: Failur
 }
 
 /// Adds, to a failure because an object does not exist, the environment and the flag that were probably meant.
-pub(crate) async fn with_place(asking: &Asking, place: &Place, failure: Failure) -> Failure {
+pub(crate) async fn with_place(asking: &Asking, place: &ObjectName, failure: Failure) -> Failure {
     let missing = failure.exit() == Exit::NotFound;
     let failure = match &place.environment {
         Some(env) => with_environment(asking, env, failure).await,
         None => failure,
     };
-    match place.kind {
-        ObjectKind::Flag | ObjectKind::Policy if missing => {
-            with_flag(asking, &place.key, failure).await
-        }
+    match place.kind.as_str() {
+        "flag" | "policy" if missing => with_flag(asking, &place.key, failure).await,
         _ => failure,
     }
 }
 
+/// The command line that applies `verb` to an object.
+pub(crate) fn command(object: &ObjectName, verb: &str) -> String {
+    let spec = KINDS.iter().find(|spec| spec.name() == object.kind);
+    let command = spec.map_or(object.kind.as_str(), |spec| spec.command);
+    match &object.environment {
+        Some(env) => format!("pennon {command} {verb} {} --env {env}", object.key),
+        None => format!("pennon {command} {verb} {}", object.key),
+    }
+}
+
 /// The keys of the first page of a list; `None` when it cannot be read.
-async fn keys(asking: &Asking, path: &str) -> Option<Vec<String>> {
-    let list: List = asking.get(path).await.ok()?;
+async fn keys(asking: &Asking, list: ops::ListObjects) -> Option<Vec<String>> {
+    let list = asking.call(list).await.ok()?.into_inner();
     Some(list.items.into_iter().map(|item| item.key).collect())
 }
 

@@ -7,12 +7,12 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use pennon_client::api::{List, Object};
+use pennon_raft_store::command::ObjectKind;
 
 use crate::cli::commands::objects::lists::{describe, state, summary};
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, counted, cut, shown};
 use crate::cli::remote::connection::{Asking, URL_DEFAULT};
-use crate::cli::remote::pages::read_list;
 
 /// Flags in the table at most; `pennon flag list` shows them all.
 const FLAGS_MAX: usize = 20;
@@ -48,7 +48,7 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
         items: flags,
         version,
         ..
-    } = read_list(asking, "/v1/flags").await?;
+    } = asking.list(ObjectKind::Flag, None).await?.into_inner();
     let mut lines = vec![
         String::new(),
         format!(
@@ -72,7 +72,11 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
         format!("  data     {}, kept between runs", data.display()),
         String::new(),
     ]);
-    let environments = read_list(asking, "/v1/environments").await?.items;
+    let environments = asking
+        .list(ObjectKind::Environment, None)
+        .await?
+        .into_inner()
+        .items;
     let environments: Vec<&str> = environments
         .iter()
         .map(|environment| environment.key.as_str())

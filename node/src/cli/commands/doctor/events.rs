@@ -1,12 +1,12 @@
 //! Reports evicted events and stalled sinks.
 
-use pennon_client::api::EventStatus;
+use pennon_client::api::ops;
+use pennon_raft_store::command::ObjectKind;
 
 use super::finding::{Finding, State};
-use crate::cli::commands::events::path;
+
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::pages::read_list;
 
 const CHECK: &str = "events";
 
@@ -23,13 +23,17 @@ pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Fin
 
 async fn findings(asking: &Asking, environment: Option<&str>) -> Result<Vec<Finding>, Failure> {
     let (mut found, mut retained, mut evicted) = (Vec::new(), 0, 0);
-    let all = read_list(asking, "/v1/environments").await?.items;
+    let all = asking
+        .list(ObjectKind::Environment, None)
+        .await?
+        .into_inner()
+        .items;
     for key in all
         .iter()
         .map(|one| one.key.as_str())
         .filter(|key| environment.is_none_or(|wanted| wanted == *key))
     {
-        let status: EventStatus = match asking.get(&format!("{}/status", path(key))).await {
+        let status = match asking.call(ops::GetEventStatus::new(key)).await {
             // An older node has no such route.
             Err(failure) if failure.exit() == Exit::NotFound => return Ok(found),
             status => status?,

@@ -15,7 +15,8 @@ use futures_util::future::{join, join_all, join3};
 use http::header::{DATE, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue, Method};
 use jiff::Timestamp;
-use pennon_client::admin::{Admin, Answer, Cluster};
+use pennon_client::admin::{Admin, Cluster, Collection};
+use pennon_client::api::{Operation, ops};
 use pennon_client::{Connecting, Connector, Endpoint, Error, Io, TcpConnector};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::Instant;
@@ -26,7 +27,6 @@ use super::seen::{
 };
 use crate::cli::failure::Failure;
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::place::encoded;
 
 /// Rounds of questions, one after the other: the addresses; the members, the token and the list of
 /// environments; who has what.
@@ -191,7 +191,9 @@ impl Asker<'_> {
     async fn access(&self, url: &str) -> Result<Access, Failure> {
         let all = async |admin: Admin| {
             let admin = admin.with_stale_reads();
-            let asked = get(&admin, "/v1/tokens?limit=1", HeaderMap::new()).await;
+            let asked = admin
+                .call(ops::ListObjects::new("token", None).limit(1))
+                .await;
             asked.map(drop).map_err(|error| refusal(&error))
         };
         let nobody = self.admin(url, None, Arc::new(TcpConnector))?;
@@ -234,10 +236,8 @@ impl Asker<'_> {
 /// The first environments, and how many more there are.
 async fn names(admin: &Admin) -> Result<(Vec<String>, usize), Error> {
     let admin = admin.clone().with_stale_reads();
-    let list = get(&admin, "/v1/environments", HeaderMap::new()).await?;
-    let items = list.body()["items"].as_array().into_iter().flatten();
-    let names = items.filter_map(|one| one["key"].as_str().map(str::to_owned));
-    let mut names: Vec<String> = names.collect();
+    let list = admin.list(&Collection::Environments).await?;
+    let mut names = Vec::from_iter(list.items.into_iter().map(|one| one.key));
     let left = names.len().saturating_sub(ENVIRONMENTS_MAX);
     names.truncate(ENVIRONMENTS_MAX);
     Ok((names, left))
@@ -245,10 +245,10 @@ async fn names(admin: &Admin) -> Result<(Vec<String>, usize), Error> {
 
 async fn environment(admin: &Admin, name: String) -> EnvironmentSeen {
     let stale = admin.clone().with_stale_reads();
-    let path = format!("/v1/environments/{}/snapshot", encoded(&name));
+
     // Whoever has any needs none: what is asked is whether there would be one.
-    let any = HeaderMap::from_iter([(IF_NONE_MATCH, HeaderValue::from_static("*"))]);
-    let (served, status) = join(get(admin, &path, any), stale.environment_status(&name)).await;
+    let any = ops::GetSnapshot::new(&name).header(IF_NONE_MATCH, HeaderValue::from_static("*"));
+    let (served, status) = join(admin.call(any), stale.environment_status(&name)).await;
     EnvironmentSeen {
         served: served.map(drop).map_err(|error| refusal(&error)),
         status: status.map_err(|error| refusal(&error)),
@@ -260,12 +260,14 @@ async fn environment(admin: &Admin, name: String) -> EnvironmentSeen {
 async fn node(admin: &Admin, steps: &Steps) -> Result<Node, Silence> {
     let began = Instant::now();
     let ready = async {
-        let ready = get(admin, "/readyz", HeaderMap::new()).await;
+        let ready = admin.call(ops::CheckReady::new()).await;
         (ready, began.elapsed())
     };
     let sent = Timestamp::now();
     let page = async {
-        let page = get(admin, "/metrics", HeaderMap::new()).await;
+        let page = admin
+            .request(Method::GET, "/metrics", HeaderMap::new(), None)
+            .await;
         (page, Timestamp::now())
     };
     let ((ready, took), (page, had)) = join(ready, page).await;
@@ -279,13 +281,15 @@ async fn node(admin: &Admin, steps: &Steps) -> Result<Node, Silence> {
     };
     let is_node = numbers.about("node").is_some();
     let ready = match ready {
-        Ok(ready) if ready.body()["status"] == "ready" => Ready::Yes {
-            warning: ready.body()["warning"].as_str().map(str::to_owned),
+        Ok(ready) if ready.status == "ready" => Ready::Yes {
+            warning: ready.into_inner().warning,
         },
         Err(error) if error.slug() == "not-ready" => Ready::No(reasons(&error)),
         _ if is_node => Ready::Unsaid,
-        Ok(_) => return Err(steps.silence_of("unexpected response".to_owned())),
-        Err(error) => return Err(steps.silence(&error)),
+        Err(error) if !said(&error).starts_with("unexpected response") => {
+            return Err(steps.silence(&error));
+        }
+        _ => return Err(steps.silence_of("unexpected response".to_owned())),
     };
     let clock = date.and_then(|date| Clock::read(&date, sent, had));
     Ok(Node {
@@ -294,10 +298,6 @@ async fn node(admin: &Admin, steps: &Steps) -> Result<Node, Silence> {
         ready,
         clock,
     })
-}
-
-async fn get(admin: &Admin, path: &str, headers: HeaderMap) -> Result<Answer, Error> {
-    admin.request(Method::GET, path, headers, None).await
 }
 
 /// Why a node is not ready.

@@ -1,15 +1,13 @@
 //! Reports webhooks that fail, are disabled, or have lost events.
 
 use futures_util::future::try_join_all;
-use pennon_client::api::WebhookStatus;
+use pennon_client::api::ops;
 use pennon_raft_store::command::ObjectKind;
 
 use super::finding::{Finding, State};
 use crate::cli::commands::objects::webhook::problems;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::pages::read_list;
-use crate::cli::remote::place::Place;
 
 const CHECK: &str = "webhooks";
 
@@ -26,11 +24,14 @@ pub(super) async fn check(asking: &Asking) -> Vec<Finding> {
 }
 
 async fn findings(asking: &Asking) -> Result<Vec<Finding>, Failure> {
-    let all = read_list(asking, "/v1/webhooks").await?.items;
-    let statuses = all.iter().map(async |webhook| {
-        let path = Place::new(ObjectKind::Webhook, None, &webhook.key).path;
-        asking.get::<WebhookStatus>(&format!("{path}/status")).await
-    });
+    let all = asking
+        .list(ObjectKind::Webhook, None)
+        .await?
+        .into_inner()
+        .items;
+    let statuses = all
+        .iter()
+        .map(|webhook| asking.call(ops::GetWebhookStatus::new(&webhook.key)));
     let mut found = Vec::new();
     for (webhook, status) in all.iter().zip(try_join_all(statuses).await?) {
         found.extend(problems(&webhook.key, &status).into_iter().map(|problem| {

@@ -1,17 +1,16 @@
 //! The `pennon flag` commands that edit targeting.
 
 use clap::{Args, Subcommand, ValueEnum};
-use pennon_client::api::DescribeRequest;
+use pennon_client::api::{DescribeRequest, ObjectName, PreviewRequest, PromoteEdit};
 use pennon_evaluator::document::{Document, Flag, Prerequisite};
 use pennon_raft_store::command::ObjectKind;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::rule::read_split;
-use super::{PolicyArgs, ReviewArgs, document, draft, print_diff, read, read_or_null};
+use super::{PolicyArgs, ReviewArgs, document, draft, print_diff, read_or_null};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
-use crate::cli::remote::place::Place;
 use crate::editing::targeting::Edit;
 
 #[derive(Debug, Subcommand)]
@@ -191,11 +190,19 @@ impl EditVerb {
                 segments,
                 review,
             } => {
-                let edit = json!({"flag": flag, "from": from, "to": to, "keep_state": keep_state, "segments": segments});
+                let edit = build!(PromoteEdit {
+                    flag,
+                    from: from.clone(),
+                    to,
+                    keep_state: Some(keep_state),
+                    segments
+                });
                 let saved = review
                     .save(
                         asking,
-                        json!({"promote": edit}),
+                        build!(PreviewRequest {
+                            promote: Some(edit)
+                        }),
                         &format!("promote from {from}"),
                     )
                     .await;
@@ -239,9 +246,9 @@ async fn definition_draft(
     asking: &Asking,
     key: &str,
     edit: impl FnOnce(&mut Flag),
-) -> Result<Value, Failure> {
-    let place = Place::new(ObjectKind::Flag, None, key);
-    let base = read(asking, &place).await?;
+) -> Result<PreviewRequest, Failure> {
+    let place = ObjectName::new(ObjectKind::Flag.as_str(), None, key);
+    let base = asking.get(&place).await?.value;
     let mut flag: Flag = document(&base)?;
     edit(&mut flag);
     let value = flag.to_json_like(&base);
@@ -251,7 +258,9 @@ async fn definition_draft(
 impl Between {
     async fn compare(self, asking: &Asking) -> Result<(), Failure> {
         let Self { flag, from, to } = self;
-        read(asking, &Place::new(ObjectKind::Flag, None, &flag)).await?;
+        asking
+            .get(&ObjectName::new(ObjectKind::Flag.as_str(), None, &flag))
+            .await?;
         let request = build!(DescribeRequest {
             flags: vec![flag.clone()],
             compare_with: Some(to.clone())
@@ -269,8 +278,8 @@ impl Between {
         let (segments, variants): (Vec<_>, Vec<_>) =
             others.partition(|one| one.object.kind == "segment");
         asking.terminal.value(&json!({
-            "from": read_or_null(asking, &Place::policy(&from, &flag)).await?,
-            "to": read_or_null(asking, &Place::policy(&to, &flag)).await?,
+            "from": read_or_null(asking, &ObjectName::policy(&from, &flag)).await?,
+            "to": read_or_null(asking, &ObjectName::policy(&to, &flag)).await?,
             "lines": diffs.first().map(|policy| &policy.lines),
             "segments": segments,
             "variant_flag": variants.first(),

@@ -1,6 +1,6 @@
 //! Edits a policy as the changes that are scheduled before the edit will leave it.
 
-use pennon_client::api::Preview;
+use pennon_client::api::{Change, Environment, ObjectName, Preview};
 use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{ObjectId, ObjectKind};
@@ -8,12 +8,11 @@ use pennon_raft_store::merge::merge;
 use pennon_raft_store::values::{PendingChange, PendingWrite};
 use serde_json::{Value, json};
 
-use super::{PolicyArgs, ReviewArgs, print_review, read};
+use super::{PolicyArgs, ReviewArgs, print_review};
 use crate::cli::commands::pending;
 use crate::cli::commands::write::{self, ReasonArgs};
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::remote::connection::Asking;
-use crate::cli::remote::place::Place;
+use crate::cli::remote::connection::{Asking, decode};
 use crate::present::diff;
 
 /// The value that the policy will have at the time of the edit, if that is not the `current` one.
@@ -81,20 +80,17 @@ impl ReviewArgs {
                     .into(),
             ));
         }
-        let environment = read(
-            asking,
-            &Place::new(ObjectKind::Environment, None, &policy.scope.env),
-        )
-        .await?;
+        let name = ObjectName::new(ObjectKind::Environment.as_str(), None, &policy.scope.env);
+        let environment: Environment = decode(&asking.get(&name).await?.value)?;
         let diff = diff::of(&policy.object()?, &base, &value);
-        let mut change = json!(diff.object);
-        (change["op"], change["value"], change["base"]) = ("put".into(), value, base);
+        let mut change = Change::new(diff.object.clone(), Some(value), None);
+        change.base = Some(base);
         let preview = build!(Preview {
-            changes: vec![change],
+            changes: vec![json!(change)],
             diffs: vec![diff],
             warnings,
             protected: Vec::from_iter(
-                (environment["protected"] == true).then(|| policy.scope.env.clone())
+                (environment.protected == Some(true)).then(|| policy.scope.env.clone())
             )
         });
         let terminal = &asking.terminal;

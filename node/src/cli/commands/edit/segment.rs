@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use pennon_client::api::{MembersEdit, ObjectName, PreviewRequest};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::json;
 
@@ -11,8 +12,6 @@ use crate::cli::commands::objects::lists::print_rows;
 use crate::cli::failure::Failure;
 use crate::cli::input::{document::read_text, values::EnvArgs};
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::pages::read_list;
-use crate::cli::remote::place::{Place, collection};
 use crate::stored::segments_named;
 
 #[derive(Debug, Subcommand)]
@@ -74,14 +73,20 @@ impl SegmentVerb {
             .map(read_text)
             .transpose()?
             .map(|(_, text)| text);
-        let edit = json!({
-            "environment": named.scope.env, "segment": named.segment,
-            "action": action, "ids": ids, "text": text, "column": column,
+        let edit = build!(MembersEdit {
+            environment: named.scope.env,
+            segment: named.segment,
+            action: action.into(),
+            ids: Some(ids),
+            text,
+            column
         });
         let saved = review
             .save(
                 asking,
-                json!({"members": edit}),
+                build!(PreviewRequest {
+                    members: Some(edit)
+                }),
                 &format!("{action} subjects"),
             )
             .await;
@@ -97,15 +102,21 @@ impl SegmentVerb {
 
 async fn usage(asking: &Asking, environment: &str, segment: &str) -> Result<(), Failure> {
     asking
-        .read(&Place::new(ObjectKind::Segment, Some(environment), segment).path)
+        .get(&ObjectName::new(
+            ObjectKind::Segment.as_str(),
+            Some(environment),
+            segment,
+        ))
         .await?;
     let mut users = Vec::new();
     for (kind, name) in [
         (ObjectKind::Policy, "flag"),
         (ObjectKind::Segment, "segment"),
     ] {
-        let all = read_list(asking, &collection(kind, Some(environment)))
+        let all = asking
+            .list(kind, Some(environment))
             .await?
+            .into_inner()
             .items
             .into_iter();
         users.extend(

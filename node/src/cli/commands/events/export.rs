@@ -4,15 +4,14 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use pennon_client::api::EventList;
+use pennon_client::api::ops;
 
+use super::FileFormat;
 use super::writer::EventWriter;
-use super::{FileFormat, path};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{counted, shown};
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::place::encoded;
 
 #[derive(Args, Debug)]
 #[command(
@@ -107,10 +106,8 @@ impl Export {
         let mut after = self.after.clone();
         let mut written = Written::default();
         loop {
-            let query = after.map_or(String::new(), |cursor| {
-                format!("?after={}", encoded(&cursor))
-            });
-            let page: EventList = asking.get(&(path(&self.env.env) + &query)).await?;
+            let list = ops::ListEvents::new(&self.env.env).after(after.as_deref());
+            let page = asking.call(list).await?.into_inner();
             writer.write(&page.items)?;
             written.count += page.items.len();
             written.has_gap |= page.gap;

@@ -1,17 +1,15 @@
 //! `pennon autopilot set`.
 
 use clap::Subcommand;
-use http::Method;
-use pennon_client::api::Object;
+use pennon_client::api::{Expected, ObjectName, Operation, ops};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::AutopilotConfig;
 use serde_json::json;
 
-use crate::cli::commands::write::{self, Precondition, ReasonArgs};
+use crate::cli::commands::write::{self, ReasonArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::seconds;
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::place::Place;
 
 /// The leader may store the first target at the same moment.
 const RETRIES_MAX: usize = 3;
@@ -48,23 +46,21 @@ impl AutopilotVerb {
             why,
         } = self;
         let (place, mut retries) = (
-            Place::new(ObjectKind::Autopilot, None, AutopilotConfig::KEY),
+            ObjectName::new(ObjectKind::Autopilot.as_str(), None, AutopilotConfig::KEY),
             0..RETRIES_MAX,
         );
         loop {
-            let (mut value, precondition) = match asking.get::<Object>(&place.path).await {
-                Err(failure) if failure.exit() == Exit::NotFound => {
-                    (json!({}), Precondition::Absent)
-                }
-                found => found.map(|found| (found.value, Precondition::At(found.version)))?,
+            let (mut value, precondition) = match asking.find(&place).await? {
+                Some(found) => (found.value, Expected::At(found.version)),
+                None => (json!({}), Expected::Absent),
             };
             for (name, given) in [("voters", voters), ("remove_after_seconds", remove_after)] {
                 if let Some(given) = given {
                     value[name] = given.into();
                 }
             }
-            let path = why.onto(asking, place.path.clone());
-            match write::send(asking, Method::PUT, path, Some(&precondition), Some(&value)).await {
+            let put = ops::PutObject::new(&place, &value).expecting(precondition);
+            match write::send(asking, put, &why).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {}
                 answer => {
                     let option = |pointer: &str| {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use http::Method;
-use pennon_client::api::{ExperimentStart, Object, Weight};
+use pennon_client::api::{
+    ExperimentShip, ExperimentStart, Object, ObjectName, Weight, WriteOperation, Written, ops,
+};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::ExperimentConfig;
-use serde_json::{Value, json};
 
 use crate::cli::commands::write::{self, ReasonArgs};
 use crate::cli::failure::Failure;
@@ -16,7 +16,6 @@ use crate::cli::output::results;
 use crate::cli::output::terminal::{Cell, or_dash, shown};
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
-use crate::cli::remote::place::Place;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ExperimentVerb {
@@ -154,46 +153,24 @@ fn percentage(text: &str) -> Result<f64, &'static str> {
         .ok_or("expected a percentage from 0.01 to 100")
 }
 
-/// The query string of the parameters that have a value.
-fn query(params: &[(&str, Option<String>)]) -> String {
-    let pairs = params
-        .iter()
-        .filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)));
-    match Vec::from_iter(pairs).join("&") {
-        none if none.is_empty() => none,
-        pairs => format!("?{pairs}"),
-    }
-}
-
-impl Ending {
-    fn query(self) -> String {
-        let late = self.late.map(|late| format!("{}s", late.as_secs()));
-        query(&[("backend", self.backend.backend), ("late", late)])
-    }
-}
-
 impl Target {
-    fn place(&self) -> Place {
-        Place::new(ObjectKind::Experiment, Some(&self.env.env), &self.key)
+    fn place(&self) -> ObjectName {
+        ObjectName::new(
+            ObjectKind::Experiment.as_str(),
+            Some(&self.env.env),
+            &self.key,
+        )
     }
 
     async fn act(
         &self,
         asking: &Asking,
-        action: &str,
-        body: Option<Value>,
+        operation: impl WriteOperation<Response = Written>,
         why: &ReasonArgs,
         done: &str,
     ) -> Result<(), Failure> {
         let place = self.place();
-        let answer = write::send(
-            asking,
-            Method::POST,
-            why.onto(asking, format!("{}:{action}", place.path)),
-            None,
-            body.as_ref(),
-        )
-        .await;
+        let answer = write::send(asking, operation, why).await;
         let option = |pointer: &str| match pointer.strip_prefix('/')? {
             "metrics" => Some("--metric".into()),
             "variant" => Some("VARIANT".into()),
@@ -211,7 +188,7 @@ impl Target {
         if asking.terminal.is_table() {
             asking.terminal.note(format!(
                 "To see the results:  {}",
-                shown(&place.command("results"))
+                shown(&hints::command(&place, "results"))
             ));
         }
         Ok(())
@@ -256,24 +233,18 @@ impl ExperimentVerb {
                     cuped_seconds,
                     target_effect: target_effect.map(|percent| percent / 100.0)
                 });
-                target
-                    .act(asking, "start", Some(json!(body)), &why, "started")
-                    .await
+                let start = ops::StartExperiment::new(&target.env.env, &target.key, &body);
+                target.act(asking, start, &why, "started").await
             }
             Self::Stop {
                 target,
                 ending,
                 why,
             } => {
-                target
-                    .act(
-                        asking,
-                        &format!("stop{}", ending.query()),
-                        None,
-                        &why,
-                        "stopped",
-                    )
-                    .await
+                let stop = ops::StopExperiment::new(&target.env.env, &target.key)
+                    .backend(ending.backend.backend.as_deref())
+                    .late(ending.late);
+                target.act(asking, stop, &why, "stopped").await
             }
             Self::Ship {
                 target,
@@ -281,15 +252,12 @@ impl ExperimentVerb {
                 ending,
                 why,
             } => {
-                target
-                    .act(
-                        asking,
-                        &format!("ship{}", ending.query()),
-                        Some(json!({"variant": variant})),
-                        &why,
-                        &format!("shipped {variant}"),
-                    )
-                    .await
+                let done = format!("shipped {variant}");
+                let body = build!(ExperimentShip { variant });
+                let ship = ops::ShipExperiment::new(&target.env.env, &target.key, &body)
+                    .backend(ending.backend.backend.as_deref())
+                    .late(ending.late);
+                target.act(asking, ship, &why, &done).await
             }
             Self::Results {
                 target,
@@ -298,19 +266,15 @@ impl ExperimentVerb {
                 backend,
             } => {
                 let place = target.place();
-                let query = query(&[
-                    ("backend", backend.backend),
-                    ("phase", phase.map(|phase| phase.to_string())),
-                    (
-                        "effect",
-                        target_effect.map(|percent| (percent / 100.0).to_string()),
-                    ),
-                ]);
-                match asking.read(&format!("{}/results{query}", place.path)).await {
+                let get = ops::GetExperimentResults::new(&target.env.env, &target.key)
+                    .backend(backend.backend.as_deref())
+                    .phase(phase)
+                    .effect(target_effect.map(|percent| percent / 100.0));
+                match asking.call(get).await {
                     Ok(body) if asking.terminal.is_table() => asking
                         .terminal
-                        .line(results::render(&asking.terminal, &decode(&body)?)),
-                    Ok(body) => asking.terminal.value(&body),
+                        .line(results::render(&asking.terminal, &body)),
+                    Ok(body) => asking.terminal.value(&body.json()),
                     Err(failure) => Err(hints::with_place(asking, &place, failure).await),
                 }
             }

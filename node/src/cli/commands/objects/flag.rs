@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 
+use pennon_client::api::ObjectName;
 use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Map, Value, json};
@@ -12,7 +13,6 @@ use crate::cli::failure::Failure;
 use crate::cli::input::document;
 use crate::cli::input::values::{EnvArgs, split};
 use crate::cli::remote::connection::{Asking, decode};
-use crate::cli::remote::place::Place;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum FlagVerb {
@@ -83,7 +83,7 @@ impl FlagVerb {
         match self {
             Self::Edit(verb) => verb.run(asking).await,
             Self::Create(command) => {
-                let place = Place::new(ObjectKind::Flag, None, &command.key);
+                let place = ObjectName::new(ObjectKind::Flag.as_str(), None, &command.key);
                 write::create(asking, &place, &command.value()?, &command.why).await
             }
             Self::Enable(args) | Self::Disable(args) => {

@@ -2,18 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::api::{FlagDescription, HistoryPage, List, Object};
+use pennon_client::admin::Response;
+use pennon_client::api::{
+    Application, Environment, FlagConfig, FlagDescription, List, Object, ObjectName, Token, ops,
+};
 use pennon_evaluator::Setting;
 use pennon_evaluator::document::{Document, Segment};
 use pennon_raft_store::command::ObjectKind;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, cut, or_dash};
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::describe;
-use crate::cli::remote::pages::read_pages;
-use crate::cli::remote::place::{Place, collection};
 
 /// The longest description or value shown in a table, in characters.
 const TEXT_CHARS_MAX: usize = 60;
@@ -24,67 +26,77 @@ pub(crate) async fn run(
     kind: ObjectKind,
     env: Option<&str>,
 ) -> Result<(), Failure> {
-    let path = &collection(kind, env);
+    let all = asking.list(kind, env).await?;
+    if let (ObjectKind::Flag, Some(env)) = (kind, env) {
+        return list_flags_in(asking, &all, env).await;
+    }
+    if !asking.terminal.is_table() {
+        return asking.terminal.value(&all.json());
+    }
+    let items = &all.items[..];
     match kind {
-        ObjectKind::Flag => list_flags(asking, path, env).await,
-        ObjectKind::Policy => list_policies(asking, path, env.unwrap_or_default()).await,
-        ObjectKind::Segment => list_segments(asking, path).await,
-        ObjectKind::Environment => list_environments(asking, path).await,
-        ObjectKind::Application => list_applications(asking, path).await,
-        ObjectKind::Token => list_tokens(asking, path).await,
+        ObjectKind::Flag => {
+            let header = ["FLAG", "TYPE", "VERSION", "DESCRIPTION"];
+            list(asking, items, &header, |item, key| {
+                vec![key.into(), flag_type(item), number(item), description(item)]
+            })
+        }
+        ObjectKind::Policy => list_policies(asking, items, env.unwrap_or_default()).await,
+        ObjectKind::Segment => list_segments(asking, items),
+        ObjectKind::Environment => list_environments(asking, items),
+        ObjectKind::Application => list_applications(asking, items),
+        ObjectKind::Token => list_tokens(asking, items),
         // Without the secret.
-        ObjectKind::Webhook => {
-            list(asking, path, &["WEBHOOK", "URL", "UPDATED"], |item, key| {
+        ObjectKind::Webhook => list(
+            asking,
+            items,
+            &["WEBHOOK", "URL", "UPDATED"],
+            |item, key| {
                 vec![
                     key.into(),
                     item.value["url"].as_str().unwrap_or_default().into(),
                     updated(item),
                 ]
-            })
-            .await
-        }
-        ObjectKind::Experiment => {
-            list(
-                asking,
-                path,
-                &[
-                    "EXPERIMENT",
-                    "STATE",
-                    "PHASE",
-                    "FLAG",
-                    "METRICS",
-                    "DESCRIPTION",
-                ],
-                |item, key| {
-                    [super::experiment::row(key, item), vec![description(item)]]
-                        .into_iter()
-                        .flatten()
-                        .collect()
-                },
-            )
-            .await
-        }
-        _ => list_values(asking, path, kind).await,
+            },
+        ),
+        ObjectKind::Experiment => list(
+            asking,
+            items,
+            &[
+                "EXPERIMENT",
+                "STATE",
+                "PHASE",
+                "FLAG",
+                "METRICS",
+                "DESCRIPTION",
+            ],
+            |item, key| {
+                [super::experiment::row(key, item), vec![description(item)]]
+                    .into_iter()
+                    .flatten()
+                    .collect()
+            },
+        ),
+        _ => list_values(asking, items, kind),
     }
 }
 
-/// Prints a list: as the node answered it, all pages together, or as a table.
-async fn list(
+fn list(
     asking: &Asking,
-    path: &str,
+    items: &[Object],
     header: &[&str],
     row: impl Fn(&Object, &str) -> Vec<Cell>,
 ) -> Result<(), Failure> {
-    let body = read_pages(asking, path, "after").await?;
-    if !asking.terminal.is_table() {
-        return asking.terminal.value(&body);
-    }
-    let List { items, .. } = decode(&body)?;
     print_rows(
         asking,
         header,
-        items.iter().map(|item| row(item, item.key.as_str())),
+        items.iter().map(|item| row(item, &item.key)),
     )
+}
+
+/// The value of an object. One that this release cannot read leaves its cells empty.
+fn value<T: DeserializeOwned + Default>(item: &Object) -> T {
+    decode(&item.value).unwrap_or_default()
 }
 
 /// Prints a table.
@@ -103,21 +115,14 @@ pub(crate) fn print_rows(
     }
 }
 
-/// Lists the flags; with an environment also what they do there.
-async fn list_flags(asking: &Asking, path: &str, env: Option<&str>) -> Result<(), Failure> {
-    let Some(env) = env else {
-        let header = ["FLAG", "TYPE", "VERSION", "DESCRIPTION"];
-        return list(asking, path, &header, |item, key| {
-            vec![key.into(), kind(item), number(item), description(item)]
-        })
-        .await;
-    };
-    let mut body = read_pages(asking, path, "after").await?;
-    let List { items, .. } = decode(&body)?;
-    let described = describe(asking, env, &items).await?;
+/// Lists the flags with what they do in an environment.
+async fn list_flags_in(asking: &Asking, all: &Response<List>, env: &str) -> Result<(), Failure> {
+    let items = &all.items;
+    let described = describe(asking, env, items).await?;
     if !asking.terminal.is_table() {
+        let mut body = all.json();
         let shown = body["items"].as_array_mut().into_iter().flatten();
-        for (flag, item) in shown.zip(&items) {
+        for (flag, item) in shown.zip(items) {
             let one = described.get(&item.key);
             flag["enabled"] = json!(one.and_then(|one| one.enabled));
             flag["state"] = json!(one.map(|one| &one.state));
@@ -130,7 +135,7 @@ async fn list_flags(asking: &Asking, path: &str, env: Option<&str>) -> Result<()
         Some(vec![
             item.key.as_str().into(),
             state(one),
-            kind(item),
+            flag_type(item),
             number(item),
             summary(one).into(),
         ])
@@ -143,13 +148,8 @@ async fn list_flags(asking: &Asking, path: &str, env: Option<&str>) -> Result<()
 }
 
 /// Lists what the flags do in an environment.
-async fn list_policies(asking: &Asking, path: &str, env: &str) -> Result<(), Failure> {
-    let body = read_pages(asking, path, "after").await?;
-    if !asking.terminal.is_table() {
-        return asking.terminal.value(&body);
-    }
-    let List { items, .. } = decode(&body)?;
-    let described = describe(asking, env, &items).await?;
+async fn list_policies(asking: &Asking, items: &[Object], env: &str) -> Result<(), Failure> {
+    let described = describe(asking, env, items).await?;
     let rows = items.iter().filter_map(|item| {
         let one = described.get(&item.key)?;
         Some(vec![
@@ -179,11 +179,11 @@ pub(crate) async fn describe(
 }
 
 /// Lists the segments of an environment.
-async fn list_segments(asking: &Asking, path: &str) -> Result<(), Failure> {
+fn list_segments(asking: &Asking, items: &[Object]) -> Result<(), Failure> {
     let header = [
         "SEGMENT", "INCLUDED", "EXCLUDED", "RULES", "VERSION", "UPDATED",
     ];
-    list(asking, path, &header, |item, key| {
+    list(asking, items, &header, |item, key| {
         let counts = Segment::from_json(&item.value).map(|one| {
             [one.included.len(), one.excluded.len(), one.rules.len()].map(|n| n.to_string())
         });
@@ -198,39 +198,37 @@ async fn list_segments(asking: &Asking, path: &str) -> Result<(), Failure> {
             updated(item),
         ]
     })
-    .await
 }
 
 /// Lists the environments.
-async fn list_environments(asking: &Asking, path: &str) -> Result<(), Failure> {
+fn list_environments(asking: &Asking, items: &[Object]) -> Result<(), Failure> {
     list(
         asking,
-        path,
+        items,
         &["ENVIRONMENT", "NAME", "PROTECTED", "VERSION", "UPDATED"],
         |item, key| {
-            let protected = match item.value["protected"].as_bool() {
+            let environment: Environment = value(item);
+            let protected = match environment.protected {
                 Some(true) => Cell::painted("yes", Paint::Warn),
                 _ => Cell::painted("no", Paint::Dim),
             };
-            let name = item.value["name"].as_str().unwrap_or_default();
+
             vec![
                 key.into(),
-                name.into(),
+                environment.name.unwrap_or_default().into(),
                 protected,
                 number(item),
                 updated(item),
             ]
         },
     )
-    .await
 }
 
 /// Lists the applications.
-async fn list_applications(asking: &Asking, path: &str) -> Result<(), Failure> {
+fn list_applications(asking: &Asking, items: &[Object]) -> Result<(), Failure> {
     let header = ["APPLICATION", "TAGS", "VERSION", "UPDATED", "DESCRIPTION"];
-    list(asking, path, &header, |item, key| {
-        let tags = item.value["tags"].as_array().into_iter().flatten();
-        let tags: Vec<&str> = tags.filter_map(Value::as_str).collect();
+    list(asking, items, &header, |item, key| {
+        let Application { tags, .. } = value(item);
         vec![
             key.into(),
             cut(&tags.join(", "), TEXT_CHARS_MAX).into(),
@@ -239,16 +237,10 @@ async fn list_applications(asking: &Asking, path: &str) -> Result<(), Failure> {
             description(item),
         ]
     })
-    .await
 }
 
 /// Lists keys and values. Settings that are not stored are listed too.
-async fn list_values(asking: &Asking, path: &str, kind: ObjectKind) -> Result<(), Failure> {
-    let body = read_pages(asking, path, "after").await?;
-    if !asking.terminal.is_table() {
-        return asking.terminal.value(&body);
-    }
-    let List { items, .. } = decode(&body)?;
+fn list_values(asking: &Asking, items: &[Object], kind: ObjectKind) -> Result<(), Failure> {
     let stored = items.iter().map(|item| {
         let key = item.key.as_str();
         let value = cut(&item.value.to_string(), TEXT_CHARS_MAX);
@@ -269,7 +261,7 @@ async fn list_values(asking: &Asking, path: &str, kind: ObjectKind) -> Result<()
 }
 
 /// Lists the tokens.
-async fn list_tokens(asking: &Asking, path: &str) -> Result<(), Failure> {
+fn list_tokens(asking: &Asking, items: &[Object]) -> Result<(), Failure> {
     let header = [
         "TOKEN",
         "NAME",
@@ -280,38 +272,24 @@ async fn list_tokens(asking: &Asking, path: &str) -> Result<(), Failure> {
         "BY",
         "DESCRIPTION",
     ];
-    list(asking, path, &header, |item, key| {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let environments = item.value["environments"].as_array();
-        let environments: Vec<String> = environments.into_iter().flatten().map(text).collect();
+    list(asking, items, &header, |item, key| {
+        let token: Token = value(item);
+        let roles = token.roles.map(|roles| {
+            let each = roles.iter().map(|(name, role)| format!("{role} in {name}"));
+            Vec::from_iter(each).join(", ")
+        });
         let restrictions = [
-            item.value["application"]
-                .as_str()
-                .map(|app| format!("app {app}")),
-            item.value["expires_at"]
-                .as_str()
-                .map(|time| format!("until {time}")),
-            item.value["rate_limit"]
-                .as_u64()
-                .map(|rate| format!("{rate}/s")),
-            item.value["roles"].as_object().map(|roles| {
-                Vec::from_iter(
-                    roles
-                        .iter()
-                        .map(|(name, role)| format!("{} in {name}", text(role))),
-                )
-                .join(", ")
-            }),
+            token.application.map(|app| format!("app {app}")),
+            token.expires_at.map(|time| format!("until {time}")),
+            token.rate_limit.map(|rate| format!("{rate}/s")),
+            roles,
         ];
+        let name = token.person.map(|person| person.name).or(token.name);
+        let environments = token.environments.unwrap_or_default();
         vec![
             key.into(),
-            text(
-                item.value
-                    .get("person")
-                    .map_or(&item.value["name"], |person| &person["name"]),
-            )
-            .into(),
-            text(&item.value["kind"]).into(),
+            name.unwrap_or_default().into(),
+            token.kind.into(),
             cut(&environments.join(", "), TEXT_CHARS_MAX).into(),
             Vec::from_iter(restrictions.into_iter().flatten())
                 .join(", ")
@@ -321,17 +299,16 @@ async fn list_tokens(asking: &Asking, path: &str) -> Result<(), Failure> {
             description(item),
         ]
     })
-    .await
 }
 
 /// Shows the history of one object, from the newest.
-pub(crate) async fn history(asking: &Asking, place: &Place) -> Result<(), Failure> {
-    let body = read_pages(asking, &format!("{}/history", place.path), "before").await?;
+pub(crate) async fn history(asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
+    let list = ops::ListHistory::new(place).values(asking.values());
+    let history = asking.admin.call_all(list).await?;
     if !asking.terminal.is_table() {
-        return asking.terminal.value(&body);
+        return asking.terminal.value(&history.json());
     }
-    let history: HistoryPage = decode(&body)?;
-    let rows = history.items.into_iter().map(|line| {
+    let rows = history.into_inner().items.into_iter().map(|line| {
         let value = match line.value {
             None if line.op == "put" => Cell::painted("(large value)", Paint::Dim),
             None => Cell::painted("deleted", Paint::Warn),
@@ -353,11 +330,11 @@ pub(crate) async fn history(asking: &Asking, place: &Place) -> Result<(), Failur
     )
 }
 
-fn kind(item: &Object) -> Cell {
-    let name = item.value["type"].as_str().unwrap_or("?");
-    match item.value["server_only"].as_bool() {
-        Some(true) => format!("{name} (server-only)").into(),
-        _ => name.into(),
+fn flag_type(item: &Object) -> Cell {
+    let flag: FlagConfig = value(item);
+    match flag.server_only {
+        Some(true) => format!("{} (server-only)", flag.r#type).into(),
+        _ => flag.r#type.into(),
     }
 }
 

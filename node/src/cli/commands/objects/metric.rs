@@ -1,6 +1,7 @@
 //! `pennon metric create`.
 
 use clap::Subcommand;
+use pennon_client::api::ObjectName;
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
@@ -8,7 +9,6 @@ use crate::cli::commands::write::{self, ReasonArgs};
 use crate::cli::failure::Failure;
 use crate::cli::input::values::seconds;
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::place::Place;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MetricVerb {
@@ -90,7 +90,7 @@ impl MetricVerb {
         }
         write::create(
             asking,
-            &Place::new(ObjectKind::Metric, None, &key),
+            &ObjectName::new(ObjectKind::Metric.as_str(), None, &key),
             &value,
             &why,
         )

@@ -9,15 +9,15 @@
 
 use clap::Args;
 use pennon_client::Version;
-use pennon_client::api::{HistoryPage, Object, Replaced};
+use pennon_client::api::{Expected, Object, ObjectName, Replaced, ops};
 use serde_json::{Value, json};
 
-use crate::cli::commands::write::{self, Precondition, ReasonArgs};
+use crate::cli::commands::write::{self, ReasonArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::differ::{self, print_lines};
 use crate::cli::output::terminal::{Paint, shown};
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::place::Place;
+use crate::cli::remote::hints;
 
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
@@ -80,7 +80,7 @@ impl Side {
 
 impl DiffCommand {
     /// Shows what differs.
-    pub(crate) async fn run(&self, asking: &Asking, place: &Place) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
         let after = match self.to {
             Some(version) => as_of(asking, place, version).await,
             None => now(asking, place).await,
@@ -104,23 +104,23 @@ impl DiffCommand {
 
 impl RevertCommand {
     /// Writes the object as it was.
-    pub(crate) async fn run(&self, asking: &Asking, place: &Place) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
         let then = as_of(asking, place, self.to).await;
         let then = then.map_err(|failure| match is_missing(&failure) {
             true => failure.hint(format!(
                 "The object did not exist at that version. To delete it:  {}",
-                place.command("delete")
+                hints::command(place, "delete")
             )),
             false => failure,
         })?;
         let precondition = match self.if_version {
-            Some(version) => Precondition::At(version),
+            Some(version) => Expected::At(version),
             None => write::current(asking, place).await?,
         };
         let value = then.value.unwrap_or_default();
         let why = self.why.or(format!("revert to version {}", self.to));
-        let retry = format!("{} --to {}", place.command("revert"), self.to);
-        write::put(asking, place, &value, precondition, &why)
+        let retry = format!("{} --to {}", hints::command(place, "revert"), self.to);
+        write::put(asking, place, &value, Some(precondition), &why)
             .await
             .map_err(|failure| match failure.exit() {
                 Exit::Conflict => conflict(failure, &retry),
@@ -141,24 +141,30 @@ fn conflict(failure: Failure, retry: &str) -> Failure {
 
 /// Whether the node said that the object is not, or was not, there.
 fn is_missing(failure: &Failure) -> bool {
-    failure.problem()["type"] == "/problems/not-found"
+    failure.refusal().r#type == "/problems/not-found"
 }
 
-async fn now(asking: &Asking, place: &Place) -> Result<Side, Failure> {
-    Ok(Side::of(asking.get(&place.path).await?))
+async fn now(asking: &Asking, place: &ObjectName) -> Result<Side, Failure> {
+    Ok(Side::of(asking.get(place).await?))
 }
 
-async fn as_of(asking: &Asking, place: &Place, version: Version) -> Result<Side, Failure> {
-    let path = format!("{}/history?at={version}", place.path);
-    Ok(Side::of(asking.get(&path).await?))
+async fn as_of(asking: &Asking, place: &ObjectName, version: Version) -> Result<Side, Failure> {
+    let object = asking.call(ops::GetObjectAt::new(place, version)).await?;
+    Ok(Side::of(object.into_inner()))
 }
 
 /// What the newest change up to a version replaced.
-async fn replaced(asking: &Asking, place: &Place, to: Option<Version>) -> Result<Side, Failure> {
+async fn replaced(
+    asking: &Asking,
+    place: &ObjectName,
+    to: Option<Version>,
+) -> Result<Side, Failure> {
     let before = to.and_then(|to| to.checked_add(1));
-    let before = before.map_or_else(String::new, |before| format!("&before={before}"));
-    let path = format!("{}/history?limit=1{before}", place.path);
-    let page: HistoryPage = asking.get(&path).await?;
+    let before = before.map(|version| version.to_string());
+    let list = ops::ListHistory::new(place)
+        .limit(1)
+        .before(before.as_deref());
+    let page = asking.call(list).await?.into_inner();
     match page.items.into_iter().next() {
         Some(line) if line.before != Replaced::NotRetained => Ok(Side {
             version: line.previous_version,
@@ -174,7 +180,7 @@ async fn replaced(asking: &Asking, place: &Place, to: Option<Version>) -> Result
     }
 }
 
-fn print(asking: &Asking, place: &Place, before: &Side, after: &Side) -> Result<(), Failure> {
+fn print(asking: &Asking, place: &ObjectName, before: &Side, after: &Side) -> Result<(), Failure> {
     let (old, new) = (before.value.as_ref(), after.value.as_ref());
     let terminal = &asking.terminal;
     if !terminal.is_table() {

@@ -3,7 +3,7 @@
 //! What must hold: a setting that nobody stored has its defaults, and those are shown; so `get` asks
 //! for what is in force, and its `-o json` is that answer.
 
-use pennon_client::api::EffectiveSetting;
+use pennon_client::api::{ObjectName, ops};
 use pennon_evaluator::{Limit, Limits, Retention, Setting};
 use serde_json::Value;
 
@@ -11,16 +11,16 @@ use super::heading;
 use super::lists::print_rows;
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint};
-use crate::cli::remote::connection::{Asking, decode};
-use crate::cli::remote::place::Place;
+use crate::cli::remote::connection::Asking;
 
-pub(super) async fn get(asking: &Asking, place: &Place) -> Result<(), Failure> {
-    let path = format!("{}/effective", place.path);
-    let body = &asking.read(&path).await?;
+pub(super) async fn get(asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
+    let setting = asking
+        .call(ops::GetEffectiveSetting::new(&place.key))
+        .await?;
     if !asking.terminal.is_table() {
-        return asking.terminal.value(body);
+        return asking.terminal.value(&setting.json());
     }
-    let setting: EffectiveSetting = decode(body)?;
+
     match &setting.stored {
         None => {
             let name = asking.terminal.paint(&place.key, Paint::Bold);

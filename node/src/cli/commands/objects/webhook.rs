@@ -6,9 +6,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::Subcommand;
 use clap::builder::PossibleValuesParser;
-use http::{HeaderMap, Method};
 use pennon_client::api::{
-    Object, WebhookDeliveries, WebhookQueueChanged, WebhookStatus, WebhookTest, Written,
+    Expected, ObjectName, Operation, WebhookQueueChanged, WebhookStatus, WebhookTest, ops,
 };
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::Webhook;
@@ -17,12 +16,11 @@ use rand::rngs::StdRng;
 use serde_json::{Value, json};
 
 use crate::cli::commands::pending::now_ms;
-use crate::cli::commands::write::{self, Precondition, ReasonArgs};
+use crate::cli::commands::write::{self, ReasonArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{counted, shown};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
-use crate::cli::remote::place::{Place, encoded};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WebhookVerb {
@@ -171,14 +169,19 @@ impl WebhookVerb {
                     events,
                     environments: env
                 }));
-                put_with_new_secret(asking, &key, value, Precondition::Absent, &why).await?
+                put_with_new_secret(asking, &key, value, Expected::Absent, &why).await?
             }
             Self::Status { key } => status(asking, &key).await?,
             Self::Test { key } => test(asking, &key).await?,
             Self::Deliveries { key } => deliveries(asking, &key).await?,
             Self::Redeliver { key, id } => {
-                let queued = change_queue(asking, &key, "redeliver", id, "queued").await?;
-                if status(asking, &key).await?.0["disabled"] == true {
+                let redeliver = ops::RedeliverWebhook::new(&key).id(id.as_deref());
+                let queued = change_queue(asking, redeliver, "queued").await?;
+                if asking
+                    .call(ops::GetWebhookStatus::new(&key))
+                    .await?
+                    .disabled
+                {
                     asking.terminal.note(format!(
                         "warning: nothing is sent until you run: pennon webhook enable {key}"
                     ));
@@ -186,10 +189,11 @@ impl WebhookVerb {
                 queued
             }
             Self::Discard { key, id } => {
-                change_queue(asking, &key, "discard", id, "discarded").await?
+                let discard = ops::DiscardWebhookEvents::new(&key).id(id.as_deref());
+                change_queue(asking, discard, "discarded").await?
             }
             Self::Enable { key } => {
-                change_queue(asking, &key, "enable", None, "enabled; sending").await?
+                change_queue(asking, ops::EnableWebhook::new(&key), "enabled; sending").await?
             }
             Self::RotateSecret { key, overlap, why } => {
                 rotate_secret(asking, &key, overlap, &why).await?
@@ -202,29 +206,24 @@ impl WebhookVerb {
     }
 }
 
-fn path(key: &str) -> String {
-    Place::new(ObjectKind::Webhook, None, key).path
-}
-
-async fn post(asking: &Asking, path: &str) -> Result<Value, Failure> {
-    let response = asking.request(Method::POST, path, HeaderMap::new(), None);
-    Ok(response.await?.into_body())
+fn name(key: &str) -> ObjectName {
+    ObjectName::new(ObjectKind::Webhook.as_str(), None, key)
 }
 
 async fn put_with_new_secret(
     asking: &Asking,
     key: &str,
     mut value: Value,
-    precondition: Precondition,
+    precondition: Expected,
     why: &ReasonArgs,
 ) -> Result<Output, Failure> {
     let bytes = rand::make_rng::<StdRng>().random::<[u8; 32]>();
     let secret = format!("whsec_{}", BASE64_STANDARD.encode(bytes));
     value["secret"] = secret.as_str().into();
-    let path = why.onto(asking, path(key));
-    let written = write::send(asking, Method::PUT, path, Some(&precondition), Some(&value));
-    let mut body = written.await?.into_body();
-    warnings::report(&asking.terminal, &decode::<Written>(&body)?.warnings);
+    let put = ops::PutObject::new(&name(key), &value).expecting(precondition);
+    let written = write::send(asking, put, why).await?;
+    warnings::report(&asking.terminal, &written.warnings);
+    let mut body = written.json();
     body["secret"] = secret.as_str().into();
     Ok((body, secret))
 }
@@ -235,7 +234,7 @@ async fn rotate_secret(
     overlap: Duration,
     why: &ReasonArgs,
 ) -> Result<Output, Failure> {
-    let object: Object = asking.get(&path(key)).await?;
+    let object = asking.get(&name(key)).await?;
     let mut webhook: Webhook = decode(&object.value)?;
     let now_ms = now_ms();
     if !overlap.is_zero() && webhook.previous_secret_until_ms > Some(now_ms) {
@@ -246,13 +245,12 @@ async fn rotate_secret(
     let overlap_ms = u64::try_from(overlap.as_millis()).unwrap_or(u64::MAX);
     webhook.previous_secret = (overlap_ms > 0).then(|| webhook.secret.clone());
     webhook.previous_secret_until_ms = (overlap_ms > 0).then(|| now_ms.saturating_add(overlap_ms));
-    let precondition = Precondition::At(object.version);
+    let precondition = Expected::At(object.version);
     put_with_new_secret(asking, key, json!(webhook), precondition, why).await
 }
 
 async fn status(asking: &Asking, key: &str) -> Result<Output, Failure> {
-    let body = asking.read(&format!("{}/status", path(key))).await?;
-    let status: WebhookStatus = decode(&body)?;
+    let status = asking.call(ops::GetWebhookStatus::new(key)).await?;
     let mut text = format!(
         "delivered up to version {} of {}",
         status.delivered_version, status.version
@@ -260,12 +258,13 @@ async fn status(asking: &Asking, key: &str) -> Result<Output, Failure> {
     for problem in problems(key, &status) {
         text += &format!("; {}", problem.text);
     }
-    Ok((body, shown(&text)))
+    Ok((status.json(), shown(&text)))
 }
 
 async fn test(asking: &Asking, key: &str) -> Result<Output, Failure> {
-    let body = post(asking, &format!("{}:test", path(key))).await?;
-    let WebhookTest { node, error, .. } = decode(&body)?;
+    let response = asking.call(ops::TestWebhook::new(key)).await?;
+    let body = response.json();
+    let WebhookTest { node, error, .. } = response.into_inner();
     match error {
         None => Ok((body, shown(&format!("{node} delivered a test event")))),
         Some(why) => Err(Failure::new(
@@ -276,8 +275,9 @@ async fn test(asking: &Asking, key: &str) -> Result<Output, Failure> {
 }
 
 async fn deliveries(asking: &Asking, key: &str) -> Result<Output, Failure> {
-    let body = asking.read(&format!("{}/deliveries", path(key))).await?;
-    let WebhookDeliveries { items, .. } = decode(&body)?;
+    let response = asking.call(ops::ListWebhookDeliveries::new(key)).await?;
+    let body = response.json();
+    let items = response.into_inner().items;
     if items.is_empty() {
         return Ok((body, "no undelivered events".into()));
     }
@@ -296,16 +296,10 @@ async fn deliveries(asking: &Asking, key: &str) -> Result<Output, Failure> {
 
 async fn change_queue(
     asking: &Asking,
-    key: &str,
-    action: &str,
-    id: Option<String>,
+    operation: impl Operation<Response = WebhookQueueChanged>,
     done: &str,
 ) -> Result<Output, Failure> {
-    let query = id.map_or(String::new(), |id| format!("?id={}", encoded(&id)));
-    let body = post(asking, &format!("{}:{action}{query}", path(key))).await?;
-    let WebhookQueueChanged { events, .. } = decode(&body)?;
-    Ok((
-        body,
-        format!("{done} {}", counted(events as usize, "event")),
-    ))
+    let changed = asking.call(operation).await?;
+    let events = counted(changed.events as usize, "event");
+    Ok((changed.json(), format!("{done} {events}")))
 }

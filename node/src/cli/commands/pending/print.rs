@@ -1,7 +1,8 @@
 //! Pending changes on the terminal.
 
 use pennon_client::Version;
-use pennon_client::api::{GuardStatuses, Object, PendingReview, PendingWritten};
+use pennon_client::api::{GuardStatuses, Object, ObjectName, PendingWritten, ops};
+use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::{PendingChange, PendingState};
 use serde_json::{Value, json};
 
@@ -57,7 +58,7 @@ fn status(change: &PendingChange) -> String {
 /// What the guards see now, unless the rollout is over or the node is too old to say.
 async fn guards(
     asking: &Asking,
-    path: &str,
+    id: &str,
     change: &PendingChange,
 ) -> Result<Option<GuardStatuses>, Failure> {
     if !change.state.is_open()
@@ -68,9 +69,9 @@ async fn guards(
     {
         return Ok(None);
     }
-    match asking.get(&format!("{path}/guards")).await {
+    match asking.call(ops::ReadGuards::new(id)).await {
         Err(failure) if failure.exit() == Exit::NotFound => Ok(None),
-        found => found.map(Some),
+        found => Ok(Some(found?.into_inner())),
     }
 }
 
@@ -120,18 +121,20 @@ pub(super) fn list(asking: &Asking, found: &[(Object, PendingChange)]) -> Result
 }
 
 /// Shows one change, and returns the version that was shown.
-pub(super) async fn show(asking: &Asking, path: &str) -> Result<Version, Failure> {
-    let (terminal, mut body) = (&asking.terminal, asking.read(path).await?);
-    let object: Object = decode(&body)?;
+pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> {
+    let terminal = &asking.terminal;
+    let name = ObjectName::new(ObjectKind::Pending.as_str(), None, id);
+    let object = asking.call(ops::GetObject::new(&name)).await?;
     let change: PendingChange = decode(&object.value)?;
-    let guards = guards(asking, path, &change).await?;
+    let guards = guards(asking, id, &change).await?;
     if !terminal.is_table() {
+        let mut body = object.json();
         if let Some(guards) = guards {
             body["guards"] = json!(guards.items);
         }
         return terminal.value(&body).map(|()| object.version);
     }
-    let review: PendingReview = asking.get(&format!("{path}/review")).await?;
+    let review = asking.call(ops::ReviewPending::new(id)).await?;
     let version = match change.state {
         PendingState::AwaitingApproval => format!(" (version {})", object.version),
         _ => String::new(),

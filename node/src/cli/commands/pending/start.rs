@@ -1,15 +1,15 @@
 //! `pennon rollout start`.
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use pennon_client::api::ops;
 use pennon_raft_store::values::{Ramp, RolloutGuard};
 use serde_json::json;
 
-use super::{FlagArgs, post};
+use super::{FlagArgs, report};
 use crate::cli::commands::write::ReasonArgs;
 use crate::cli::failure::Failure;
 use crate::cli::input::values::seconds;
 use crate::cli::remote::connection::Asking;
-use crate::cli::remote::place::encoded;
 
 #[derive(Args, Debug)]
 pub(crate) struct StartArgs {
@@ -201,11 +201,7 @@ impl StartArgs {
 
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         let FlagArgs { flag, scope } = &self.target;
-        let path = format!(
-            "/v1/environments/{}/flags/{}:rollout",
-            encoded(&scope.env),
-            encoded(flag)
-        );
+
         let option = |pointer: &str| match pointer.rsplit('/').next()? {
             "" => None,
             "every_seconds" => Some("--every".into()),
@@ -215,9 +211,10 @@ impl StartArgs {
             name @ ("query" | "max" | "min") => Some(format!("--guard-{name}")),
             name => Some(format!("--{}", name.replace('_', "-"))),
         };
-        let (path, body) = (self.why.onto(asking, path), json!(self.ramp()?));
-        let started = post(asking, path, None, Some(&body)).await;
-        started.map_err(|failure| failure.with_places(option))
+        let start = ops::StartRollout::new(&scope.env, flag, &json!(self.ramp()?));
+        let started = self.why.send(asking, start).await;
+        let started = started.map_err(|failure| failure.with_places(option))?;
+        report(asking, &started.json(), &started).await
     }
 }
 

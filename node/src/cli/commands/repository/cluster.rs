@@ -4,10 +4,11 @@
 //! something that did not happen.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use pennon_client::api::Object;
-use pennon_evaluator::EnvironmentKey;
+use pennon_client::api::{HistoryLine, Object, ops};
 use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::level::{EXPERIMENTS, Features};
 use pennon_raft_store::values::Ramp;
@@ -21,12 +22,12 @@ use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::warnings::Configuration;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
-use crate::cli::remote::pages::read_list;
-use crate::cli::remote::place::{Place, collection};
+use crate::editing::list;
+use crate::http::named;
 use crate::managed::Owner;
 
 /// Changes read at a time.
-const PAGE: usize = 50;
+const PAGE: u32 = 50;
 
 /// The ground state of a cluster, but for its tokens.
 pub(super) struct Cluster {
@@ -45,8 +46,8 @@ pub(super) struct Held {
 /// What became of an object after a version.
 #[derive(Debug, Default)]
 pub(super) struct Past {
-    /// Its changes, from the newest.
-    pub(super) changes: Vec<Value>,
+    /// Its changes, from the newest, each also as the node sent it.
+    pub(super) changes: Vec<(HistoryLine, Value)>,
     /// Whether there were no others.
     pub(super) is_whole: bool,
     /// What the object was at that version, if it had that version and that is kept.
@@ -93,12 +94,14 @@ impl Cluster {
         kind: ObjectKind,
         environment: Option<&EnvironmentKey>,
     ) -> Result<(), Failure> {
-        let path = collection(kind, environment.map(EnvironmentKey::as_str));
         let is_recent = Features::THIS.of_kind(kind) >= EXPERIMENTS;
-        let items = match read_list(asking, &path).await {
+        let items = match asking
+            .list(kind, environment.map(EnvironmentKey::as_str))
+            .await
+        {
             // A node that does not know the kind has no such objects.
             Err(failure) if is_recent && failure.exit() == Exit::NotFound => Vec::new(),
-            list => list?.items,
+            list => list?.into_inner().items,
         };
         for Object {
             key,
@@ -123,14 +126,11 @@ impl Past {
             Some(Value::Object(fields)) => fields.clone(),
             _ => Map::new(),
         };
-        for change in self
-            .changes
-            .iter()
-            .rev()
-            .filter(|change| is_applied(change))
-        {
-            for field in differing(change.get("before"), change.get("value")) {
-                match change["value"].get(&field) {
+        let changes = self.changes.iter().rev().map(|(change, _)| change);
+        for change in changes.filter(|change| is_applied(change)) {
+            let after = change.value.as_ref();
+            for field in differing(change.before.value(), after) {
+                match after.and_then(|value| value.get(&field)) {
                     Some(value) => known.insert(field, value.clone()),
                     None => known.shift_remove(&field),
                 };
@@ -145,33 +145,33 @@ impl Past {
         object: &ObjectId,
         since: u64,
     ) -> Result<Past, Failure> {
-        let path = format!("{}/history", Place::of(object).path);
         let mut past = Past::default();
-        let mut page = format!("{path}?limit={PAGE}");
+        let mut before: Option<String> = None;
         loop {
-            let mut found = match asking.read(&page).await {
+            let read = ops::ListHistory::new(&named(object)).limit(PAGE);
+            let page = match asking.call(read.before(before.as_deref())).await {
                 Err(failure) if failure.exit() == Exit::NotFound => break,
-                found => found?,
+                page => page?,
             };
-            let lines = found["items"].as_array_mut().map(std::mem::take);
-            for line in lines.unwrap_or_default() {
-                if line["version"] == since {
-                    past.began_as = Some(line["value"].clone());
+            let json = page.json();
+            let page = page.into_inner();
+            for (line, json) in page.items.into_iter().zip(list(&json["items"])) {
+                if line.version.get() == since {
+                    past.began_as = line.value;
                     past.is_whole = true;
                     return Ok(past);
                 }
-                past.changes.push(line);
+                past.changes.push((line, json.clone()));
             }
-            match found["next"].as_str() {
-                Some(next) => page = format!("{path}?limit={PAGE}&before={next}"),
-                None => break,
+            before = page.next;
+            if before.is_none() {
+                break;
             }
         }
         past.is_whole = match past.changes.last() {
-            Some(oldest) => {
-                let before = oldest["previous_version"].as_u64();
-                before.is_none_or(|before| before == since)
-            }
+            Some((oldest, _)) => oldest
+                .previous_version
+                .is_none_or(|before| before.get() == since),
             None => was_missing(asking, object, since).await?,
         };
         Ok(past)
@@ -198,10 +198,10 @@ async fn was_missing(asking: &Asking, object: &ObjectId, at: u64) -> Result<bool
     if at == 0 {
         return Ok(true);
     }
-    let path = format!("{}/history?at={at}&wait=1ms", Place::of(object).path);
-    match asking.read(&path).await {
+    let get = ops::GetObjectAt::new(&named(object), Version::new(at).unwrap_or(Version::MAX));
+    match asking.call(get.wait(Duration::from_millis(1))).await {
         Ok(_) => Ok(false),
-        Err(failure) if failure.problem()["type"] == "/problems/not-retained" => Ok(false),
+        Err(failure) if failure.refusal().r#type == "/problems/not-retained" => Ok(false),
         // No object had a version yet that the cluster has not reached.
         Err(failure) if matches!(failure.exit(), Exit::NotFound | Exit::Stale) => Ok(true),
         Err(failure) => Err(failure),
@@ -209,14 +209,14 @@ async fn was_missing(asking: &Asking, object: &ObjectId, at: u64) -> Result<bool
 }
 
 /// `changed by ana, 2026-12-23 03:12Z: incident 42`.
-pub(super) fn who(change: &Value) -> String {
-    let text = |name: &str| change[name].as_str().unwrap_or_default();
-    let what = match text("op") {
+pub(super) fn who(change: &HistoryLine) -> String {
+    let origin = &change.origin;
+    let what = match change.op.as_str() {
         "delete" => "deleted",
         _ => "changed",
     };
-    let (by, at) = (text("updated_by"), moment(text("updated_at")));
-    match text("reason") {
+    let (by, at) = (&origin.updated_by, moment(&origin.updated_at));
+    match origin.reason.as_deref().unwrap_or_default() {
         "" => format!("{what} by {by}, {at}"),
         reason => format!("{what} by {by}, {at}: {reason}"),
     }

@@ -108,8 +108,8 @@ async fn fate(
     }
     let mut past = Past::of(asking, object, file.version).await?;
     // What came after it was read is for the next time.
-    let is_older = |change: &Value| change["version"].as_u64() <= Some(held.version);
-    past.changes.retain(is_older);
+    past.changes
+        .retain(|(change, _)| change.version.get() <= held.version);
     // With a hole in the history nobody knows what came from files.
     let known = past.is_whole.then(|| past.said_by_files());
     let (merged, both) = merged(&file.value, &held.value, known.as_ref());
@@ -142,7 +142,7 @@ async fn gone(
     };
     Ok(match past.changes.first() {
         None if past.is_whole => (Step::Stay, Word::Own),
-        Some(deleted) if force || deleted.get("before") == Some(&file.value) => {
+        Some((deleted, _)) if force || deleted.before.value() == Some(&file.value) => {
             (Step::Remove, Word::Nothing)
         }
         _ => (Step::Stay, Word::Both),
@@ -250,7 +250,11 @@ mod tests {
     #[test]
     fn what_came_from_files_since_is_known_too() {
         let value = |enabled: bool, rules: u64| json!({"enabled": enabled, "rules": rules});
-        let change = |reason: &str, before: Value, value: Value| json!({"reason": reason, "before": before, "value": value});
+        let change = |reason: &str, before: Value, value: Value| {
+            let json = json!({"version": 1, "updated_at": "t", "updated_by": "ana",
+                "reason": reason, "before": before, "value": value});
+            (serde_json::from_value(json.clone()).unwrap(), json)
+        };
         let past = Past {
             changes: vec![
                 change("incident", value(true, 2), value(false, 2)),

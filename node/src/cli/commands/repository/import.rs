@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use pennon_client::api::{ChangesWritten, ImportReport, PendingWritten};
+use pennon_client::api::{ImportReport, ops};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::level::{FEATURE_LEVEL, RELEASES};
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::ASKED_MAX;
 use super::cluster::{Cluster, rollout_of};
 use super::files::{self, Files};
-use crate::cli::commands::change_sets::{self, ChangeSets};
+use crate::cli::commands::change_sets::{self, ChangeSets, Posted};
 use crate::cli::commands::write::ReasonArgs;
 use crate::cli::commands::{delivery, pending};
 use crate::cli::failure::{Exit, Failure};
@@ -26,9 +26,8 @@ use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{agree, counted, shown};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
-use crate::cli::remote::place::Place;
 use crate::editing::import::{Existing, HISTORY_MAX, Import, ImportError, Options, Plan, Write};
-use crate::editing::list;
+use crate::http::named;
 use crate::import::{ReadError, Sdk, Vendor};
 
 #[derive(Args, Debug)]
@@ -179,11 +178,9 @@ impl ImportCommand {
             } else {
                 why.committed()
             };
-            let written: ChangesWritten = decode(
-                &change_sets(&plan.switches)
-                    .post(asking, &why, false)
-                    .await?,
-            )?;
+            let Posted { written, .. } = change_sets(&plan.switches)
+                .post(asking, &why, false)
+                .await?;
             let versions = written
                 .results
                 .iter()
@@ -208,23 +205,22 @@ impl ImportCommand {
             return Ok(None);
         }
         let why = self.why.beginning(&import.reason());
-        let body = change_sets(&plan.writes).post(asking, &why, false).await;
-        let body = body.map_err(|failure| {
+        let posted = change_sets(&plan.writes).post(asking, &why, false).await;
+        let posted = posted.map_err(|failure| {
             let failure = failure.with_places(|pointer| plan.place(pointer));
             plan.switched_note()
                 .into_iter()
                 .fold(failure, Failure::hint)
         })?;
-        if body.get("pending").is_some() {
-            let written: PendingWritten = decode(&body)?;
+        if let Some(written) = posted.pending {
             plan.deferred(&written.pending);
             plan.judge(report);
             report.version = Some(written.version);
             report.pending = Some(written.pending);
             report.warnings.extend(written.warnings);
-            return Ok(Some(body));
+            return Ok(Some(posted.json));
         }
-        let mut written: ChangesWritten = decode(&body)?;
+        let mut written = posted.written;
         if asking.terminal.is_table() {
             plan.name_places(&mut written.warnings);
         }
@@ -286,16 +282,16 @@ async fn last_imported(
     import: &Import,
     object: ObjectId,
 ) -> Result<Option<(ObjectId, Value)>, Failure> {
-    let path = format!("{}/history?limit={HISTORY_MAX}", Place::of(&object).path);
-    let history = match asking.read(&path).await {
+    let list = ops::ListHistory::new(&named(&object)).limit(HISTORY_MAX as u32);
+    let history = match asking.call(list).await {
         Err(failure) if failure.exit() == Exit::NotFound => return Ok(None),
         history => history?,
     };
-    let changes = list(&history["items"]).iter();
+    let changes = history.items.iter();
     let changes = changes.map(|change| {
         (
-            change["reason"].as_str().unwrap_or_default(),
-            change["value"].clone(),
+            change.origin.reason.as_deref().unwrap_or_default(),
+            change.value.clone().unwrap_or_default(),
         )
     });
     Ok(import.last_imported(changes).map(|value| (object, value)))

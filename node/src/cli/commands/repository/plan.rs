@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use pennon_client::api::Replaced;
 use pennon_evaluator::document::IMPORTED;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
@@ -25,7 +26,7 @@ use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::differ::{self, print_lines};
 use crate::cli::output::terminal::{Paint, shown};
 use crate::cli::output::warnings::{Configuration, describe};
-use crate::cli::remote::connection::Asking;
+use crate::cli::remote::connection::{Asking, decode};
 use crate::editing::import::keep_record;
 use crate::http::named;
 use crate::managed::Owner;
@@ -347,7 +348,7 @@ impl Difference {
             return Ok(Vec::new());
         }
         let past = Past::of(asking, &self.object, self.since).await?;
-        let newest = past.changes.first().and_then(|one| one["version"].as_u64());
+        let newest = past.changes.first().map(|(one, _)| one.version.get());
         let past = match version {
             // A node that lags behind said it.
             Some(_) if version != newest => Past::default(),
@@ -400,22 +401,22 @@ pub(super) fn by_hand(now: Option<&Value>, then: Option<&Value>, past: &Past) ->
     if now.is_none() || then.is_none() {
         // It is gone, or would be: whoever had it last.
         return match past.changes.first() {
-            Some(last) if is_applied(last) => Vec::new(),
+            Some((last, _)) if is_applied(last) => Vec::new(),
             None if past.is_whole => Vec::new(),
             last => vec![ByHand {
                 fields: Vec::new(),
-                change: last.cloned().unwrap_or_default(),
+                change: last.map(|(_, json)| json.clone()).unwrap_or_default(),
             }],
         };
     }
     let mut open = differing(now, then);
     let mut found = Vec::new();
-    for change in &past.changes {
-        let touched = match change.get("before") {
-            Some(before) => differing(Some(before), change.get("value")),
+    for (change, json) in &past.changes {
+        let touched = match &change.before {
             // What it replaced is not kept any more, and so nobody knows what came from files.
-            None if is_applied(change) => BTreeSet::new(),
-            None => open.clone(),
+            Replaced::NotRetained if is_applied(change) => BTreeSet::new(),
+            Replaced::NotRetained => open.clone(),
+            before => differing(before.value(), change.value.as_ref()),
         };
         let (fields, rest) = open.into_iter().partition(|field| touched.contains(field));
         open = rest;
@@ -423,7 +424,7 @@ pub(super) fn by_hand(now: Option<&Value>, then: Option<&Value>, past: &Past) ->
         if !fields.is_empty() && !is_applied(change) {
             found.push(ByHand {
                 fields: fields.into_iter().collect(),
-                change: change.clone(),
+                change: json.clone(),
             });
         }
     }
@@ -452,11 +453,9 @@ pub(super) fn differing(one: Option<&Value>, other: Option<&Value>) -> BTreeSet<
 
 impl std::fmt::Display for ByHand {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match &self.change {
-            Value::Null => {
-                f.write_str("changed by an unknown actor (history no longer retained)")?
-            }
-            change => f.write_str(&who(change))?,
+        match decode(&self.change) {
+            Err(_) => f.write_str("changed by an unknown actor (history no longer retained)")?,
+            Ok(change) => f.write_str(&who(&change))?,
         }
         match self.fields.is_empty() {
             true => Ok(()),
@@ -470,12 +469,15 @@ mod tests {
     use super::*;
 
     fn change(version: u64, reason: &str, before: Value, value: Value) -> Value {
-        json!({"version": version, "op": "put", "reason": reason, "updated_by": "ana", "before": before, "value": value})
+        json!({"version": version, "op": "put", "reason": reason, "updated_at": "t", "updated_by": "ana", "before": before, "value": value})
     }
 
     fn whole(changes: &[Value]) -> Past {
         Past {
-            changes: changes.to_vec(),
+            changes: changes
+                .iter()
+                .map(|json| (decode(json).unwrap(), json.clone()))
+                .collect(),
             is_whole: true,
             began_as: None,
         }
@@ -538,7 +540,7 @@ mod tests {
             ["a", "b"]
         );
         newest.as_object_mut().unwrap().remove("before");
-        past.changes = vec![newest.clone()];
+        past.changes = whole(std::slice::from_ref(&newest)).changes;
         let found = by_hand(Some(&now), Some(&then), &past);
         assert_eq!(
             fields(&found),

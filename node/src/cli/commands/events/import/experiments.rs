@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pennon_client::api::Event;
+use pennon_client::api::{Event, ObjectName};
 use pennon_evaluator::document::{Document, Policy};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::ExperimentConfig;
 
 use super::report::{Report, quoted};
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 use crate::cli::remote::connection::{Asking, decode};
-use crate::cli::remote::pages::read_list;
-use crate::cli::remote::place::{Place, collection};
 
 /// Bounds memory and requests. Further pairs of flag and experiment are not checked.
 const PAIRS_MAX: usize = 1_000;
@@ -49,8 +47,10 @@ impl Exposed {
         report: &Report,
     ) -> Result<(), Failure> {
         let mut by_flag: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        let path = collection(ObjectKind::Experiment, Some(environment));
-        for object in read_list(asking, &path).await?.items {
+        let experiments = asking
+            .list(ObjectKind::Experiment, Some(environment))
+            .await?;
+        for object in experiments.into_inner().items {
             let config: ExperimentConfig = decode(&object.value)?;
             by_flag.entry(config.flag).or_default().insert(object.key);
         }
@@ -81,11 +81,8 @@ impl Exposed {
 
 /// A policy can have experiments that have no metrics yet, and so are not listed.
 async fn in_policy(asking: &Asking, environment: &str, flag: &str) -> Result<Vec<String>, Failure> {
-    let object = match asking.read(&Place::policy(environment, flag).path).await {
-        Err(failure) if failure.exit() == Exit::NotFound => return Ok(Vec::new()),
-        object => object?,
-    };
-    let policy = Policy::from_json(&object["value"]).ok();
+    let object = asking.find(&ObjectName::policy(environment, flag)).await?;
+    let policy = object.and_then(|object| Policy::from_json(&object.value).ok());
     let rollouts = policy.iter().flat_map(Policy::rollouts);
     let experiments = rollouts.filter_map(|(_, rollout)| rollout.experiment.as_ref());
     Ok(experiments

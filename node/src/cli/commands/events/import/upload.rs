@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use pennon_client::api::{Event, ExposuresTaken};
-use serde_json::{Value, json};
+use pennon_client::api::{Event, Events, ops};
+use serde_json::json;
 
 use super::report::Report;
-use crate::cli::commands::events::path;
+
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::counted;
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::connection::Asking;
 use crate::exposures::json::EVENTS_MAX;
 
 /// Two of these fit into a request.
@@ -21,9 +21,9 @@ const THROTTLED_PAUSE: Duration = Duration::from_millis(500);
 pub(super) struct Upload<'a> {
     asking: &'a Asking,
     report: &'a Report,
-    path: String,
+    environment: String,
     /// Events with their line numbers.
-    batch: Vec<(u64, Value)>,
+    batch: Vec<(u64, Event)>,
     bytes: usize,
     pub(super) accepted: u64,
     pub(super) duplicate: u64,
@@ -34,7 +34,7 @@ impl<'a> Upload<'a> {
         Self {
             asking,
             report,
-            path: path(environment),
+            environment: environment.into(),
             batch: Vec::new(),
             bytes: 0,
             accepted: 0,
@@ -43,12 +43,11 @@ impl<'a> Upload<'a> {
     }
 
     pub(super) async fn add(&mut self, line: u64, event: &Event) -> Result<(), Failure> {
-        let event = json!(event);
-        match event.to_string().len() {
+        match json!(event).to_string().len() {
             BATCH_BYTES_MAX.. => self.report.reject(line, "the event is too large"),
             len => {
                 self.bytes += len;
-                self.batch.push((line, event));
+                self.batch.push((line, event.clone()));
             }
         }
         if self.batch.len() == EVENTS_MAX || self.bytes >= BATCH_BYTES_MAX {
@@ -58,15 +57,13 @@ impl<'a> Upload<'a> {
     }
 
     pub(super) async fn send(&mut self) -> Result<(), Failure> {
-        let (lines, events): (Vec<u64>, Vec<Value>) = self.batch.drain(..).unzip();
-        let (body, deadline) = (
-            Value::from_iter([("events", events)]),
-            tokio::time::Instant::now() + THROTTLED_MAX,
-        );
+        let (lines, events): (Vec<u64>, Vec<Event>) = self.batch.drain(..).unzip();
+        let post = ops::PostEvents::new(&self.environment, &build!(Events { events }));
+        let deadline = tokio::time::Instant::now() + THROTTLED_MAX;
         let sent = loop {
-            match self.asking.question(&self.path, &body).await {
+            match self.asking.question(post.clone()).await {
                 Err(failure)
-                    if failure.problem()["status"] == 429
+                    if failure.refusal().status == 429
                         && tokio::time::Instant::now() < deadline =>
                 {
                     tokio::time::sleep(THROTTLED_PAUSE).await
@@ -80,7 +77,7 @@ impl<'a> Upload<'a> {
                 counted(self.accepted as usize, "event")
             ))
         })?;
-        let taken: ExposuresTaken = decode(answer.body())?;
+        let taken = answer.into_inner();
         for (line, result) in lines.into_iter().zip(taken.results) {
             if let Some(why) = result.detail {
                 self.report.reject(line, &why);
