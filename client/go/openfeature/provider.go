@@ -1,0 +1,182 @@
+// Package pennonprovider is an OpenFeature provider that evaluates locally with a Pennon client.
+package pennonprovider
+
+import (
+	"context"
+	"encoding/json"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/open-feature/go-sdk/openfeature"
+
+	"pennon"
+)
+
+const name = "pennon"
+
+var reasons = map[pennon.Reason]openfeature.Reason{
+	pennon.ReasonTargetMatch:        openfeature.TargetingMatchReason,
+	pennon.ReasonRuleMatch:          openfeature.TargetingMatchReason,
+	pennon.ReasonSplit:              openfeature.SplitReason,
+	pennon.ReasonStatic:             openfeature.StaticReason,
+	pennon.ReasonDisabled:           openfeature.DisabledReason,
+	pennon.ReasonDefault:            openfeature.DefaultReason,
+	pennon.ReasonPrerequisiteFailed: openfeature.DefaultReason,
+}
+
+// StaleReason is the reason of every result past the staleness bound.
+const StaleReason openfeature.Reason = "STALE"
+
+// Provider wraps a client, which stays open when the provider shuts down.
+type Provider struct {
+	// id is first because the SDK compares providers with reflect.DeepEqual, which must stop before the client.
+	id     uint64
+	client *pennon.Client
+	events chan openfeature.Event
+
+	mu   sync.Mutex
+	stop func() // ends the current watcher
+}
+
+var (
+	_ openfeature.FeatureProvider = (*Provider)(nil)
+	_ openfeature.StateHandler    = (*Provider)(nil)
+	_ openfeature.EventHandler    = (*Provider)(nil)
+	_ openfeature.Tracker         = (*Provider)(nil)
+
+	lastID atomic.Uint64
+)
+
+// New makes a provider for openfeature.SetProviderAndWait.
+func New(client *pennon.Client) *Provider {
+	return &Provider{id: lastID.Add(1), client: client, events: make(chan openfeature.Event), stop: func() {}}
+}
+
+// Metadata implements openfeature.FeatureProvider.
+func (p *Provider) Metadata() openfeature.Metadata { return openfeature.Metadata{Name: name} }
+
+// Hooks implements openfeature.FeatureProvider.
+func (p *Provider) Hooks() []openfeature.Hook { return nil }
+
+// Track implements openfeature.Tracker. The SDK cannot tell a value of 0 from none, so neither is sent.
+func (p *Provider) Track(_ context.Context, metric string, subject openfeature.EvaluationContext, details openfeature.TrackingEventDetails) {
+	if details.Value() == 0 {
+		p.client.Track(metric, subject.TargetingKey())
+	} else {
+		p.client.TrackValue(metric, subject.TargetingKey(), details.Value())
+	}
+}
+
+// BooleanEvaluation implements openfeature.FeatureProvider.
+func (p *Provider) BooleanEvaluation(_ context.Context, flag string, fallback bool, subject openfeature.FlattenedContext) openfeature.BoolResolutionDetail {
+	value, detail := resolve(p.client, flag, fallback, subject, pennon.Value.Bool)
+	return openfeature.BoolResolutionDetail{Value: value, ProviderResolutionDetail: detail}
+}
+
+// StringEvaluation implements openfeature.FeatureProvider.
+func (p *Provider) StringEvaluation(_ context.Context, flag string, fallback string, subject openfeature.FlattenedContext) openfeature.StringResolutionDetail {
+	value, detail := resolve(p.client, flag, fallback, subject, pennon.Value.Text)
+	return openfeature.StringResolutionDetail{Value: value, ProviderResolutionDetail: detail}
+}
+
+// FloatEvaluation implements openfeature.FeatureProvider.
+func (p *Provider) FloatEvaluation(_ context.Context, flag string, fallback float64, subject openfeature.FlattenedContext) openfeature.FloatResolutionDetail {
+	value, detail := resolve(p.client, flag, fallback, subject, pennon.Value.Float)
+	return openfeature.FloatResolutionDetail{Value: value, ProviderResolutionDetail: detail}
+}
+
+// IntEvaluation implements openfeature.FeatureProvider.
+func (p *Provider) IntEvaluation(_ context.Context, flag string, fallback int64, subject openfeature.FlattenedContext) openfeature.IntResolutionDetail {
+	value, detail := resolve(p.client, flag, fallback, subject, pennon.Value.Int)
+	return openfeature.IntResolutionDetail{Value: value, ProviderResolutionDetail: detail}
+}
+
+// ObjectEvaluation implements openfeature.FeatureProvider, for objects and lists. Their numbers are float64, except
+// that an integer beyond 2^53 is an int64 or a uint64.
+func (p *Provider) ObjectEvaluation(_ context.Context, flag string, fallback any, subject openfeature.FlattenedContext) openfeature.InterfaceResolutionDetail {
+	value, detail := resolve(p.client, flag, fallback, subject, structure)
+	return openfeature.InterfaceResolutionDetail{Value: value, ProviderResolutionDetail: detail}
+}
+
+func resolve[T any](client *pennon.Client, flag string, fallback T, subject openfeature.FlattenedContext,
+	read func(pennon.Value) (T, bool)) (T, openfeature.ProviderResolutionDetail) {
+	fail := func(err openfeature.ResolutionError) (T, openfeature.ProviderResolutionDetail) {
+		return fallback, openfeature.ProviderResolutionDetail{ResolutionError: err, Reason: openfeature.ErrorReason}
+	}
+	key, err := subjectKey(subject[openfeature.TargetingKey])
+	if err != nil {
+		return fail(openfeature.NewInvalidContextResolutionError(err.Error()))
+	}
+	found := client.Details(flag, pennon.Subject{Key: key, Attributes: subject})
+	value, fits := read(found.Value)
+	switch {
+	case found.Reason == pennon.ReasonNotReady:
+		return fail(openfeature.NewProviderNotReadyResolutionError("the client has no snapshot"))
+	case found.Reason == pennon.ReasonFlagNotFound:
+		return fail(openfeature.NewFlagNotFoundResolutionError(strings.TrimSpace("flag " + flag + " was not found " + found.Detail)))
+	case !found.Value.Exists():
+		value = fallback
+	case !fits:
+		return fail(openfeature.NewTypeMismatchResolutionError("flag " + flag + " has another type"))
+	}
+	return value, describe(found)
+}
+
+func subjectKey(targetingKey any) (string, error) {
+	if key, isText := targetingKey.(string); isText || targetingKey == nil {
+		return key, nil
+	}
+	return pennon.KeyOf(targetingKey)
+}
+
+func describe(found pennon.Details) openfeature.ProviderResolutionDetail {
+	detail := openfeature.ProviderResolutionDetail{
+		Reason:       reasons[found.Reason],
+		Variant:      found.Variant,
+		FlagMetadata: openfeature.FlagMetadata{"config_version": int64(found.ConfigVersion)},
+	}
+	if !found.Fresh {
+		detail.Reason = StaleReason
+	}
+	if found.Experiment != "" {
+		detail.FlagMetadata["experiment"] = found.Experiment
+	}
+	if found.Detail != "" {
+		detail.FlagMetadata["detail"] = found.Detail
+	}
+	return detail
+}
+
+func structure(value pennon.Value) (decoded any, ok bool) {
+	text := value.JSON()
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.UseNumber()
+	ok = (text[0] == '{' || text[0] == '[') && decoder.Decode(&decoded) == nil
+	return withNativeNumbers(decoded), ok
+}
+
+func withNativeNumbers(value any) any {
+	switch typed := value.(type) {
+	case map[string]any:
+		for name, field := range typed {
+			typed[name] = withNativeNumbers(field)
+		}
+	case []any:
+		for i, item := range typed {
+			typed[i] = withNativeNumbers(item)
+		}
+	case json.Number:
+		const exactMax = 1 << 53
+		if signed, err := typed.Int64(); err == nil && (signed > exactMax || signed < -exactMax) {
+			return signed
+		}
+		if unsigned, err := strconv.ParseUint(string(typed), 10, 64); err == nil && unsigned > exactMax {
+			return unsigned
+		}
+		number, _ := typed.Float64() // Nodes store only finite numbers.
+		return number
+	}
+	return value
+}
