@@ -19,13 +19,13 @@ def test_a_batch_job_delivers_all_its_exposures(cluster, connect):
 def test_a_rotated_token_is_read_from_its_file(cluster, connect, tmp_path):
     cluster.flag("a", track=True)
     file = tmp_path / "client-token"
-    file.write_text(cluster.token("server") + "\n")
-    [old] = [one for one in cluster.json("token list") if one["kind"] == "server"]
+    old = cluster.token("server")
+    file.write_text(old + "\n")
     client = connect(cluster.urls, token_file=str(file))
 
     # As a Windows editor saves it.
     file.write_text(f"\ufeff{cluster.token('server')}\r\n")
-    cluster.cli("token revoke --ack applied", old["id"])
+    cluster.cli("token revoke --ack applied", old)
     client.wait_for(cluster.flag("b"))
     assert client.is_enabled("a", "ada")
     client.flush()
@@ -76,7 +76,7 @@ def test_all_flags_of_a_subject(cluster, connect):
     client = connect(cluster.urls)
     found = client.all_flags("ada", {"country": "DE"})
     assert {flag: (one["value"], one["reason"]) for flag, one in found.items()} == {
-        "german": (True, "TARGETING_MATCH"),
+        "german": (True, "RULE_MATCH"),
         "french": (False, "DEFAULT"),
         "killed": (False, "DISABLED"),
     }
@@ -92,9 +92,9 @@ def test_edits_of_a_large_segment_arrive(cluster, connect, tmp_path):
 
     keys = members(*(f"user-{n}" for n in range(5000)))
     cluster.cli("segment add beta -e production --ack applied --from-file", keys)
-    cluster.cli("flag create f --ack applied")
-    cluster.cli("rule add f -e production --segment beta --serve on --ack applied")
-    cluster.cli("flag enable f -e production --ack applied")
+    in_beta = {"op": "in_segment", "values": ["beta"]}
+    rule = {"when": [in_beta], "serve": {"variant": "on"}}
+    cluster.flag("f", ON | {"rules": [rule], "default": {"variant": "off"}})
     client = connect(cluster.urls)
     assert client.is_enabled("f", "user-7")
 
