@@ -1,0 +1,86 @@
+package pennon.internal.operators;
+
+import com.fasterxml.jackson.core.io.NumberOutput;
+import java.math.BigDecimal;
+import java.math.BigInteger;
+import java.math.MathContext;
+
+/** Conversions between numbers and text, as the Rust evaluator makes them. */
+public final class Numbers {
+  /** Up to here every integer is a distinct double. */
+  static final double EXACT_MAX = 0x1p53;
+
+  private Numbers() {}
+
+  /** Whether this is a whole number that no other integer rounds to. */
+  public static boolean isExactInteger(double number) {
+    return number == Math.rint(number) && Math.abs(number) <= EXACT_MAX;
+  }
+
+  /** The decimal digits of an attribute that is an integer, or null. */
+  public static String digits(Object value) {
+    if (value instanceof Long || value instanceof Integer || value instanceof BigInteger) {
+      return value.toString();
+    }
+    return value instanceof Double number && isExactInteger(number)
+        ? Long.toString(number.longValue())
+        : null;
+  }
+
+  /** Reads a finite decimal number, or returns NaN. Java's suffixes, hex and spaces are refused. */
+  public static double parse(String text) {
+    int start = skipSign(text, 0);
+    int at = Texts.skipDigits(text, start);
+    int digits = at - start;
+    if (text.startsWith(".", at)) {
+      int end = Texts.skipDigits(text, at + 1);
+      digits += end - at - 1;
+      at = end;
+    }
+    if (text.startsWith("e", at) || text.startsWith("E", at)) {
+      int exponent = skipSign(text, at + 1);
+      at = Texts.skipDigits(text, exponent);
+      if (at == exponent) {
+        return Double.NaN;
+      }
+    }
+    if (digits == 0 || at != text.length()) {
+      return Double.NaN;
+    }
+    double number = Double.parseDouble(text);
+    return Double.isFinite(number) ? number : Double.NaN;
+  }
+
+  private static int skipSign(String text, int at) {
+    return text.startsWith("+", at) || text.startsWith("-", at) ? at + 1 : at;
+  }
+
+  /** The shortest digits that read back as this number, without an exponent. */
+  public static String plain(double number) {
+    return shortest(number).toPlainString();
+  }
+
+  /** The number as a node writes it in JSON. */
+  public static String json(double number) {
+    BigDecimal decimal = shortest(number);
+    int exponent = decimal.precision() - decimal.scale() - 1;
+    if (exponent >= -5 && exponent < 16) {
+      return decimal.toPlainString() + (decimal.scale() <= 0 ? ".0" : "");
+    }
+    return decimal.movePointLeft(exponent).stripTrailingZeros().toPlainString()
+        + (exponent < 0 ? "e" : "e+")
+        + exponent;
+  }
+
+  private static BigDecimal shortest(double number) {
+    if (Math.abs(number) < Double.MIN_NORMAL) {
+      // Java's algorithms give at least two digits, such as 4.9E-324, where one can be enough.
+      BigDecimal oneDigit = new BigDecimal(number, new MathContext(1));
+      if (oneDigit.doubleValue() == number) {
+        return oneDigit;
+      }
+    }
+    // Before Java 19, Double.toString can give more digits than necessary.
+    return new BigDecimal(NumberOutput.toString(number, true)).stripTrailingZeros();
+  }
+}
