@@ -1,0 +1,34 @@
+package pennon.internal.eval;
+
+import pennon.Reason;
+
+/**
+ * One possible result of a flag. All are made when the flag is loaded.
+ *
+ * @param value null if the caller's default applies
+ * @param randomizedBy the split of the experiment that gave the subject a bucket, or null
+ */
+public record Outcome(
+    String variant,
+    Object value,
+    Reason reason,
+    String ruleId,
+    String experiment,
+    String detail,
+    boolean exposureDue,
+    Split randomizedBy) {
+  public static final Outcome NOT_FOUND = byDefault(Reason.FLAG_NOT_FOUND, null);
+  public static final Outcome NOT_READY = byDefault(Reason.NOT_READY, null);
+  public static final Outcome STALE = byDefault(Reason.STALE, null);
+  static final Outcome ARCHIVED = byDefault(Reason.FLAG_NOT_FOUND, "ARCHIVED");
+  static final Outcome NEEDS_UPGRADE = byDefault(Reason.FLAG_NOT_FOUND, "NEEDS_UPGRADE");
+
+  private static Outcome byDefault(Reason reason, String detail) {
+    return new Outcome(null, null, reason, null, null, detail, false, null);
+  }
+
+  Outcome because(Reason newReason, String newDetail) {
+    return new Outcome(
+        variant, value, newReason, ruleId, experiment, newDetail, exposureDue, randomizedBy);
+  }
+}

@@ -1,0 +1,125 @@
+package pennon.internal.eval;
+
+import java.util.Collection;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.SortedMap;
+import java.util.SortedSet;
+import java.util.TreeSet;
+import pennon.internal.json.InvalidDataException;
+
+/** All states of an environment at one version. Immutable, apart from the marks for usage. */
+public final class Snapshot {
+  private final long version;
+  private final Digest digest;
+  private final Map<StateKey, State> states;
+  private final Graph graph;
+
+  private Snapshot(long version, Digest digest, Map<StateKey, State> states, Graph graph) {
+    this.version = version;
+    this.digest = digest;
+    this.states = states;
+    this.graph = graph;
+  }
+
+  public static Snapshot empty() {
+    return new Snapshot(0, Digest.ZERO, Map.of(), new Graph(List.of()));
+  }
+
+  /** Throws {@link InvalidDataException} unless the states add up to the digest. */
+  public static Snapshot load(long version, List<State> states, Digest digest) {
+    return empty().apply(version, states, List.of(), digest);
+  }
+
+  /** Applies a delta, or throws {@link InvalidDataException}. Unchanged states are shared. */
+  public Snapshot apply(
+      long to, List<? extends Upsert> upserts, List<StateKey> removals, Digest expected) {
+    Map<StateKey, State> next = new HashMap<>(states);
+    Set<StateKey> changed = new HashSet<>();
+    for (Upsert upsert : upserts) {
+      next.put(upsert.key(), upsert.applyTo(states.get(upsert.key())));
+      changed.add(upsert.key());
+    }
+    for (StateKey removal : removals) {
+      next.remove(removal);
+      changed.add(removal);
+    }
+    if (changed.size() != upserts.size() + removals.size()) {
+      throw new InvalidDataException("a state is listed twice");
+    }
+    Digest sum = Digest.ZERO;
+    for (State state : next.values()) {
+      sum = sum.plus(state.hash());
+    }
+    if (!sum.equals(expected)) {
+      throw new InvalidDataException("the digest is " + sum + ", not " + expected);
+    }
+    return changed.isEmpty()
+        ? withVersion(to)
+        : new Snapshot(to, sum, next, new Graph(next.values()));
+  }
+
+  public Snapshot withVersion(long newVersion) {
+    return new Snapshot(newVersion, digest, states, graph);
+  }
+
+  public long version() {
+    return version;
+  }
+
+  public Digest digest() {
+    return digest;
+  }
+
+  public Collection<State> states() {
+    return Collections.unmodifiableCollection(states.values());
+  }
+
+  /** Null for an unknown flag. */
+  public Node flag(String key) {
+    return graph.flags.get(key);
+  }
+
+  Node segment(String key) {
+    return graph.segments.get(key);
+  }
+
+  public Collection<Node> flags() {
+    return Collections.unmodifiableCollection(graph.flags.values());
+  }
+
+  /** The flags that need an upgrade, each with the reason. */
+  public SortedMap<String, String> blocked() {
+    return Collections.unmodifiableSortedMap(graph.blocked);
+  }
+
+  /** Whether a node made this snapshot for a client of an older state format. */
+  public boolean hasSubstitutes() {
+    return graph.flags.values().stream()
+        .anyMatch(node -> node.flag != null && node.flag.isSubstitute());
+  }
+
+  /** The flags that are new, gone or changed, or use something that is; sorted. */
+  public List<String> changedSince(Snapshot before) {
+    if (graph == before.graph) {
+      return List.of();
+    }
+    SortedSet<String> changed = new TreeSet<>();
+    for (Node node : graph.flags.values()) {
+      Node old = before.flag(node.key());
+      if (old == null || old.fingerprint != node.fingerprint) {
+        changed.add(node.key());
+      }
+    }
+    for (String key : before.graph.flags.keySet()) {
+      if (flag(key) == null) {
+        changed.add(key);
+      }
+    }
+    return List.copyOf(changed);
+  }
+}

@@ -1,0 +1,59 @@
+package pennon.internal.eval;
+
+import java.util.ArrayList;
+import java.util.List;
+import pennon.internal.json.Fields;
+import pennon.internal.json.InvalidDataException;
+import pennon.internal.json.Json;
+
+/**
+ * One flag or segment, ready for evaluation.
+ *
+ * @param json the state as received, for the disk cache and as the base of edits
+ * @param uses the states that it names, as often as it names them
+ * @param flag null unless it is a flag whose variants and switches are readable
+ * @param segment null unless it is a readable segment
+ * @param problem why it is unreadable, or null
+ */
+public record State(
+    StateKey key,
+    Digest hash,
+    byte[] json,
+    long changedAt,
+    List<StateKey> uses,
+    Flag flag,
+    Segment segment,
+    String problem)
+    implements Upsert {
+  /** Throws {@link InvalidDataException} only without a kind, key or hash. */
+  public static State read(Object json) {
+    Fields fields = Fields.of(json);
+    StateKey key = StateKey.of(fields);
+    Digest hash = Digest.parse(fields.text("hash"));
+    List<StateKey> uses = new ArrayList<>();
+    long changedAt = 0;
+    Flag flag = null;
+    Segment segment = null;
+    String problem = null;
+    try {
+      changedAt = fields.count("changed_at");
+      if (key.kind().equals(StateKey.FLAG)) {
+        // The first step is all that a kill switch needs, so it survives a failure of the second.
+        flag = Flag.withoutPolicy(fields);
+        flag = Flag.read(fields, uses);
+      } else if (key.kind().equals(StateKey.SEGMENT)) {
+        segment = new Segment(fields, uses);
+      }
+    } catch (InvalidDataException e) {
+      problem = e.getMessage();
+      uses.clear();
+    }
+    return new State(
+        key, hash, Json.write(json), changedAt, List.copyOf(uses), flag, segment, problem);
+  }
+
+  @Override
+  public State applyTo(State previous) {
+    return this;
+  }
+}
