@@ -1,0 +1,11 @@
+package pennon;
+
+/** Whether a client polls instead of streaming. */
+public enum Polling {
+  /** Polls if a proxy buffers or cuts streams. */
+  AUTO,
+  /** Only streams. */
+  NEVER,
+  /** Only polls. */
+  ONLY
+}

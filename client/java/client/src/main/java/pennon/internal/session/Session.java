@@ -1,0 +1,364 @@
+package pennon.internal.session;
+
+import static pennon.internal.session.Nanos.MILLISECOND;
+import static pennon.internal.session.Nanos.NEVER;
+import static pennon.internal.session.Nanos.SECOND;
+import static pennon.internal.session.Nanos.plus;
+import static pennon.internal.session.Nanos.scaled;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.function.DoubleSupplier;
+import pennon.Polling;
+
+/**
+ * The state machine of one client's streams and polls. It has no clock and does no IO, and it must
+ * reproduce the traces of the conformance kit.
+ */
+public final class Session {
+  /** The longest pause before another endpoint is tried. */
+  private static final long MOVE_MAX = 100 * MILLISECOND;
+
+  private static final long HEARTBEAT_MAX = 2 * SECOND;
+
+  /** {@code stalenessMax} is {@link Nanos#NEVER} if the application sets no bound. */
+  public record Settings(
+      String environment, List<String> endpoints, long stalenessMax, Polling polling) {}
+
+  private final Settings settings;
+  private final Draws draws;
+  private final Endpoints endpoints;
+  private final Receipts receipts;
+  private final Polls polls;
+  private final Saves saves = new Saves();
+  private final Replica replica;
+  private final List<Effect> effects = new ArrayList<>();
+
+  /** Null before the start, and between attempts. */
+  private Attempt attempt;
+
+  private long attempts;
+  private long beganAt;
+  private long nextAttemptAt = NEVER;
+  private long versionInFlight;
+  private Long acknowledged;
+  private long failures;
+  private Failure lastFailure;
+  private boolean isTokenRejected;
+
+  /** Whether the token was replaced after the last attempt began. */
+  private boolean hasOldToken;
+
+  public Session(Settings settings, DoubleSupplier random) {
+    this.settings = settings;
+    draws = new Draws(random);
+    endpoints = new Endpoints(settings.endpoints.size(), draws);
+    receipts = new Receipts(draws.next());
+    polls = new Polls(settings.polling, draws);
+    replica = new Replica(settings, endpoints, receipts, saves);
+  }
+
+  /** Null before the first snapshot. */
+  public Held held() {
+    return replica.held();
+  }
+
+  public int endpoint() {
+    return endpoints.current();
+  }
+
+  public Link link() {
+    boolean isConnected = attempt != null && attempt.hello != null;
+    return new Link(
+        settings.endpoints.get(endpoint()),
+        isConnected,
+        polls.areOn(),
+        isTokenRejected,
+        acknowledged,
+        failures,
+        lastFailure);
+  }
+
+  /** Requests carry a new token from now on. Ask {@link #wakeAt} again afterwards. */
+  public void tokenChanged(long now) {
+    hasOldToken = true;
+    if (isTokenRejected) {
+      endpoints.reset();
+      if (attempt == null) {
+        nextAttemptAt = now;
+      }
+    }
+  }
+
+  /** When the next tick is due. */
+  public long wakeAt(long now) {
+    long at = attempt == null ? nextAttemptAt : attempt.deadline(endpoints.otherAt()).at();
+    Held held = held();
+    if (held != null && held.isFresh(now)) {
+      // Subscribers hear when the snapshot turns stale.
+      at = Math.min(at, plus(now + 1, held.bound() - held.proof().age(now)));
+    }
+    if (mayAcknowledge()) {
+      at = Math.min(at, receipts.wakeAt(held.version()));
+    }
+    return Math.min(at, saves.wakeAt());
+  }
+
+  public List<Effect> onEvent(Event event, long now) {
+    effects.clear();
+    dispatch(event, now);
+    // After Publish: a receipt names only a version that evaluations can read.
+    long receipt = mayAcknowledge() ? receipts.next(held().version(), now) : Receipts.NONE;
+    if (receipt != Receipts.NONE) {
+      versionInFlight = replica.deliveredVersion();
+      effects.add(new Effect.Acknowledge(receipt, endpoint(), versionInFlight));
+    }
+    if (held() != null && saves.next(now)) {
+      effects.add(new Effect.Save());
+    }
+    return List.copyOf(effects);
+  }
+
+  private void dispatch(Event event, long now) {
+    if (event instanceof Event.Restored restored && attempts == 0) {
+      publishIf(replica.restore(restored));
+    } else if (event instanceof Event.Caching) {
+      saves.enable();
+    } else if (event instanceof Event.Start && attempts == 0) {
+      connect(now);
+    } else if (event instanceof Event.Tick) {
+      onTick(now);
+    } else if (event instanceof Event.Reached reached && isDialing(reached.attempt())) {
+      attempt.reached(held() == null || polls.areOn() ? hurriedHello() : Attempt.HELLO_MAX, now);
+    } else if (event instanceof Event.Requested requested && isDialing(requested.attempt())) {
+      attempt.requested(helloTime(now), attempt.isPoll ? 1 : draws.atLeast(0.75), now);
+    } else if (event instanceof Event.Bytes bytes && isOpen(bytes.attempt())) {
+      attempt.heard(now);
+    } else if (event instanceof Event.Received received && isOpen(received.attempt())) {
+      onReceived(received, now);
+    } else if (event instanceof Event.Polled polled && isOpen(polled.attempt()) && attempt.isPoll) {
+      onPolled(polled, now);
+    } else if (event instanceof Event.Failed failed && isCurrent(failed.attempt())) {
+      onFailed(failed.failure(), now);
+    } else if (event instanceof Event.ReceiptEnded ended) {
+      if (receipts.ended(ended.receipt(), ended.arrived()) && ended.arrived()) {
+        acknowledged =
+            acknowledged == null ? versionInFlight : Math.max(acknowledged, versionInFlight);
+      }
+    } else if (event instanceof Event.Saved saved) {
+      saves.saved(saved.done());
+    }
+  }
+
+  private boolean isCurrent(long id) {
+    return attempt != null && attempt.id == id;
+  }
+
+  private boolean isDialing(long id) {
+    return isCurrent(id) && !attempt.isRequested();
+  }
+
+  private boolean isOpen(long id) {
+    return isCurrent(id) && attempt.isRequested();
+  }
+
+  /** Whether the node of the stream, or of the last poll, is in the held snapshot's cluster. */
+  private boolean mayAcknowledge() {
+    if (held() == null) {
+      return false;
+    }
+    if (attempt == null) {
+      return receipts.areOpen();
+    }
+    return attempt.hello != null && attempt.hello.clusterId().equals(held().clusterId());
+  }
+
+  private long hurriedHello() {
+    return Attempt.helloWhilePolling(held() == null ? 0 : held().bound());
+  }
+
+  private long helloTime(long now) {
+    boolean isAuto = settings.polling == Polling.AUTO;
+    if (attempt.isPoll) {
+      if (held() == null) {
+        return isAuto ? Attempt.HELLO_FIRST : Attempt.POLL_MAX;
+      }
+      // The stream before this poll may have timed out because the node hangs.
+      return polls.areOn() ? Attempt.POLL_MAX : Attempt.HELLO_MAX;
+    }
+    if (held() == null || polls.areOn()) {
+      return hurriedHello();
+    }
+    return isAuto
+        ? Attempt.helloBeforeStale(held().proof().age(now), held().bound())
+        : Attempt.HELLO_MAX;
+  }
+
+  private void onTick(long now) {
+    if (attempt == null) {
+      if (now >= nextAttemptAt) {
+        connect(now);
+      }
+      return;
+    }
+    Attempt.Deadline deadline = attempt.deadline(endpoints.otherAt());
+    if (now < deadline.at()) {
+      return;
+    }
+    if (deadline.late() == Attempt.Late.RENEW) {
+      effects.add(new Effect.Disconnect());
+      connect(now);
+    } else {
+      leave(deadline.late().failure, deadline.late().setback, now);
+    }
+  }
+
+  private void onFailed(Failure failure, long now) {
+    if (failure.isDenied() && hasOldToken) {
+      disconnect(now);
+      return;
+    }
+    isTokenRejected |= failure.isDenied();
+    leave(failure, Endpoints.Setback.of(failure), now);
+  }
+
+  private void onReceived(Event.Received received, long now) {
+    Message message = received.message();
+    attempt.received(received.open(), now);
+    attempt.works |=
+        !(message instanceof Message.Hello hello) || hello.intent() == Message.Intent.NONE;
+    if (attempt.works) {
+      polls.streamWorked();
+    }
+    isTokenRejected = false;
+    if (message instanceof Message.Goodbye goodbye) {
+      // All clients of that node move now, so they spread out as far as freshness allows.
+      long retry = Math.min(goodbye.retry(), Endpoints.RETRY_MAX);
+      endpoints.away(retry, now);
+      turn(held() == null ? retry : Math.min(retry, held().bound() / 4), now);
+      return;
+    }
+    try {
+      publishIf(
+          replica.take(
+              attempt, message, attempt.proof(received.open(), received.freshAge(), now), now));
+    } catch (Replica.RejectedException e) {
+      polls.streamWorked();
+      leave(Failure.protocol(e.getMessage()), Endpoints.Setback.REFUSED, now);
+    }
+  }
+
+  /** Treats a poll as a stream of a hello and one message. */
+  private void onPolled(Event.Polled polled, long now) {
+    isTokenRejected = false;
+    Proof proof = attempt.proof(0, polled.freshAge(), now);
+    try {
+      boolean isGreetingNew = replica.take(attempt, helloOf(polled), proof, now);
+      publishIf(replica.take(attempt, polled.message(), proof, now) || isGreetingNew);
+    } catch (Replica.RejectedException e) {
+      leave(Failure.protocol(e.getMessage()), Endpoints.Setback.REFUSED, now);
+      return;
+    }
+    receipts.hurry();
+    polls.pollWorked(now);
+    long pause = polls.interval(held().bound());
+    if (!polled.clusterId().equals(held().clusterId())) {
+      receipts.close();
+    }
+    // A node that has lost the cluster still answers polls.
+    if (polled.freshAge() > polled.bound() / 2 && endpoints.otherAt() <= now) {
+      failures++;
+      lastFailure = Attempt.Late.STALE.failure.at(settings.endpoints.get(endpoint()));
+      endpoints.failed(new Endpoints.Setback(Endpoints.Setback.Kind.LATER, pause), now);
+      turn(MOVE_MAX, now);
+      return;
+    }
+    attempt = null;
+    nextAttemptAt = polls.areProbing() ? now : plus(now, pause);
+  }
+
+  private Message.Hello helloOf(Event.Polled polled) {
+    Message.Intent intent;
+    long version;
+    if (polled.message() instanceof Message.Full full) {
+      intent = Message.Intent.FULL;
+      version = full.version();
+    } else if (polled.message() instanceof Message.Delta delta) {
+      intent = Message.Intent.CHANGES;
+      version = delta.to();
+    } else {
+      intent = Message.Intent.NONE;
+      version = ((Message.Heartbeat) polled.message()).version();
+    }
+    long heartbeat = Math.min(polled.bound() / 4 / MILLISECOND * MILLISECOND, HEARTBEAT_MAX);
+    return new Message.Hello(
+        polled.clusterId(), settings.environment, intent, version, polled.bound(), heartbeat);
+  }
+
+  private void publishIf(boolean hasChanged) {
+    if (hasChanged) {
+      effects.add(new Effect.Publish());
+    }
+  }
+
+  private void connect(long now) {
+    Long since = replica.since();
+    boolean isPoll = polls.isNext(now);
+    if (!isPoll) {
+      receipts.close();
+    }
+    beganAt = now;
+    hasOldToken = false;
+    attempt = new Attempt(++attempts, isPoll, since != null, now);
+    effects.add(
+        new Effect.Connect(
+            attempts, endpoint(), since, held() == null ? null : held().clusterId(), isPoll));
+  }
+
+  /** Gives the attempt up after a failure. */
+  private void leave(Failure failure, Endpoints.Setback setback, long now) {
+    failures++;
+    lastFailure = failure.at(settings.endpoints.get(endpoint()));
+    if (pollsSameEndpoint(failure, now)) {
+      disconnect(now);
+      return;
+    }
+    // Sending a snapshot again costs the node much, so the full backoff applies.
+    boolean isCostly = setback.equals(Endpoints.Setback.UNANSWERED) && attempt.awaitsFull();
+    endpoints.failed(isCostly ? Endpoints.Setback.REFUSED : setback, now);
+    turn(MOVE_MAX, now);
+  }
+
+  /** Notes what a failure says about streams, and returns whether a poll follows at once. */
+  private boolean pollsSameEndpoint(Failure failure, long now) {
+    boolean timedOut = failure.kind() == Failure.Kind.TIMEOUT;
+    boolean wasPolling = polls.areOn();
+    if (attempt.isPoll) {
+      if (attempt.isRequested()) {
+        polls.pollFailed();
+      }
+      return false;
+    }
+    if (attempt.hello != null) {
+      return timedOut && !attempt.works && polls.streamBlocked(true, now) && wasPolling;
+    }
+    if (attempt.isRequested() && failure.status() == 0) {
+      // After a first timeout the node may hang, so a client with a snapshot polls the next one.
+      return polls.streamBlocked(timedOut, now) && (wasPolling || !timedOut || held() == null);
+    }
+    return wasPolling && polls.streamBlocked(false, now);
+  }
+
+  /** Moves to the next endpoint after a pause of up to {@code spread}. */
+  private void turn(long spread, long now) {
+    long earliest = endpoints.turn(beganAt, now);
+    disconnect(Math.max(earliest, now + scaled(spread, draws.next())));
+  }
+
+  private void disconnect(long until) {
+    receipts.close();
+    attempt = null;
+    nextAttemptAt = until;
+    effects.add(new Effect.Disconnect());
+  }
+}
