@@ -1,0 +1,268 @@
+package pennon.internal.events;
+
+import static pennon.internal.session.Nanos.MILLISECOND;
+import static pennon.internal.session.Nanos.NEVER;
+import static pennon.internal.session.Nanos.SECOND;
+
+import java.time.Instant;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.function.DoubleSupplier;
+import java.util.function.Predicate;
+import pennon.Exposure;
+import pennon.OutcomeEvent;
+import pennon.internal.json.Fields;
+import pennon.internal.json.Json;
+import pennon.internal.session.Failure;
+
+/**
+ * One batch of events, and when and where to send it. It has no clock and does no IO. An event
+ * keeps its id until a node says what became of it, and a batch that may have arrived never grows.
+ */
+public final class Uploads {
+  static final int BATCH_EVENTS_MAX = 1_000;
+
+  private static final int BATCH_BYTES_MAX = 512 << 10;
+  private static final long GATHER_TIME = SECOND;
+  private static final long PAUSE_MIN = 200 * MILLISECOND;
+  private static final long PAUSE_MAX = 60 * SECOND;
+  private static final long HOLD_MAX = 24 * 3_600 * SECOND;
+
+  /** {@code triedFor} is how long ago it may first have arrived, or -1. */
+  public record Upload(int endpoint, String collection, long triedFor, byte[] body) {}
+
+  private final String idPrefix;
+  private final int endpoints;
+  private final DoubleSupplier random;
+  private final Losses losses;
+  private final Map<String, Map<String, Object>> batch = new LinkedHashMap<>();
+  private long numbered;
+  private int endpoint;
+  private int bytes;
+  private long beganAt;
+  private long firstTriedAt = -1;
+  private long lastTriedAt;
+  private long pausedUntil;
+  private boolean isHurried;
+  private int failures;
+
+  /** Nodes in a row that have no route for the batch. */
+  private int unknown;
+
+  private volatile long sent;
+  private volatile long settled;
+
+  public Uploads(String idPrefix, int endpoints, DoubleSupplier random, Losses losses) {
+    this.idPrefix = idPrefix;
+    this.endpoints = endpoints;
+    this.random = random;
+    this.losses = losses;
+    endpoint = (int) (random.getAsDouble() * endpoints);
+  }
+
+  /** Events that nodes have stored. Any thread may ask. */
+  public long sent() {
+    return sent;
+  }
+
+  /** Events that were stored, rejected or dropped. Any thread may ask. */
+  public long settled() {
+    return settled;
+  }
+
+  public boolean haveRoom() {
+    return firstTriedAt < 0 && batch.size() < BATCH_EVENTS_MAX && bytes < BATCH_BYTES_MAX;
+  }
+
+  public void add(Recorder.Queued queued, long now) {
+    String id = idPrefix + "-" + ++numbered;
+    Map<String, Object> event = new LinkedHashMap<>();
+    event.put("id", id);
+    if (queued.event() instanceof Exposure exposure) {
+      event.put("flag", exposure.flag());
+      event.put("variant", exposure.variant());
+      event.put("subject_key", exposure.subjectKey());
+      event.put("version", exposure.version());
+      event.put("experiment", exposure.experiment());
+      event.put("unit", exposure.unit());
+      event.put("attributes", exposure.attributes().isEmpty() ? null : exposure.attributes());
+    } else if (queued.event() instanceof OutcomeEvent outcome) {
+      event.put("metric", outcome.metric());
+      event.put("subject_key", outcome.subjectKey());
+      event.put("value", outcome.value());
+    }
+    // A clock that was never set leaves the time to the node.
+    long seconds = queued.unixMillis() / 1_000;
+    event.put(
+        "at",
+        seconds >= 1L << 30 && seconds < 1L << 37
+            ? Instant.ofEpochMilli(queued.unixMillis()).toString()
+            : null);
+    event.values().removeIf(Objects::isNull);
+    if (batch.isEmpty()) {
+      beganAt = now;
+    }
+    bytes += Json.write(event).length;
+    batch.put(id, event);
+  }
+
+  /** Sends without waiting for more events, but keeps a pause after a failure. */
+  public void stopGathering() {
+    isHurried = true;
+  }
+
+  public void hurry() {
+    isHurried = true;
+    failures = 0;
+    pausedUntil = 0;
+  }
+
+  public long wakeAt() {
+    if (batch.isEmpty()) {
+      return NEVER;
+    }
+    return Math.max(pausedUntil, haveRoom() && !isHurried ? beganAt + GATHER_TIME : 0);
+  }
+
+  /** What to send now, or null. Report the result before the next call. */
+  public Upload next(long now) {
+    if (firstTriedAt >= 0 && now - firstTriedAt > HOLD_MAX) {
+      drop(Losses.Cause.UNDELIVERED, event -> true);
+    }
+    isHurried &= !batch.isEmpty();
+    if (now < wakeAt()) {
+      return null;
+    }
+    long triedFor = firstTriedAt < 0 ? -1 : now - firstTriedAt;
+    firstTriedAt = firstTriedAt < 0 ? now : firstTriedAt;
+    lastTriedAt = now;
+    // Every release accepts plain exposures on `exposures`.
+    boolean isPlain =
+        batch.values().stream().noneMatch(event -> isOutcome(event) || hasContext(event));
+    return new Upload(
+        endpoint,
+        isPlain ? "exposures" : "events",
+        triedFor,
+        Json.write(Map.of("events", batch.values())));
+  }
+
+  /** Takes the node's result for each event. Those without a known result are sent again. */
+  public void onResults(List<Fields> results, long now) {
+    boolean hasProgressed = false;
+    for (Fields result : results) {
+      hasProgressed |= settle(result);
+    }
+    clearIfEmpty();
+    if (hasProgressed) {
+      failures = 0;
+      unknown = 0;
+    } else {
+      pause(0, now);
+    }
+  }
+
+  private boolean settle(Fields result) {
+    Map<String, Object> event = batch.get(result.get("id"));
+    Object outcome = result.get("outcome");
+    if (event == null) {
+      return false;
+    }
+    if ("accepted".equals(outcome) || "duplicate".equals(outcome)) {
+      sent++;
+    } else if (!"rejected".equals(outcome)) {
+      return false;
+    } else if (amend(event, String.valueOf(result.get("detail")))) {
+      return true;
+    } else {
+      losses.rejectedBecause(String.valueOf(result.get("detail")));
+      losses.add(Losses.Cause.REJECTED, 1);
+    }
+    batch.remove(result.get("id"));
+    settled++;
+    return true;
+  }
+
+  /** Removes what a node rejected, if the exposure is useful without it. */
+  private static boolean amend(Map<String, Object> event, String rejection) {
+    if (rejection.startsWith("unknown field")) {
+      return removeContext(event);
+    }
+    return hasContext(event)
+        && rejection.startsWith("at is in the future")
+        && event.remove("at") != null;
+  }
+
+  public void onFailure(Failure failure, long now) {
+    switch (failure.status()) {
+      case 400, 413, 422 -> {
+        losses.rejectedBecause(failure.message());
+        drop(Losses.Cause.REJECTED, event -> true);
+      }
+      case 404, 405 -> onUnknownRoute();
+      default -> {
+        // After a 429 nothing was stored, so the batch may grow unless it was tried before.
+        if (failure.status() == 429 && firstTriedAt == lastTriedAt) {
+          firstTriedAt = -1;
+        }
+        pause(failure.retryAfter(), now);
+      }
+    }
+  }
+
+  private void onUnknownRoute() {
+    endpoint = (endpoint + 1) % endpoints;
+    if (++unknown < endpoints) {
+      return;
+    }
+    unknown = 0;
+    // A release without `events` may still accept the plain exposures.
+    boolean isChanged = batch.values().stream().anyMatch(Uploads::isOutcome);
+    drop(Losses.Cause.UNDELIVERED, Uploads::isOutcome);
+    for (Map<String, Object> event : batch.values()) {
+      isChanged |= removeContext(event);
+    }
+    if (!isChanged) {
+      drop(Losses.Cause.UNDELIVERED, event -> true);
+    }
+  }
+
+  public void abandon() {
+    drop(Losses.Cause.CLOSED, event -> true);
+  }
+
+  private void drop(Losses.Cause cause, Predicate<Map<String, Object>> which) {
+    int before = batch.size();
+    batch.values().removeIf(which);
+    losses.add(cause, before - batch.size());
+    settled += before - batch.size();
+    clearIfEmpty();
+  }
+
+  private void clearIfEmpty() {
+    if (batch.isEmpty()) {
+      bytes = 0;
+      firstTriedAt = -1;
+    }
+  }
+
+  private void pause(long asked, long now) {
+    long pause = Math.min(Math.max(PAUSE_MIN << failures, asked), PAUSE_MAX);
+    pausedUntil = now + (long) (pause * (1 + random.getAsDouble() / 2));
+    failures = Math.min(failures + 1, 16);
+    endpoint = (endpoint + 1) % endpoints;
+  }
+
+  private static boolean isOutcome(Map<String, Object> event) {
+    return event.containsKey("metric");
+  }
+
+  private static boolean hasContext(Map<String, Object> event) {
+    return event.containsKey("unit") || event.containsKey("attributes");
+  }
+
+  private static boolean removeContext(Map<String, Object> event) {
+    return event.keySet().removeAll(List.of("unit", "attributes"));
+  }
+}
