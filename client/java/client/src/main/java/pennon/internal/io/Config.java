@@ -1,0 +1,19 @@
+package pennon.internal.io;
+
+import java.nio.file.Path;
+import javax.net.ssl.SSLContext;
+import pennon.internal.session.Session;
+
+/** A client's validated options. The application, TLS context, proxy and cache file can be null. */
+public record Config(
+    Session.Settings session,
+    String application,
+    String clientId,
+    Token token,
+    SSLContext tls,
+    Addresses.Proxy proxy,
+    Path cacheFile) {
+  String environment() {
+    return session.environment();
+  }
+}

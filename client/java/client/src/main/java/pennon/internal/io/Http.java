@@ -1,0 +1,150 @@
+package pennon.internal.io;
+
+import java.io.EOFException;
+import java.net.ConnectException;
+import java.net.InetSocketAddress;
+import java.net.ProxySelector;
+import java.net.http.HttpClient;
+import java.net.http.HttpHeaders;
+import java.nio.channels.UnresolvedAddressException;
+import java.time.Duration;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
+import javax.net.ssl.SSLHandshakeException;
+import javax.net.ssl.SSLParameters;
+import pennon.internal.Log;
+import pennon.internal.Threads;
+import pennon.internal.json.Fields;
+import pennon.internal.json.InvalidDataException;
+import pennon.internal.json.Json;
+import pennon.internal.session.Failure;
+
+/** A client's connections, and the words for their failures. */
+final class Http {
+  private static final Duration CONNECT_MAX = Duration.ofSeconds(10);
+  private static final int CAUSES_MAX = 10;
+
+  private final Config config;
+  private final ExecutorService executor = Executors.newCachedThreadPool(Threads.named("http"));
+
+  /** Streams have their own client, so that a new one never gets an idle, possibly dead, socket. */
+  private HttpClient streams;
+
+  private HttpClient requests;
+
+  Http(Config config) {
+    this.config = config;
+  }
+
+  synchronized HttpClient forStreams() {
+    if (streams == null) {
+      streams = create();
+    }
+    return streams;
+  }
+
+  synchronized HttpClient forRequests() {
+    if (requests == null) {
+      requests = create();
+    }
+    return requests;
+  }
+
+  private HttpClient create() {
+    HttpClient.Builder client =
+        HttpClient.newBuilder()
+            .version(HttpClient.Version.HTTP_1_1)
+            .connectTimeout(CONNECT_MAX)
+            .executor(executor);
+    if (config.tls() != null) {
+      client.sslContext(config.tls());
+    } else if (config.session().endpoints().stream().noneMatch(url -> url.startsWith("https:"))) {
+      client.sslContext(Tls.unused()).sslParameters(new SSLParameters());
+    }
+    if (config.proxy() != null) {
+      client.proxy(
+          ProxySelector.of(
+              InetSocketAddress.createUnresolved(config.proxy().host(), config.proxy().port())));
+    }
+    return client.build();
+  }
+
+  /** Before Java 21, a client's thread and idle sockets end when it is garbage collected. */
+  synchronized void close() {
+    for (HttpClient client : new HttpClient[] {streams, requests}) {
+      try {
+        if (client instanceof AutoCloseable) {
+          HttpClient.class.getMethod("shutdownNow").invoke(client);
+        }
+      } catch (ReflectiveOperationException e) {
+        Log.error("cannot close the HTTP client", e);
+      }
+    }
+    streams = null;
+    requests = null;
+  }
+
+  Failure refusal(int status, HttpHeaders headers, byte[] body) {
+    if (status == 407) {
+      boolean hasPassword = config.proxy() != null && config.proxy().authorization() != null;
+      String hint =
+          hasPassword
+              ? "check the password; for https, Java sends it only with -Djdk.http.auth.tunneling.disabledSchemes="
+              : "put a user and password in the proxy's URL";
+      return new Failure(
+          Failure.Kind.REFUSED, "the proxy requires authentication (407): " + hint, status, -1);
+    }
+    long seconds = number(headers, "Retry-After");
+    long retryAfter = seconds < 0 ? -1 : TimeUnit.SECONDS.toNanos(seconds);
+    return new Failure(
+        Failure.Kind.REFUSED, explanation(body) + " (" + status + ")", status, retryAfter);
+  }
+
+  private static String explanation(byte[] body) {
+    try {
+      Fields problem = Fields.of(Json.read(body));
+      return Log.oneLine(problem.text(problem.has("detail") ? "detail" : "title"));
+    } catch (InvalidDataException e) {
+      return "the request was refused";
+    }
+  }
+
+  /** An unsigned header, saturated; -1 if it is missing or invalid. */
+  static long number(HttpHeaders headers, String name) {
+    try {
+      long value = Long.parseUnsignedLong(headers.firstValue(name).orElse(""));
+      return value < 0 ? Long.MAX_VALUE : value;
+    } catch (NumberFormatException e) {
+      return -1;
+    }
+  }
+
+  Failure failure(Throwable thrown) {
+    String via = config.proxy() == null ? "" : " through the proxy " + config.proxy();
+    String message = null;
+    boolean isConnect = false;
+    Throwable cause = thrown instanceof CompletionException ? thrown.getCause() : thrown;
+    for (int n = 0; cause != null && n < CAUSES_MAX; n++, cause = cause.getCause()) {
+      if (cause instanceof InvalidDataException) {
+        return Failure.protocol("invalid response: " + Log.oneLine(cause.getMessage()));
+      } else if (cause instanceof SSLHandshakeException) {
+        return Failure.protocol(
+            "the TLS handshake failed; check the node's certificate and the CA file: "
+                + cause.getMessage());
+      } else if (cause instanceof UnresolvedAddressException) {
+        return Failure.of(Failure.Kind.UNREACHABLE, "cannot connect" + via + ": unknown host");
+      }
+      isConnect |= cause instanceof ConnectException;
+      if (cause instanceof EOFException) {
+        message = "it was closed";
+      } else if (cause.getMessage() != null) {
+        message = cause.getMessage();
+      }
+    }
+    String what = (isConnect ? "cannot connect" : "the connection failed") + via;
+    return Failure.of(
+        Failure.Kind.UNREACHABLE, message == null ? what : what + ": " + Log.oneLine(message));
+  }
+}

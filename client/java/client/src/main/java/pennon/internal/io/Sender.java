@@ -1,0 +1,245 @@
+package pennon.internal.io;
+
+import static pennon.internal.session.Nanos.SECOND;
+
+import java.net.http.HttpRequest;
+import java.util.List;
+import java.util.UUID;
+import java.util.concurrent.ArrayBlockingQueue;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.LockSupport;
+import pennon.internal.Log;
+import pennon.internal.Signal;
+import pennon.internal.Threads;
+import pennon.internal.events.Recorder;
+import pennon.internal.events.Uploads;
+import pennon.internal.events.Usage;
+import pennon.internal.json.Fields;
+import pennon.internal.json.InvalidDataException;
+import pennon.internal.json.Json;
+import pennon.internal.session.Clock;
+import pennon.internal.session.Failure;
+
+/** Uploads events and usage reports on one thread, one request at a time. */
+final class Sender {
+  private static final long UPLOAD_MAX = 10 * SECOND;
+  private static final long USAGE_MAX = 3 * SECOND;
+  private static final long WARNING_INTERVAL = 10 * SECOND;
+  private static final int RESPONSE_BYTES_MAX = 8 << 20;
+  private static final int USAGE_FLAGS_MAX = 4_000;
+
+  private final Clock clock;
+  private final Http http;
+  private final Requests requests;
+  private final Recorder recorder;
+  private final Uploads uploads;
+  private final Usage usage = new Usage();
+  private final Signal progress = new Signal();
+  private final Thread thread = Threads.named("events").newThread(this::run);
+  private final AtomicBoolean isHurried = new AtomicBoolean();
+
+  /** Events up to this count are sent without waiting for more. */
+  private final AtomicLong flushUpTo = new AtomicLong();
+
+  private Connection connection;
+  private long quietUntil;
+  private boolean isFailing;
+  private volatile boolean isUsageWanted;
+  private volatile boolean isStopping;
+  private volatile boolean isStopped;
+  private volatile String lastFailure;
+
+  Sender(Config config, Clock clock, Http http, Requests requests, Recorder recorder) {
+    this.clock = clock;
+    this.http = http;
+    this.requests = requests;
+    this.recorder = recorder;
+    String idPrefix = UUID.randomUUID().toString().replace("-", "");
+    uploads =
+        new Uploads(
+            idPrefix,
+            config.session().endpoints().size(),
+            () -> ThreadLocalRandom.current().nextDouble(),
+            recorder.losses());
+  }
+
+  void start(Connection given) {
+    connection = given;
+    thread.start();
+  }
+
+  long sent() {
+    return uploads.sent();
+  }
+
+  long unsent() {
+    return isStopped ? 0 : recorder.recorded() - uploads.settled();
+  }
+
+  /** Why the last upload failed, or null. */
+  String lastFailure() {
+    return lastFailure;
+  }
+
+  /** Ends a pause after a failure. */
+  void hurry() {
+    isHurried.set(true);
+    LockSupport.unpark(thread);
+  }
+
+  /** Returns whether everything that was recorded before is settled. */
+  boolean flush(long timeout) throws InterruptedException {
+    long target = requestFlush();
+    return progress.await(() -> isSettled(target), timeout);
+  }
+
+  /** Flushes while there is progress, and then reports usage. */
+  void drain(long idleMax, long totalMax) throws InterruptedException {
+    long target = requestFlush();
+    long deadline = clock.now() + totalMax;
+    while (!isSettled(target)) {
+      long before = uploads.settled();
+      long timeout = Math.min(idleMax, deadline - clock.now());
+      if (timeout <= 0
+          || !progress.await(() -> isSettled(target) || uploads.settled() > before, timeout)) {
+        return;
+      }
+    }
+    isUsageWanted = true;
+    LockSupport.unpark(thread);
+    progress.await(() -> isStopped || !isUsageWanted, USAGE_MAX);
+  }
+
+  /** Counts what is left as lost. */
+  void stop() throws InterruptedException {
+    isStopping = true;
+    thread.interrupt();
+    progress.await(() -> isStopped, USAGE_MAX);
+  }
+
+  private long requestFlush() {
+    long target = recorder.recorded();
+    flushUpTo.accumulateAndGet(target, Math::max);
+    hurry();
+    return target;
+  }
+
+  private boolean isSettled(long target) {
+    return isStopped || uploads.settled() >= target;
+  }
+
+  private void run() {
+    while (!isStopping) {
+      try {
+        step();
+      } catch (InterruptedException e) {
+        // Only stop() means it, and the loop checks for that.
+      } catch (RuntimeException | Error e) {
+        Log.error("the thread that uploads events failed, and will retry", e);
+        LockSupport.parkNanos(SECOND);
+      }
+    }
+    recorder.close();
+    uploads.abandon();
+    isStopped = true;
+    progress.changed();
+  }
+
+  private void step() throws InterruptedException {
+    long now = clock.now();
+    if (isHurried.getAndSet(false)) {
+      uploads.hurry();
+    }
+    if (recorder.isFilling() || uploads.settled() < flushUpTo.get()) {
+      uploads.stopGathering();
+    }
+    Recorder.Queued event;
+    while (uploads.haveRoom() && (event = recorder.poll()) != null) {
+      uploads.add(event, now);
+    }
+    Uploads.Upload upload = uploads.next(now);
+    if (upload != null) {
+      upload(upload);
+    }
+    progress.changed();
+    reportUsage(now);
+    warn(now);
+    if (upload == null) {
+      recorder.awaitFilling(Math.min(uploads.wakeAt() - clock.now(), SECOND));
+      if (Thread.interrupted()) {
+        throw new InterruptedException();
+      }
+    }
+  }
+
+  private void upload(Uploads.Upload upload) throws InterruptedException {
+    Fetch.Response response = send(requests.upload(upload), UPLOAD_MAX);
+    Failure failure = response.failure();
+    if (failure == null) {
+      try {
+        uploads.onResults(Fields.of(Json.read(response.body())).objects("results"), clock.now());
+        lastFailure = null;
+        isFailing = false;
+        return;
+      } catch (InvalidDataException e) {
+        failure = http.failure(e);
+      }
+    }
+    // A 429 is flow control. Other failures are logged once per outage.
+    if (!isFailing && failure.status() != 429) {
+      isFailing = true;
+      Log.warn("cannot upload events: " + failure.message());
+    }
+    lastFailure = failure.message();
+    uploads.onFailure(failure, clock.now());
+  }
+
+  private void reportUsage(long now) throws InterruptedException {
+    boolean isLast = isUsageWanted;
+    int endpoint = connection.usageEndpoint();
+    usage.collect(recorder);
+    List<String> flags = endpoint < 0 ? List.of() : isLast ? usage.takeAll() : usage.takeDue(now);
+    for (int from = 0; from < flags.size(); from += USAGE_FLAGS_MAX) {
+      List<String> part = flags.subList(from, Math.min(flags.size(), from + USAGE_FLAGS_MAX));
+      if (send(requests.usage(endpoint, part), USAGE_MAX).failure() != null) {
+        usage.putBack(flags.subList(from, flags.size()));
+        break;
+      }
+    }
+    if (isLast) {
+      isUsageWanted = false;
+      progress.changed();
+    }
+  }
+
+  private void warn(long now) {
+    String warning = now < quietUntil ? null : recorder.losses().warning();
+    if (warning != null) {
+      quietUntil = now + WARNING_INTERVAL;
+      Log.warn(warning);
+    }
+  }
+
+  private Fetch.Response send(HttpRequest request, long timeout) throws InterruptedException {
+    BlockingQueue<Fetch.Response> result = new ArrayBlockingQueue<>(1);
+    Fetch fetch = new Fetch(http, Runnable::run, RESPONSE_BYTES_MAX, result::add);
+    try {
+      fetch.start(http.forRequests(), request);
+      Fetch.Response response = result.poll(timeout, TimeUnit.NANOSECONDS);
+      if (response == null) {
+        return new Fetch.Response(
+            Failure.of(Failure.Kind.TIMEOUT, "the node took too long to answer"), 0, null, null);
+      }
+      if (response.failure() != null && response.failure().isDenied()) {
+        connection.reloadToken();
+      }
+      return response;
+    } finally {
+      fetch.cancel();
+    }
+  }
+}
