@@ -1,0 +1,22 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+
+  <parent>
+    <groupId>pennon</groupId>
+    <artifactId>pennon-parent</artifactId>
+    <version>0.3.0</version>
+  </parent>
+
+  <artifactId>pennon-client</artifactId>
+  <name>Pennon client</name>
+  <description>Evaluates Pennon's feature flags locally.</description>
+
+  <dependencies>
+    <dependency>
+      <groupId>com.fasterxml.jackson.core</groupId>
+      <artifactId>jackson-core</artifactId>
+      <version>2.20.1</version>
+    </dependency>
+  </dependencies>
+</project>

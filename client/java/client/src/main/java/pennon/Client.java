@@ -1,0 +1,211 @@
+package pennon;
+
+import java.io.IOException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
+import pennon.internal.Backend;
+import pennon.internal.Current;
+import pennon.internal.Log;
+import pennon.internal.eval.Snapshot;
+import pennon.internal.events.Recorder;
+import pennon.internal.session.Clock;
+import pennon.internal.session.Held;
+import pennon.internal.session.Link;
+import pennon.internal.session.Nanos;
+
+/**
+ * Streams a snapshot on background threads, and evaluates flags on the calling thread. Create one
+ * per process and share it.
+ *
+ * <pre>{@code
+ * try (Client flags = Client.builder("http://127.0.0.1:7400").environment("production").connect()) {
+ *   boolean isNew = flags.isEnabled("checkout.new-ui", Subject.of("user-42", Map.of("country", "DE")));
+ * }
+ * }</pre>
+ */
+public class Client extends Flags implements AutoCloseable {
+  private static final Duration FLUSH_TIMEOUT = Duration.ofSeconds(5);
+
+  /** How long a client that starts from a cache waits for a node. */
+  private static final long SETTLE_MAX = Nanos.SECOND;
+
+  final Current current;
+  private final Backend backend;
+
+  Client(
+      Clock clock, StalePolicy stalePolicy, Recorder recorder, Current current, Backend backend) {
+    super(clock, stalePolicy, recorder);
+    this.current = current;
+    this.backend = backend;
+  }
+
+  /** Starts configuring a client. Each argument is a node's URL, or several separated by commas. */
+  public static ClientBuilder builder(String... urls) {
+    return builder(List.of(urls));
+  }
+
+  /** As {@link #builder(String...)}. */
+  public static ClientBuilder builder(List<String> urls) {
+    return new ClientBuilder(urls);
+  }
+
+  /**
+   * Starts configuring a client from {@code PENNON_URL}, {@code PENNON_ENV}, {@code PENNON_TOKEN}
+   * or {@code PENNON_TOKEN_FILE}, {@code PENNON_CA_FILE} and {@code PENNON_PROXY}.
+   *
+   * @throws IllegalArgumentException if {@code PENNON_URL} is not set
+   */
+  public static ClientBuilder fromEnv() {
+    return ClientBuilder.fromVariables(System.getenv());
+  }
+
+  @Override
+  final Held held() {
+    return current.held();
+  }
+
+  /** The current snapshot, so that one request sees one version. It ages, so do not keep it. */
+  public Flags pin() {
+    Held pinned = held();
+    return new Flags(clock, stalePolicy, recorder) {
+      @Override
+      Held held() {
+        return pinned;
+      }
+    };
+  }
+
+  /** Queues an outcome for experiments. An invalid one counts as dropped. */
+  public void track(String metric, Subject subject) {
+    recorder.track(metric, attributes(subject).key(), null);
+  }
+
+  /** As {@link #track(String, Subject)}, with the value for a sum metric. */
+  public void track(String metric, Subject subject, double value) {
+    recorder.track(metric, attributes(subject).key(), value);
+  }
+
+  /**
+   * Calls back on a background thread when flags change. A slow callback gets fewer, larger changes
+   * and delays nothing else. Exceptions are logged.
+   */
+  public Subscription onChange(Consumer<Change> callback) {
+    Objects.requireNonNull(callback, "callback");
+    Snapshot none = Snapshot.empty();
+    return current.watch(
+        () -> held() == null ? none : held().snapshot(),
+        (before, after) -> {
+          List<String> flags = after.changedSince(before);
+          if (!flags.isEmpty()) {
+            callback.accept(new Change(after.version(), flags));
+          }
+        });
+  }
+
+  /** As {@link #onChange}, when the snapshot becomes fresh (true) or stale (false). */
+  public Subscription onFreshness(Consumer<Boolean> callback) {
+    Objects.requireNonNull(callback, "callback");
+    return current.watch(this::isFresh, (before, after) -> callback.accept(after));
+  }
+
+  /** As {@link #onChange}, when {@link Status#health} changes. */
+  public Subscription onHealth(Consumer<Health> callback) {
+    Objects.requireNonNull(callback, "callback");
+    return current.watch(
+        () -> Status.health(current.isClosed(), current.link(), held(), clock.now()),
+        (before, after) -> callback.accept(after));
+  }
+
+  /** The state of the connection, the cache and event uploads. */
+  public Status status() {
+    return new Status(current, clock.now(), recorder, backend);
+  }
+
+  /**
+   * Waits until this version or a later one is applied.
+   *
+   * @throws TimeoutException after the timeout, or at once if the client is closed
+   */
+  public void waitFor(long version, Duration timeout)
+      throws InterruptedException, TimeoutException {
+    if (!current.await(() -> held() != null && held().version() >= version, Nanos.of(timeout))) {
+      throw new TimeoutException(
+          "version "
+              + version
+              + " did not arrive within "
+              + timeout.toMillis()
+              + " ms: "
+              + status());
+    }
+  }
+
+  /**
+   * Waits until the snapshot is fresh.
+   *
+   * @throws TimeoutException after the timeout, or at once if the client is closed
+   */
+  public void waitUntilFresh(Duration timeout) throws InterruptedException, TimeoutException {
+    if (!current.await(this::isFresh, Nanos.of(timeout))) {
+      throw new TimeoutException(
+          "no fresh snapshot within " + timeout.toMillis() + " ms: " + status());
+    }
+  }
+
+  /** As {@link #flush(Duration)}, for up to five seconds. */
+  public long flush() throws InterruptedException, TimeoutException {
+    return flush(FLUSH_TIMEOUT);
+  }
+
+  /**
+   * Waits until the queued events are sent.
+   *
+   * @return the number of events that were dropped or rejected since the last flush
+   * @throws TimeoutException if some are still queued; the client keeps sending them
+   */
+  public long flush(Duration timeout) throws InterruptedException, TimeoutException {
+    backend.flush(Nanos.of(timeout));
+    String warning = recorder.losses().warning();
+    if (warning != null) {
+      Log.warn(warning);
+    }
+    return recorder.losses().take();
+  }
+
+  /**
+   * Disconnects, writes the cache and sends the remaining events. It gives up on events after five
+   * seconds without progress, or a minute in all. Evaluations go on with the last snapshot.
+   */
+  @Override
+  public void close() {
+    backend.close();
+  }
+
+  /** Waits for the first snapshot, or until every endpoint has refused the client. */
+  final void awaitStart(Duration timeout, int endpoints) throws IOException, InterruptedException {
+    current.await(() -> held() != null || isRefusedBy(endpoints), Nanos.of(timeout));
+    if (held() == null) {
+      String why =
+          status()
+              .lastError()
+              .orElse(
+                  "no response within " + timeout.toMillis() + " ms [" + status().endpoint() + "]");
+      throw new IOException("cannot get flags from Pennon: " + why);
+    }
+    current.await(
+        () -> isFresh() || current.link().failures() > 0, Math.min(Nanos.of(timeout), SETTLE_MAX));
+  }
+
+  private boolean isRefusedBy(int endpoints) {
+    Link link = current.link();
+    return link.failures() >= endpoints
+        && (link.lastFailure().isDenied() || link.lastFailure().status() == 404);
+  }
+
+  private boolean isFresh() {
+    Held held = held();
+    return held != null && held.isFresh(clock.now());
+  }
+}

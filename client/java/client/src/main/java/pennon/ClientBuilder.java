@@ -1,0 +1,282 @@
+package pennon;
+
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.Executors;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.Function;
+import java.util.function.Supplier;
+import javax.net.ssl.SSLContext;
+import pennon.internal.Current;
+import pennon.internal.Threads;
+import pennon.internal.events.Recorder;
+import pennon.internal.io.Addresses;
+import pennon.internal.io.CacheFormat;
+import pennon.internal.io.Config;
+import pennon.internal.io.LiveBackend;
+import pennon.internal.io.Tls;
+import pennon.internal.io.Token;
+import pennon.internal.operators.Texts;
+import pennon.internal.session.Clock;
+import pennon.internal.session.Event;
+import pennon.internal.session.Nanos;
+import pennon.internal.session.Session;
+
+/**
+ * The options of a {@link Client}. {@link #connect} and {@link #start} validate them and throw
+ * {@link IllegalArgumentException}. Not thread-safe.
+ */
+public final class ClientBuilder {
+  private static final int ENDPOINTS_MAX = 64;
+  private static final int CLIENT_ID_BYTES_MAX = 256;
+  private static final int HOST_BYTES_MAX = 48;
+
+  private final List<String> urls = new ArrayList<>();
+  private String environment;
+  private String application;
+  private String clientId;
+  private Supplier<Token> token = Token::none;
+  private Supplier<SSLContext> tls = () -> null;
+  private String proxy;
+  private Path cacheFile;
+  private byte[] bootstrap;
+  private Duration stalenessMax;
+  private StalePolicy stalePolicy = StalePolicy.SERVE_LAST_GOOD;
+  private Polling polling = Polling.AUTO;
+  private ExposureMode exposures = ExposureMode.AUTOMATIC;
+  private int exposureCapacity = Recorder.CAPACITY_DEFAULT;
+  private Duration connectTimeout = Duration.ofSeconds(10);
+
+  ClientBuilder(List<String> given) {
+    for (String list : given) {
+      Arrays.stream(list.split(",")).filter(url -> !url.isBlank()).forEach(urls::add);
+    }
+  }
+
+  static ClientBuilder fromVariables(Map<String, String> variables) {
+    Function<String, Optional<String>> variable =
+        name ->
+            Optional.ofNullable(variables.get(name))
+                .map(String::strip)
+                .filter(value -> !value.isEmpty());
+    String urls =
+        variable
+            .apply("PENNON_URL")
+            .orElseThrow(() -> new IllegalArgumentException("PENNON_URL is not set"));
+    ClientBuilder builder = new ClientBuilder(List.of(urls));
+    variable.apply("PENNON_ENV").ifPresent(builder::environment);
+    variable.apply("PENNON_TOKEN_FILE").map(Path::of).ifPresent(builder::tokenFile);
+    variable.apply("PENNON_TOKEN").ifPresent(builder::token);
+    variable.apply("PENNON_CA_FILE").map(Path::of).ifPresent(builder::caFile);
+    variable.apply("PENNON_PROXY").ifPresent(builder::proxy);
+    return builder;
+  }
+
+  /** The environment whose flags are evaluated. Required. */
+  public ClientBuilder environment(String key) {
+    environment = Objects.requireNonNull(key, "environment");
+    return this;
+  }
+
+  /** Receives only this application's flags. */
+  public ClientBuilder application(String key) {
+    application = Objects.requireNonNull(key, "application");
+    return this;
+  }
+
+  /** The name in receipts. The default has the host name and the process id. */
+  public ClientBuilder clientId(String id) {
+    clientId = Objects.requireNonNull(id, "clientId");
+    return this;
+  }
+
+  /** A server token. It replaces a {@link #tokenFile}. */
+  public ClientBuilder token(String secret) {
+    Objects.requireNonNull(secret, "token");
+    token = () -> Token.of(secret);
+    return this;
+  }
+
+  /** A file with the token. It is read again when a node rejects the token. */
+  public ClientBuilder tokenFile(Path file) {
+    Objects.requireNonNull(file, "tokenFile");
+    token = () -> Token.ofFile(file);
+    return this;
+  }
+
+  /** Trusts the certificates in this PEM file instead of the JVM's. */
+  public ClientBuilder caFile(Path file) {
+    Objects.requireNonNull(file, "caFile");
+    tls = () -> Tls.trusting(file);
+    return this;
+  }
+
+  /** Uses this context for https URLs. It replaces a {@link #caFile}. */
+  public ClientBuilder sslContext(SSLContext context) {
+    Objects.requireNonNull(context, "sslContext");
+    tls = () -> context;
+    return this;
+  }
+
+  /**
+   * Connects through {@code http://[user:password@]host[:port]} instead of the JVM's default proxy.
+   * For https URLs, Java sends the password only if it runs with {@code
+   * -Djdk.http.auth.tunneling.disabledSchemes=}.
+   */
+  public ClientBuilder proxy(String url) {
+    proxy = Objects.requireNonNull(url, "proxy");
+    return this;
+  }
+
+  /** Saves the snapshot, so that the process can restart during an outage. */
+  public ClientBuilder cacheFile(Path file) {
+    cacheFile = Objects.requireNonNull(file, "cacheFile");
+    return this;
+  }
+
+  /** Starts from a cache file's bytes, or the body of {@code GET …/snapshot}. */
+  public ClientBuilder bootstrap(byte[] bytes) {
+    bootstrap = bytes.clone();
+    return this;
+  }
+
+  /** A staleness bound that applies if it is stricter than the environment's. */
+  public ClientBuilder stalenessMax(Duration bound) {
+    stalenessMax = Objects.requireNonNull(bound, "stalenessMax");
+    return this;
+  }
+
+  /** The default is {@link StalePolicy#SERVE_LAST_GOOD}. */
+  public ClientBuilder stalePolicy(StalePolicy policy) {
+    stalePolicy = Objects.requireNonNull(policy, "stalePolicy");
+    return this;
+  }
+
+  /** The default is {@link Polling#AUTO}. */
+  public ClientBuilder polling(Polling mode) {
+    polling = Objects.requireNonNull(mode, "polling");
+    return this;
+  }
+
+  /** The default is {@link ExposureMode#AUTOMATIC}. */
+  public ClientBuilder exposures(ExposureMode mode) {
+    exposures = Objects.requireNonNull(mode, "exposures");
+    return this;
+  }
+
+  /** How many events can wait for upload: 1 to 10,000,000, by default 250,000. */
+  public ClientBuilder exposureCapacity(int events) {
+    exposureCapacity = events;
+    return this;
+  }
+
+  /** How long {@link #connect} waits for the first snapshot. The default is 10 seconds. */
+  public ClientBuilder connectTimeout(Duration timeout) {
+    connectTimeout = Objects.requireNonNull(timeout, "connectTimeout");
+    return this;
+  }
+
+  /**
+   * Starts the client and waits for a snapshot from a node, the cache or the bootstrap bytes.
+   *
+   * @throws IOException with the reason, after the connect timeout; at once for a rejected token or
+   *     an unknown environment
+   */
+  public Client connect() throws IOException, InterruptedException {
+    Client client = start();
+    try {
+      client.awaitStart(connectTimeout, urls.size());
+      return client;
+    } catch (IOException | InterruptedException e) {
+      client.close();
+      throw e;
+    }
+  }
+
+  /** Starts the client without waiting. Evaluations return defaults until a snapshot arrives. */
+  public Client start() {
+    validate();
+    Session.Settings session =
+        new Session.Settings(
+            environment,
+            urls.stream().map(Addresses::endpoint).toList(),
+            stalenessMax == null ? Nanos.NEVER : Nanos.of(stalenessMax),
+            polling);
+    Config config =
+        new Config(
+            session,
+            application,
+            clientId == null ? defaultClientId() : clientId,
+            token.get(),
+            tls.get(),
+            proxy == null ? null : Addresses.proxy(proxy),
+            cacheFile);
+    Event.Restored restored =
+        bootstrap == null ? null : new CacheFormat(environment, application).bootstrap(bootstrap);
+    Clock clock = new Clock();
+    Recorder recorder = new Recorder(exposures, exposureCapacity);
+    Current current = new Current(Executors.newCachedThreadPool(Threads.named("callback")));
+    LiveBackend backend = new LiveBackend(config, clock, current, recorder);
+    backend.start(restored);
+    return new Client(clock, stalePolicy, recorder, current, backend);
+  }
+
+  private void validate() {
+    require(!urls.isEmpty(), "no endpoint is configured");
+    require(
+        urls.size() <= ENDPOINTS_MAX,
+        "too many endpoints: " + urls.size() + ", at most " + ENDPOINTS_MAX);
+    require(
+        environment != null, "no environment is configured; call environment() or set PENNON_ENV");
+    Keys.check("environment", environment);
+    if (application != null) {
+      Keys.check("application", application);
+    }
+    require(
+        clientId == null
+            || (!clientId.isEmpty()
+                && Texts.fits(clientId, CLIENT_ID_BYTES_MAX)
+                && Texts.wellFormed(clientId).equals(clientId)),
+        "a client id must be 1 to 256 bytes of valid Unicode");
+    require(stalenessMax == null || !stalenessMax.isNegative(), "stalenessMax cannot be negative");
+    require(!connectTimeout.isNegative(), "connectTimeout cannot be negative");
+    require(
+        exposureCapacity >= 1 && exposureCapacity <= Recorder.CAPACITY_MAX,
+        "the exposure capacity must be from 1 to " + Recorder.CAPACITY_MAX);
+    require(cacheFile == null || cacheFile.getFileName() != null, "cacheFile must name a file");
+  }
+
+  private static void require(boolean isValid, String message) {
+    if (!isValid) {
+      throw new IllegalArgumentException(message);
+    }
+  }
+
+  private static String defaultClientId() {
+    String suffix = HexFormat.of().toHexDigits(ThreadLocalRandom.current().nextInt());
+    return Texts.truncate(hostName(), HOST_BYTES_MAX)
+        + "-"
+        + ProcessHandle.current().pid()
+        + "-"
+        + suffix;
+  }
+
+  /** InetAddress.getLocalHost would wait for DNS. */
+  private static String hostName() {
+    try {
+      return Files.readString(Path.of("/proc/sys/kernel/hostname")).strip();
+    } catch (IOException e) {
+      return System.getenv()
+          .getOrDefault("HOSTNAME", System.getenv().getOrDefault("COMPUTERNAME", "java"));
+    }
+  }
+}

@@ -1,0 +1,117 @@
+package pennon;
+
+import java.time.Duration;
+import java.util.Optional;
+import java.util.OptionalInt;
+import java.util.OptionalLong;
+import pennon.internal.eval.Node;
+import pennon.internal.eval.Outcome;
+import pennon.internal.session.Held;
+import pennon.internal.session.Nanos;
+
+/** The result of an evaluation, and the snapshot that it was made on. Immutable. */
+public final class Details {
+  private final Outcome outcome;
+  private final int bucket;
+  private final boolean enabled;
+  private final long configVersion;
+  private final long version;
+  private final boolean fresh;
+  private final long age;
+
+  /** The flag and the held snapshot can be null. */
+  Details(Outcome outcome, int bucket, Node flag, Held held, long now) {
+    this.outcome = outcome;
+    this.bucket = bucket;
+    enabled = flag != null && flag.isEnabled();
+    configVersion = flag == null ? 0 : flag.configVersion();
+    version = held == null ? -1 : held.version();
+    fresh = held != null && held.isFresh(now);
+    age = held == null ? Nanos.NEVER : held.proof().age(now);
+  }
+
+  /**
+   * A Boolean, String, Long, Double, Map or List, or a BigInteger from 2^63 on. Collections are
+   * unmodifiable. Empty if the caller's default applies.
+   */
+  public Optional<Object> value() {
+    return Optional.ofNullable(outcome.value());
+  }
+
+  /** The name of the variant that is served. */
+  public Optional<String> variant() {
+    return Optional.ofNullable(outcome.variant());
+  }
+
+  /** Why this is the result. */
+  public Reason reason() {
+    return outcome.reason();
+  }
+
+  /** Whether the flag's policy is enabled. It says nothing about the value. */
+  public boolean enabled() {
+    return enabled;
+  }
+
+  /** The rule that decided. */
+  public Optional<String> ruleId() {
+    return Optional.ofNullable(outcome.ruleId());
+  }
+
+  /** The experiment that decided. */
+  public Optional<String> experiment() {
+    return Optional.ofNullable(outcome.experiment());
+  }
+
+  /**
+   * {@code ARCHIVED}, {@code NEEDS_UPGRADE}, {@code BUCKETING_KEY_MISSING} or {@code
+   * GRAPH_UNSOUND}.
+   */
+  public Optional<String> detail() {
+    return Optional.ofNullable(outcome.detail());
+  }
+
+  /** The subject's bucket in the rollout that decided. */
+  public OptionalInt bucket() {
+    return bucket < 0 ? OptionalInt.empty() : OptionalInt.of(bucket);
+  }
+
+  /** Whether the flag asks for an exposure: an experiment decided, or it is tracked. */
+  public boolean exposureDue() {
+    return outcome.exposureDue();
+  }
+
+  /** The version at which the flag, or anything it uses, last changed; 0 for an unknown flag. */
+  public long configVersion() {
+    return configVersion;
+  }
+
+  /** The version of the snapshot; empty before the first one. */
+  public OptionalLong version() {
+    return version < 0 ? OptionalLong.empty() : OptionalLong.of(version);
+  }
+
+  /** Whether the snapshot was proved to be within the staleness bound. */
+  public boolean fresh() {
+    return fresh;
+  }
+
+  /** An upper bound on the snapshot's age; empty if it is unknown. */
+  public Optional<Duration> age() {
+    return age == Nanos.NEVER ? Optional.empty() : Optional.of(Duration.ofNanos(age));
+  }
+
+  @Override
+  public String toString() {
+    return "Details[value="
+        + outcome.value()
+        + ", variant="
+        + outcome.variant()
+        + ", reason="
+        + reason()
+        + detail().map(detail -> ", detail=" + detail).orElse("")
+        + ", fresh="
+        + fresh
+        + "]";
+  }
+}

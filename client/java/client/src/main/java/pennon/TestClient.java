@@ -1,0 +1,253 @@
+package pennon;
+
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.TreeMap;
+import pennon.internal.Backend;
+import pennon.internal.Current;
+import pennon.internal.eval.Digest;
+import pennon.internal.eval.Snapshot;
+import pennon.internal.eval.State;
+import pennon.internal.events.Recorder;
+import pennon.internal.json.Json;
+import pennon.internal.session.Clock;
+import pennon.internal.session.Held;
+import pennon.internal.session.Link;
+import pennon.internal.session.Nanos;
+import pennon.internal.session.Proof;
+
+/**
+ * A {@link Client} whose flags are set from code. It evaluates real snapshots, and has no threads
+ * or connections. Callbacks run before a setter returns.
+ *
+ * <pre>{@code
+ * TestClient flags = new TestClient().set("search.rows", 50);
+ * }</pre>
+ */
+public final class TestClient extends Client {
+  private static final long BOUND = 10 * Nanos.SECOND;
+  private static final long STALE_AGE = 3_600 * Nanos.SECOND;
+
+  private record Definition(Object value, Map<String, Object> bySubject, boolean track) {}
+
+  private final Memory memory;
+  private final Map<String, Definition> definitions = new HashMap<>();
+  private final Map<String, State> states = new HashMap<>();
+  private long version;
+  private boolean isStale;
+
+  /** Starts without flags. */
+  public TestClient() {
+    this(StalePolicy.SERVE_LAST_GOOD);
+  }
+
+  /** Starts without flags, and with this policy for {@link #setStale}. */
+  public TestClient(StalePolicy stalePolicy) {
+    this(
+        stalePolicy,
+        new Memory(
+            new Current(Runnable::run),
+            new Recorder(ExposureMode.AUTOMATIC, Recorder.CAPACITY_DEFAULT)));
+  }
+
+  private TestClient(StalePolicy stalePolicy, Memory memory) {
+    super(new Clock(), stalePolicy, memory.recorder, memory.current, memory);
+    this.memory = memory;
+    current.publish(new Link("test", true, false, false, null, 0, null));
+    publish();
+  }
+
+  /**
+   * Replaces a flag with one that has this value for every subject.
+   *
+   * @param value a boolean, string, number, map or list
+   * @throws IllegalArgumentException for any other value, or an invalid key
+   */
+  public synchronized TestClient set(String flag, Object value) {
+    Keys.check("flag", flag);
+    return define(flag, new Definition(json(value), Map.of(), false));
+  }
+
+  /** Gives one subject another value of the same type. The flag must be set. */
+  public synchronized TestClient setFor(String flag, Object subjectKey, Object value) {
+    Definition old = definition(flag);
+    Object own = json(value);
+    if (!type(own).equals(type(old.value))) {
+      throw new IllegalArgumentException(
+          "flag " + flag + " has the type " + type(old.value) + ", not " + type(own));
+    }
+    Map<String, Object> bySubject = new TreeMap<>(old.bySubject);
+    bySubject.put(Subject.of(subjectKey).key(), own);
+    return define(flag, new Definition(old.value, bySubject, old.track));
+  }
+
+  /** Makes evaluations of a flag record exposures, or not. The flag must be set. */
+  public synchronized TestClient setTracked(String flag, boolean track) {
+    Definition old = definition(flag);
+    return define(flag, new Definition(old.value, old.bySubject, track));
+  }
+
+  /** Removes a flag, so that callers get their defaults. */
+  public synchronized TestClient remove(String flag) {
+    return define(flag, null);
+  }
+
+  /** Moves the snapshot past the staleness bound, or back. */
+  public synchronized TestClient setStale(boolean stale) {
+    isStale = stale;
+    publish();
+    return this;
+  }
+
+  /** The exposures so far, in order. Repeats are suppressed, as in production. */
+  public List<Exposure> exposures() {
+    return memory.events(Exposure.class);
+  }
+
+  /** What {@link #track} has recorded, in order. */
+  public List<OutcomeEvent> outcomes() {
+    return memory.events(OutcomeEvent.class);
+  }
+
+  private Definition definition(String flag) {
+    if (!definitions.containsKey(flag)) {
+      throw new IllegalArgumentException("flag " + flag + " is not set");
+    }
+    return definitions.get(flag);
+  }
+
+  private TestClient define(String flag, Definition definition) {
+    version++;
+    if (definition == null) {
+      definitions.remove(flag);
+      states.remove(flag);
+    } else {
+      definitions.put(flag, definition);
+      states.put(flag, state(flag, definition));
+    }
+    publish();
+    return this;
+  }
+
+  private State state(String flag, Definition definition) {
+    Map<String, Object> variants = new HashMap<>(Map.of("value", definition.value));
+    List<Object> targets = new ArrayList<>();
+    definition.bySubject.forEach(
+        (subject, value) -> {
+          String variant = "value-" + targets.size();
+          variants.put(variant, value);
+          targets.add(Map.of("variant", variant, "subjects", List.of(subject)));
+        });
+    Map<String, Object> state = new HashMap<>();
+    state.putAll(
+        Map.of(
+            "kind",
+            "flag",
+            "key",
+            flag,
+            "changed_at",
+            version,
+            "hash",
+            new Digest(0, version).toString()));
+    state.putAll(
+        Map.of(
+            "type",
+            type(definition.value),
+            "variants",
+            variants,
+            "off_variant",
+            "value",
+            "on_stale",
+            "serve",
+            "track",
+            definition.track,
+            "archived",
+            false));
+    state.putAll(
+        Map.of(
+            "enabled",
+            true,
+            "prerequisites",
+            List.of(),
+            "targets",
+            targets,
+            "rules",
+            List.of(),
+            "default",
+            Map.of("variant", "value")));
+    return State.read(state);
+  }
+
+  private void publish() {
+    Digest digest = states.values().stream().map(State::hash).reduce(Digest.ZERO, Digest::plus);
+    Snapshot snapshot = Snapshot.load(version, List.copyOf(states.values()), digest);
+    // Nothing reports usage here, and the marks would keep old snapshots in memory.
+    recorder.takeUsed(new HashSet<>());
+    // A proof from the end of time does not age.
+    current.publish(
+        new Held(snapshot, "test", new Proof(Nanos.NEVER, isStale ? STALE_AGE : 0), BOUND, BOUND));
+    current.announce();
+  }
+
+  /** The value as a node would send it. */
+  private static Object json(Object value) {
+    if (value == null || value instanceof byte[]) {
+      throw new IllegalArgumentException(
+          "a flag's value must be a boolean, string, number, map or list");
+    }
+    return Json.read(Json.write(value));
+  }
+
+  private static String type(Object value) {
+    if (value instanceof Boolean) {
+      return "boolean";
+    } else if (value instanceof String) {
+      return "string";
+    }
+    return value instanceof Number ? "number" : "json";
+  }
+
+  /** Keeps events instead of uploading them. */
+  private static final class Memory implements Backend {
+    private final Current current;
+    private final Recorder recorder;
+    private final List<Object> events = new ArrayList<>();
+
+    Memory(Current current, Recorder recorder) {
+      this.current = current;
+      this.recorder = recorder;
+    }
+
+    synchronized <T> List<T> events(Class<T> type) {
+      flush(0);
+      return events.stream().filter(type::isInstance).map(type::cast).toList();
+    }
+
+    @Override
+    public synchronized long eventsSent() {
+      return events.size();
+    }
+
+    @Override
+    public String cacheWarning() {
+      return null;
+    }
+
+    @Override
+    public synchronized void flush(long timeout) {
+      for (Recorder.Queued queued = recorder.poll(); queued != null; queued = recorder.poll()) {
+        events.add(queued.event());
+      }
+    }
+
+    @Override
+    public void close() {
+      flush(0);
+      recorder.close();
+      current.close();
+    }
+  }
+}

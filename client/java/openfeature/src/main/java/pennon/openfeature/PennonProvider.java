@@ -1,0 +1,262 @@
+package pennon.openfeature;
+
+import dev.openfeature.sdk.ErrorCode;
+import dev.openfeature.sdk.EvaluationContext;
+import dev.openfeature.sdk.EventDetails;
+import dev.openfeature.sdk.EventProvider;
+import dev.openfeature.sdk.ImmutableMetadata;
+import dev.openfeature.sdk.Metadata;
+import dev.openfeature.sdk.OpenFeatureAPI;
+import dev.openfeature.sdk.ProviderEvaluation;
+import dev.openfeature.sdk.ProviderEvent;
+import dev.openfeature.sdk.ProviderEventDetails;
+import dev.openfeature.sdk.Reason;
+import dev.openfeature.sdk.TrackingEventDetails;
+import dev.openfeature.sdk.Value;
+import dev.openfeature.sdk.exceptions.GeneralError;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
+import java.util.function.Function;
+import pennon.Client;
+import pennon.Details;
+import pennon.Health;
+import pennon.Status;
+import pennon.Subject;
+import pennon.Subscription;
+
+/**
+ * An OpenFeature provider that evaluates locally. It is {@code READY} while results are fresh,
+ * {@code STALE} while they are not, and in {@code ERROR} without a snapshot, with a rejected token
+ * or with a closed client. The client stays open when the provider shuts down.
+ */
+public final class PennonProvider extends EventProvider {
+  private static final String NAME = "pennon";
+  private static final long SNAPSHOT_WAIT_SECONDS = 10;
+
+  private final Client client;
+  private final List<Subscription> subscriptions = new ArrayList<>();
+
+  /** The state that the SDK has; null until it has announced the result of initialization. */
+  private ProviderEvent announced;
+
+  /** Wraps a client, which may be a {@link pennon.TestClient}. */
+  public PennonProvider(Client client) {
+    this.client = Objects.requireNonNull(client, "client");
+  }
+
+  @Override
+  public Metadata getMetadata() {
+    return () -> NAME;
+  }
+
+  /** Waits up to ten seconds for the first snapshot, but not if the token is rejected. */
+  @Override
+  public void initialize(EvaluationContext context) throws InterruptedException {
+    CountDownLatch decided = new CountDownLatch(1);
+    synchronized (this) {
+      unsubscribe();
+      subscriptions.add(
+          client.onChange(
+              change ->
+                  emitProviderConfigurationChanged(
+                      ProviderEventDetails.builder().flagsChanged(change.flags()).build())));
+      subscriptions.add(
+          client.onHealth(
+              health -> {
+                decided.countDown();
+                announce();
+              }));
+    }
+    if (client.status().health() == Health.NO_SNAPSHOT) {
+      decided.await(SNAPSHOT_WAIT_SECONDS, TimeUnit.SECONDS);
+    }
+    Status status = client.status();
+    boolean isFailed = eventOf(status) == ProviderEvent.PROVIDER_ERROR;
+    followAfter(isFailed ? ProviderEvent.PROVIDER_ERROR : ProviderEvent.PROVIDER_READY);
+    if (isFailed) {
+      throw new GeneralError(messageOf(status));
+    }
+  }
+
+  /**
+   * When initialization ends, the SDK sets READY or ERROR and overwrites any earlier event. So a
+   * provider that starts from a cache can say STALE only after the SDK's own announcement.
+   */
+  private void followAfter(ProviderEvent initial) {
+    OpenFeatureAPI api = OpenFeatureAPI.getInstance();
+    CompletableFuture<Void> heard = new CompletableFuture<>();
+    Consumer<EventDetails> handler =
+        details -> {
+          if (NAME.equals(details.getProviderName())) {
+            heard.complete(null);
+          }
+        };
+    api.on(initial, handler);
+    // A wrapping provider announces under its own name, hence the timeout.
+    heard
+        .completeOnTimeout(null, 1, TimeUnit.SECONDS)
+        .thenRunAsync(
+            () -> {
+              synchronized (this) {
+                announced = subscriptions.isEmpty() ? null : initial;
+                announce();
+              }
+              api.removeHandler(initial, handler);
+            },
+            task -> {
+              Thread thread = new Thread(task, "pennon-provider");
+              thread.setDaemon(true);
+              thread.start();
+            });
+  }
+
+  private synchronized void announce() {
+    Status status = client.status();
+    ProviderEvent event = eventOf(status);
+    if (announced != null && event != announced) {
+      announced = event;
+      boolean isError = event == ProviderEvent.PROVIDER_ERROR;
+      emit(
+          event,
+          ProviderEventDetails.builder()
+              .message(isError ? messageOf(status) : null)
+              .errorCode(isError ? ErrorCode.GENERAL : null)
+              .build());
+    }
+  }
+
+  private static ProviderEvent eventOf(Status status) {
+    return switch (status.health()) {
+      case FRESH -> ProviderEvent.PROVIDER_READY;
+      case STALE -> ProviderEvent.PROVIDER_STALE;
+      default -> ProviderEvent.PROVIDER_ERROR;
+    };
+  }
+
+  private static String messageOf(Status status) {
+    return status.health() == Health.CLOSED
+        ? "the Pennon client is closed"
+        : "cannot get flags from Pennon: " + status.lastError().orElse("no response");
+  }
+
+  @Override
+  public void shutdown() {
+    unsubscribe();
+    super.shutdown();
+  }
+
+  private synchronized void unsubscribe() {
+    subscriptions.forEach(Subscription::close);
+    subscriptions.clear();
+    announced = null;
+  }
+
+  @Override
+  public void track(String metric, EvaluationContext context, TrackingEventDetails details) {
+    Optional<Number> value = details == null ? Optional.empty() : details.getValue();
+    Subject subject = Values.subject(context);
+    value.ifPresentOrElse(
+        number -> client.track(metric, subject, number.doubleValue()),
+        () -> client.track(metric, subject));
+  }
+
+  @Override
+  public ProviderEvaluation<Boolean> getBooleanEvaluation(
+      String flag, Boolean defaultValue, EvaluationContext context) {
+    return resolve(
+        flag, defaultValue, context, value -> value instanceof Boolean bool ? bool : null);
+  }
+
+  @Override
+  public ProviderEvaluation<String> getStringEvaluation(
+      String flag, String defaultValue, EvaluationContext context) {
+    return resolve(
+        flag, defaultValue, context, value -> value instanceof String text ? text : null);
+  }
+
+  @Override
+  public ProviderEvaluation<Integer> getIntegerEvaluation(
+      String flag, Integer defaultValue, EvaluationContext context) {
+    return resolve(
+        flag,
+        defaultValue,
+        context,
+        value ->
+            value instanceof Number number && number.doubleValue() == number.intValue()
+                ? number.intValue()
+                : null);
+  }
+
+  @Override
+  public ProviderEvaluation<Double> getDoubleEvaluation(
+      String flag, Double defaultValue, EvaluationContext context) {
+    return resolve(
+        flag,
+        defaultValue,
+        context,
+        value -> value instanceof Number number ? number.doubleValue() : null);
+  }
+
+  @Override
+  public ProviderEvaluation<Value> getObjectEvaluation(
+      String flag, Value defaultValue, EvaluationContext context) {
+    return resolve(flag, defaultValue, context, Values::of);
+  }
+
+  /** {@code convert} returns null for a value of another type. */
+  private <T> ProviderEvaluation<T> resolve(
+      String flag, T defaultValue, EvaluationContext context, Function<Object, T> convert) {
+    Details details = client.details(flag, Values.subject(context));
+    Optional<T> value = details.value().map(convert);
+    ErrorCode error =
+        switch (details.reason()) {
+          case FLAG_NOT_FOUND -> ErrorCode.FLAG_NOT_FOUND;
+          case NOT_READY -> ErrorCode.PROVIDER_NOT_READY;
+          default ->
+              value.isEmpty() && details.value().isPresent() ? ErrorCode.TYPE_MISMATCH : null;
+        };
+    if (error != null) {
+      String message =
+          "flag "
+              + flag
+              + ": "
+              + details
+                  .detail()
+                  .filter(unused -> error == ErrorCode.FLAG_NOT_FOUND)
+                  .orElse(error.name());
+      return ProviderEvaluation.<T>builder()
+          .value(defaultValue)
+          .reason(Reason.ERROR.name())
+          .errorCode(error)
+          .errorMessage(message)
+          .build();
+    }
+    ImmutableMetadata.ImmutableMetadataBuilder metadata =
+        ImmutableMetadata.builder().addLong("config_version", details.configVersion());
+    details.experiment().ifPresent(key -> metadata.addString("experiment", key));
+    details.detail().ifPresent(detail -> metadata.addString("detail", detail));
+    return ProviderEvaluation.<T>builder()
+        .value(value.orElse(defaultValue))
+        .variant(details.variant().orElse(null))
+        .reason(reasonOf(details))
+        .flagMetadata(metadata.build())
+        .build();
+  }
+
+  private static String reasonOf(Details details) {
+    if (!details.fresh()) {
+      return "STALE";
+    }
+    return switch (details.reason()) {
+      case TARGET_MATCH, RULE_MATCH -> Reason.TARGETING_MATCH.name();
+      case SPLIT, STATIC, DISABLED -> details.reason().name();
+      default -> Reason.DEFAULT.name();
+    };
+  }
+}
