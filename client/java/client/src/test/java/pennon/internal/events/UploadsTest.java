@@ -1,0 +1,112 @@
+package pennon.internal.events;
+
+import static org.junit.jupiter.api.Assertions.assertArrayEquals;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static pennon.internal.session.Nanos.SECOND;
+
+import java.util.List;
+import java.util.Map;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import pennon.Exposure;
+import pennon.internal.json.Fields;
+import pennon.internal.json.Json;
+import pennon.internal.session.Failure;
+
+class UploadsTest {
+  private final Losses losses = new Losses();
+  private final Uploads uploads = new Uploads("id", 2, () -> 0, losses);
+
+  private void expose(String unit) {
+    uploads.add(
+        new Recorder.Queued(new Exposure("f", "ada", "on", 1, null, unit, Map.of()), 0, 0), 0);
+  }
+
+  private static List<Fields> events(Uploads.Upload upload) {
+    return Fields.of(Json.read(upload.body())).objects("events");
+  }
+
+  private static Fields result(String id, String outcome, String detail) {
+    return new Fields(Map.of("id", id, "outcome", outcome, "detail", detail));
+  }
+
+  private static Failure refusal(int status, long retryAfter) {
+    return new Failure(Failure.Kind.REFUSED, "refused", status, retryAfter);
+  }
+
+  @Test
+  void aBatchWaitsASecondUnlessItIsFull() {
+    expose(null);
+    assertNull(uploads.next(SECOND - 1));
+    while (uploads.haveRoom()) {
+      expose(null);
+    }
+    assertEquals(1_000, events(uploads.next(0)).size());
+  }
+
+  @Test
+  void aRetryHasTheSameEventsAndGoesToTheNextNode() {
+    expose(null);
+    Uploads.Upload first = uploads.next(SECOND);
+    uploads.onFailure(refusal(503, 3 * SECOND), SECOND);
+    assertFalse(uploads.haveRoom());
+    assertNull(uploads.next(3 * SECOND));
+    Uploads.Upload second = uploads.next(4 * SECOND);
+    assertArrayEquals(first.body(), second.body());
+    assertEquals(
+        List.of(0, -1L, 1, 3 * SECOND),
+        List.of(first.endpoint(), first.triedFor(), second.endpoint(), second.triedFor()));
+  }
+
+  @Test
+  void aBatchThatWasOnlyThrottledMayGrow() {
+    expose(null);
+    uploads.next(SECOND);
+    uploads.onFailure(refusal(429, -1), SECOND);
+    assertTrue(uploads.haveRoom());
+  }
+
+  @Test
+  void eventsWithoutAKnownResultAreSentAgain() {
+    IntStream.range(0, 5).forEach(n -> expose(null));
+    uploads.next(SECOND);
+    uploads.onResults(
+        List.of(
+            result("id-1", "accepted", ""),
+            result("id-2", "duplicate", ""),
+            result("id-3", "rejected", "no such metric"),
+            result("id-4", "deferred", "")),
+        SECOND);
+    assertEquals(
+        List.of("id-4", "id-5"),
+        events(uploads.next(SECOND)).stream().map(event -> event.text("id")).toList());
+    assertEquals(2, uploads.sent());
+    assertEquals(
+        "dropped 1 exposures or outcomes: 1 were rejected by a node (no such metric)",
+        losses.warning());
+    assertNull(losses.warning());
+  }
+
+  @Test
+  void anOlderNodeGetsAnExposureWithoutItsUnit() {
+    expose("org-7");
+    assertEquals("events", uploads.next(SECOND).collection());
+    uploads.onResults(List.of(result("id-1", "rejected", "unknown field `unit`")), SECOND);
+    Uploads.Upload again = uploads.next(SECOND);
+    assertEquals("exposures", again.collection());
+    assertFalse(events(again).get(0).has("unit"));
+  }
+
+  @Test
+  void eventsThatNoNodeTakesAreCountedAsLost() {
+    expose(null);
+    for (int node = 0; node < 2; node++) {
+      assertEquals(node, uploads.next(SECOND).endpoint());
+      uploads.onFailure(refusal(404, -1), SECOND);
+    }
+    assertEquals(List.of(1L, 1L), List.of(uploads.settled(), losses.take()));
+  }
+}

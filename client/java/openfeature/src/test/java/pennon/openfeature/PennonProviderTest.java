@@ -1,0 +1,176 @@
+package pennon.openfeature;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.sun.net.httpserver.HttpServer;
+import dev.openfeature.sdk.ErrorCode;
+import dev.openfeature.sdk.EvaluationContext;
+import dev.openfeature.sdk.FlagEvaluationDetails;
+import dev.openfeature.sdk.ImmutableContext;
+import dev.openfeature.sdk.ImmutableStructure;
+import dev.openfeature.sdk.MutableTrackingEventDetails;
+import dev.openfeature.sdk.OpenFeatureAPI;
+import dev.openfeature.sdk.ProviderState;
+import dev.openfeature.sdk.Structure;
+import dev.openfeature.sdk.Value;
+import dev.openfeature.sdk.exceptions.GeneralError;
+import java.net.InetSocketAddress;
+import java.time.Instant;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.BooleanSupplier;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import pennon.Client;
+import pennon.Exposure;
+import pennon.OutcomeEvent;
+import pennon.Subject;
+import pennon.TestClient;
+
+class PennonProviderTest {
+  private static final EvaluationContext ADA = new ImmutableContext("ada");
+
+  private final OpenFeatureAPI api = OpenFeatureAPI.getInstance();
+  private final dev.openfeature.sdk.Client features = api.getClient();
+  private final TestClient flags = new TestClient().set("on", true);
+
+  @AfterEach
+  void shutDown() {
+    api.shutdown();
+  }
+
+  @Test
+  void resolvesEveryType() {
+    flags.set("text", "blue").set("rows", 50).set("ratio", 0.5).setFor("text", "ada", "red");
+    flags.set("object", Map.of("id", 1234567890123456789L, "tags", List.of(1, "a")));
+    api.setProviderAndWait(new PennonProvider(flags));
+
+    assertEquals("STATIC", features.getBooleanDetails("on", false).getReason());
+    FlagEvaluationDetails<String> text = features.getStringDetails("text", "", ADA);
+    assertEquals(List.of("red", "TARGETING_MATCH"), List.of(text.getValue(), text.getReason()));
+    assertEquals(
+        flags.details("text", Subject.of("")).configVersion(),
+        text.getFlagMetadata().getLong("config_version"));
+    assertEquals(50, features.getIntegerValue("rows", 0));
+    assertEquals(50.0, features.getDoubleValue("rows", 0.0));
+    Structure object = features.getObjectValue("object", new Value()).asStructure();
+    assertEquals(1234567890123456789L, object.getValue("id").asObject());
+    assertEquals(List.of(new Value(1), new Value("a")), object.getValue("tags").asList());
+  }
+
+  @Test
+  void errorsReturnTheDefault() {
+    api.setProviderAndWait(new PennonProvider(flags.set("ratio", 0.5).set("large", 1L << 40)));
+    Map<String, ErrorCode> errors =
+        Map.of(
+            "on",
+            ErrorCode.TYPE_MISMATCH,
+            "ratio",
+            ErrorCode.TYPE_MISMATCH,
+            "large",
+            ErrorCode.TYPE_MISMATCH,
+            "unknown",
+            ErrorCode.FLAG_NOT_FOUND);
+    errors.forEach(
+        (flag, error) -> {
+          FlagEvaluationDetails<Integer> found = features.getIntegerDetails(flag, 7);
+          assertEquals(List.of(7, error), List.of(found.getValue(), found.getErrorCode()), flag);
+        });
+  }
+
+  @Test
+  void aContextBecomesASubject() throws Exception {
+    Structure org = new ImmutableStructure(Map.of("id", new Value((Object) Long.MAX_VALUE)));
+    Subject subject =
+        Values.subject(
+            new ImmutableContext(
+                "ada",
+                Map.of(
+                    "org",
+                    new Value(org),
+                    "tags",
+                    new Value(List.of(new Value("a"), new Value())),
+                    "at",
+                    new Value(Instant.ofEpochMilli(5)))));
+    assertEquals(
+        Subject.of("ada", Map.of("org.id", Long.MAX_VALUE, "tags", List.of("a"), "at", 5L)),
+        subject);
+  }
+
+  @Test
+  void recordsExposuresAndOutcomes() {
+    api.setProviderAndWait(new PennonProvider(flags.setTracked("on", true)));
+    assertTrue(features.getBooleanValue("on", false, ADA));
+    features.track("revenue", ADA, new MutableTrackingEventDetails(19.5));
+    features.track("visit", ADA);
+    assertEquals(List.of("ada"), flags.exposures().stream().map(Exposure::subjectKey).toList());
+    assertEquals(
+        List.of(new OutcomeEvent("revenue", "ada", 19.5), new OutcomeEvent("visit", "ada", null)),
+        flags.outcomes());
+  }
+
+  @Test
+  void emitsOneEventPerTransition() throws Exception {
+    List<String> events = new CopyOnWriteArrayList<>();
+    api.onProviderStale(details -> events.add("stale"));
+    api.onProviderError(details -> events.add("error"));
+    api.onProviderConfigurationChanged(
+        details -> events.add("changed " + details.getFlagsChanged()));
+    api.setProviderAndWait(new PennonProvider(flags));
+
+    flags.setStale(true).setStale(true);
+    await(() -> features.getProviderState() == ProviderState.STALE && events.size() == 1);
+    assertEquals("STALE", features.getBooleanDetails("on", false).getReason());
+    flags.setStale(false);
+    await(() -> features.getProviderState() == ProviderState.READY);
+    flags.set("on", false);
+    await(() -> events.size() == 2);
+    flags.close();
+    await(() -> features.getProviderState() == ProviderState.ERROR && events.size() >= 3);
+    assertEquals(List.of("stale", "changed [on]", "error"), events);
+  }
+
+  @Test
+  void isStaleWhenItStartsFromAnOldSnapshot() throws Exception {
+    api.setProviderAndWait(new PennonProvider(flags.setStale(true)));
+    await(() -> features.getProviderState() == ProviderState.STALE);
+    assertTrue(features.getBooleanValue("on", false));
+  }
+
+  @Test
+  void aRejectedTokenFailsInitialization() throws Exception {
+    HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+    server.createContext(
+        "/",
+        exchange -> {
+          exchange.sendResponseHeaders(401, -1);
+          exchange.close();
+        });
+    server.start();
+    try (Client client =
+        Client.builder("http://127.0.0.1:" + server.getAddress().getPort())
+            .environment("production")
+            .start()) {
+      await(() -> client.status().tokenRejected());
+      GeneralError error =
+          assertThrows(
+              GeneralError.class, () -> api.setProviderAndWait(new PennonProvider(client)));
+      assertTrue(error.getMessage().contains("401"), error.getMessage());
+      assertEquals(ProviderState.ERROR, features.getProviderState());
+      assertEquals(
+          ErrorCode.PROVIDER_NOT_READY, features.getBooleanDetails("on", false).getErrorCode());
+    } finally {
+      server.stop(0);
+    }
+  }
+
+  private static void await(BooleanSupplier condition) throws InterruptedException {
+    for (int tries = 0; !condition.getAsBoolean(); tries++) {
+      assertTrue(tries < 6_000, "the condition never held");
+      Thread.sleep(10);
+    }
+  }
+}
