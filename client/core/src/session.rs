@@ -24,6 +24,7 @@ mod counters;
 mod endpoints;
 mod messages;
 mod polls;
+mod random;
 mod receipts;
 mod saves;
 mod stream;
@@ -33,8 +34,6 @@ use std::time::Duration;
 
 use pennon_evaluator::wire::{Ages, Intent, StreamMessage};
 use pennon_evaluator::{EnvironmentKey, Freshness, Version};
-use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
 
 pub use self::counters::Counters;
 use self::endpoints::{Endpoints, Failure};
@@ -42,6 +41,7 @@ use self::messages::Trouble;
 pub use self::polls::Meta;
 pub use self::polls::Polling;
 use self::polls::Polls;
+use self::random::Random;
 pub use self::receipts::ReceiptId;
 use self::receipts::Receipts;
 use self::saves::Saves;
@@ -180,7 +180,7 @@ enum Phase {
 #[derive(Debug)]
 pub struct Session {
     settings: Settings,
-    rng: StdRng,
+    rng: Random,
     phase: Phase,
     held: Option<Arc<Held>>,
     endpoints: Endpoints,
@@ -196,12 +196,15 @@ pub struct Session {
     /// The newest version that a node was told.
     acknowledged: Option<Version>,
     last_error: Option<Error>,
+    is_token_rejected: bool,
+    /// Whether the token was replaced after the last attempt began.
+    has_old_token: bool,
     counters: Counters,
 }
 
 impl Session {
     pub fn new(settings: Settings) -> Session {
-        let mut rng = StdRng::seed_from_u64(settings.seed);
+        let mut rng = Random::new(settings.seed);
         let endpoints = Endpoints::new(settings.endpoints.len(), &mut rng);
         Session {
             polls: Polls::new(settings.polling),
@@ -212,11 +215,13 @@ impl Session {
             attempts: 0,
             began: Duration::ZERO,
             full_wanted: false,
-            receipts: Receipts::new(rng.random()),
+            receipts: Receipts::new(rng.draw()),
             saves: Saves::default(),
             connected_since: None,
             acknowledged: None,
             last_error: None,
+            is_token_rejected: false,
+            has_old_token: false,
             counters: Counters::default(),
             rng,
         }
@@ -250,6 +255,23 @@ impl Session {
     /// Returns what went wrong last.
     pub fn last_error(&self) -> Option<&Error> {
         self.last_error.as_ref()
+    }
+
+    /// Whether a stream or poll got 401 or 403, and none has succeeded since.
+    pub fn is_token_rejected(&self) -> bool {
+        self.is_token_rejected
+    }
+
+    /// Tells the session that requests carry a new token from now on. Ask [`Session::wake_at`] again afterwards.
+    pub fn token_changed(&mut self, now: Duration) {
+        self.has_old_token = true;
+        if !self.is_token_rejected {
+            return;
+        }
+        self.endpoints.reset();
+        if let Phase::Waiting { until } = &mut self.phase {
+            *until = now;
+        }
     }
 
     /// Returns what has happened so far.
@@ -447,16 +469,21 @@ impl Session {
         };
         if poll {
             let mut stream = Stream::poll(requested, since, now);
-            if self.held.is_none() && self.settings.polling == Polling::Auto {
-                stream.hurry(Duration::ZERO);
+            match (&self.held, self.settings.polling) {
+                (None, Polling::Auto) => stream.hurry(Duration::ZERO),
+                // The stream before it may have timed out because the node hangs.
+                (Some(_), _) if !self.polls.are_on() => stream.hello_max = HELLO_TIME_MAX,
+                _ => {}
             }
             self.phase = Phase::Streaming(stream);
             return;
         }
-        let part = self.rng.random_range(0.75..1.0);
+        let part = self.rng.at_least(0.75);
         let mut stream = Stream::new(requested, since, now, part);
         if let Some(held) = self.hurry() {
             stream.hurry(held);
+        } else if let (Some(held), Polling::Auto) = (&self.held, self.settings.polling) {
+            stream.hello_max = stream::before_stale(held.freshness(now).0, held.bound());
         }
         self.phase = Phase::Streaming(stream);
     }
@@ -473,13 +500,15 @@ impl Session {
             Phase::Streaming(stream) => Some(stream.attempt),
             Phase::Idle | Phase::Waiting { .. } => None,
         };
-        match current == Some(failed) {
-            true => {
-                let how = Failure::of(&error, retry_after);
-                self.leave(error, how, now)
-            }
-            false => Vec::new(),
+        if current != Some(failed) {
+            return Vec::new();
         }
+        if error.is_denied() && self.has_old_token {
+            return self.close(now);
+        }
+        self.is_token_rejected |= error.is_denied();
+        let how = Failure::of(&error, retry_after);
+        self.leave(error, how, now)
     }
 
     fn on_message(
@@ -494,8 +523,18 @@ impl Session {
         };
         stream.note(ages, now);
         let proof = stream.proof(ages, now);
+        stream.works |= !matches!(
+            message,
+            StreamMessage::Hello {
+                intent: Intent::Changes | Intent::Full,
+                ..
+            }
+        );
+        if stream.works {
+            self.polls.stream_came();
+        }
         self.counters.messages += 1;
-        self.polls.stream_came();
+        self.is_token_rejected = false;
         if let StreamMessage::Goodbye { retry_ms } = message {
             self.counters.goodbyes += 1;
             return self.part(Duration::from_millis(retry_ms), now);
@@ -503,7 +542,10 @@ impl Session {
         match self.take(message, proof, now) {
             Ok(true) => vec![Effect::Publish],
             Ok(false) => Vec::new(),
-            Err(trouble) => self.give_up(trouble, now),
+            Err(trouble) => {
+                self.polls.stream_came();
+                self.give_up(trouble, now)
+            }
         }
     }
 
@@ -527,6 +569,7 @@ impl Session {
             fresh_age_ms: polled.fresh_age_ms,
         };
         let proof = stream.proof(ages, now);
+        self.is_token_rejected = false;
         let Polled { meta, message, .. } = polled;
         let (intent, version) = match &message {
             StreamMessage::Snapshot { version, .. } => (Intent::Full, *version),
@@ -578,7 +621,10 @@ impl Session {
         // The connection is gone with the answer. A receipt on its way goes on, and until the next
         // failure the node that answered may be told.
         self.connected_since = None;
-        let until = now.saturating_add(pause);
+        let until = match self.polls.are_probing() {
+            true => now,
+            false => now.saturating_add(pause),
+        };
         self.phase = Phase::Waiting { until };
         effects
     }
@@ -586,7 +632,7 @@ impl Session {
     /// Notes that a request failed, if that says something about streams; says whether the same
     /// endpoint is to be polled.
     fn is_blocked(&mut self, error: &Error, now: Duration) -> bool {
-        let waiting = self.held.is_none() && error.is_timeout();
+        let timed_out = error.is_timeout();
         let polling = self.polls.are_on();
         match &self.phase {
             Phase::Streaming(stream) if stream.poll => {
@@ -595,8 +641,16 @@ impl Session {
             }
             // Whoever refused it got it through.
             Phase::Streaming(Stream { hello: None, .. }) if error.status().is_none() => {
-                self.polls.stream_blocked(waiting, now)
+                let is_poll_next = self.polls.stream_blocked(timed_out, now);
+                // After a first timeout the node may hang, so a client with a state polls the next one.
+                is_poll_next && (polling || !timed_out || self.held.is_none())
             }
+            // Data was announced and did not arrive. The node may be overloaded, so the backoff applies.
+            Phase::Streaming(Stream {
+                hello: Some(_),
+                works: false,
+                ..
+            }) if timed_out => self.polls.stream_blocked(true, now) && polling,
             // What kept the state fresh was polls, whatever it is that keeps streams away.
             Phase::Dialing { poll: false, .. } | Phase::Streaming(Stream { hello: None, .. })
                 if polling =>
@@ -622,6 +676,7 @@ impl Session {
     fn connect(&mut self, now: Duration) -> Effect {
         self.attempts += 1;
         self.began = now;
+        self.has_old_token = false;
         self.counters.connects += 1;
         self.connected_since = None;
         let attempt = Attempt(self.attempts);
@@ -704,7 +759,7 @@ impl Session {
     /// Closes the connection and turns to the next endpoint, after a pause of up to this time.
     fn turn(&mut self, spread: Duration, now: Duration) -> Vec<Effect> {
         let earliest = self.endpoints.turn(&mut self.rng, self.began, now);
-        let pause = spread.mul_f64(self.rng.random());
+        let pause = spread.mul_f64(self.rng.draw());
         self.close(earliest.max(now.saturating_add(pause)))
     }
 

@@ -10,10 +10,8 @@
 
 use std::time::Duration;
 
-use rand::RngExt;
-use rand::rngs::StdRng;
-
 use super::RETRY_MAX;
+use super::random::Random;
 use crate::error::Error;
 
 /// The time for which an endpoint is passed over is random, up to this at first, doubled with each
@@ -73,13 +71,10 @@ impl Failure {
 
 impl Endpoints {
     /// Begins with any of them.
-    pub(super) fn new(len: usize, rng: &mut StdRng) -> Endpoints {
+    pub(super) fn new(len: usize, rng: &mut Random) -> Endpoints {
         Endpoints {
             all: vec![Health::default(); len.max(1)],
-            current: match len {
-                0 | 1 => 0,
-                n => rng.random_range(0..n),
-            },
+            current: rng.index(len),
         }
     }
 
@@ -93,18 +88,23 @@ impl Endpoints {
         self.all[self.current] = Health::default();
     }
 
+    /// Forgets all failures.
+    pub(super) fn reset(&mut self) {
+        self.all.fill(Health::default());
+    }
+
     /// The current one failed; it is passed over, for at least the time that it asked for.
-    pub(super) fn failed(&mut self, how: Failure, rng: &mut StdRng, now: Duration) {
+    pub(super) fn failed(&mut self, how: Failure, rng: &mut Random, now: Duration) {
         let health = &mut self.all[self.current];
         let longest = BACKOFF_FIRST.saturating_mul(1 << health.failures.min(16));
         health.failures = health.failures.saturating_add(1);
         health.failed = now;
-        let pause = longest.min(BACKOFF_MAX).mul_f64(rng.random());
+        let pause = longest.min(BACKOFF_MAX).mul_f64(rng.draw());
         let (Failure::Refused(asked) | Failure::Later(asked)) = how else {
             health.until = now.saturating_add(pause);
             return;
         };
-        let asked = asked + (asked / 4).mul_f64(rng.random());
+        let asked = asked + (asked / 4).mul_f64(rng.draw());
         health.until = now.saturating_add(pause.max(asked));
         health.spared = match how {
             Failure::Later(_) => now.saturating_add(asked),
@@ -113,8 +113,8 @@ impl Endpoints {
     }
 
     /// The current one is going for at least this time, and that is no failure.
-    pub(super) fn away(&mut self, time: Duration, rng: &mut StdRng, now: Duration) {
-        let time = time + time.mul_f64(rng.random());
+    pub(super) fn away(&mut self, time: Duration, rng: &mut Random, now: Duration) {
+        let time = time + time.mul_f64(rng.draw());
         let health = &mut self.all[self.current];
         health.until = now.saturating_add(time);
         health.spared = health.until;
@@ -129,7 +129,7 @@ impl Endpoints {
     /// Turns to the next one and says when it may be tried. Of those that may be tried now it is one
     /// that did not fail, or whose failure is the longest ago; of the others, the first. `began` is
     /// when the last attempt did.
-    pub(super) fn turn(&mut self, rng: &mut StdRng, began: Duration, now: Duration) -> Duration {
+    pub(super) fn turn(&mut self, rng: &mut Random, began: Duration, now: Duration) -> Duration {
         let all = &self.all;
         let mut ready: Vec<usize> = (0..all.len()).filter(|n| all[*n].until <= now).collect();
         if ready.len() > 1 {
@@ -138,15 +138,14 @@ impl Endpoints {
         if let Some(best) = ready.iter().map(|n| all[*n].failed).min() {
             ready.retain(|n| all[*n].failed == best);
         }
-        let unanswered = UNANSWERED_MAX.mul_f64(rng.random_range(0.25..1.0));
+        let unanswered = UNANSWERED_MAX.mul_f64(rng.at_least(0.25));
         let unanswered = began.saturating_add(unanswered).max(now);
         let at = |n: usize| all[n].until.min(all[n].spared.max(unanswered));
         self.current = match ready[..] {
             [] => (0..all.len())
                 .min_by_key(|n| (at(*n), all[*n].until))
                 .unwrap_or_default(),
-            [only] => only,
-            _ => ready[rng.random_range(0..ready.len())],
+            _ => ready[rng.index(ready.len())],
         };
         at(self.current)
     }

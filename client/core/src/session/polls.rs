@@ -12,10 +12,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::RngExt;
-use rand::rngs::StdRng;
+use super::random::Random;
 
-/// Streams in a row that brought nothing, before a poll is tried.
+/// Streams in a row that brought nothing, before streams are tried only now and then.
 const BLOCKED_MAX: u32 = 3;
 /// How long to poll before streams are tried again: at first, and at most.
 const AGAIN_FIRST: Duration = Duration::from_secs(60);
@@ -48,8 +47,10 @@ pub(super) struct Polls {
     mode: Polling,
     /// Streams in a row that were asked for and brought nothing.
     blocked: u32,
-    /// Whether to poll once, to have a state at all.
+    /// Whether the next request is a poll, although fewer streams than the limit were blocked.
     once: bool,
+    /// Whether streams and polls alternate, until a stream works or the limit is reached.
+    probing: bool,
     /// While polling: when to try a stream, and how long to wait for the next try.
     again: Option<(Duration, Duration)>,
 }
@@ -69,7 +70,12 @@ impl Polls {
 
     /// Whether polls are what keeps the state fresh.
     pub(super) fn are_on(&self) -> bool {
-        self.mode == Polling::Only || self.again.is_some()
+        self.mode == Polling::Only || self.probing || self.again.is_some()
+    }
+
+    /// Whether a stream is tried right after each poll.
+    pub(super) fn are_probing(&self) -> bool {
+        self.probing
     }
 
     /// Whether the next request is a poll.
@@ -84,15 +90,14 @@ impl Polls {
 
     /// A stream brought a message.
     pub(super) fn stream_came(&mut self) {
-        (self.blocked, self.once, self.again) = (0, false, None);
+        *self = Polls::new(self.mode);
     }
 
-    /// A stream was asked for and brought nothing. Says whether to poll the same endpoint: once, when
-    /// a client has waited for it and holds nothing (it has no time to lose), and from then on when
-    /// it happens again and again.
-    pub(super) fn stream_blocked(&mut self, waiting: bool, now: Duration) -> bool {
+    /// A stream was asked for and brought nothing. Returns whether a poll comes next: after a
+    /// timeout, which has used up much of the staleness bound, or after several quick failures.
+    pub(super) fn stream_blocked(&mut self, timed_out: bool, now: Duration) -> bool {
         self.blocked = self.blocked.saturating_add(1);
-        self.once |= waiting;
+        self.once |= timed_out || self.probing;
         if let Some((_, pause)) = self.again {
             let pause = pause.saturating_mul(2).min(AGAIN_MAX);
             self.again = Some((now.saturating_add(pause), pause));
@@ -101,22 +106,25 @@ impl Polls {
     }
 
     /// A poll was answered.
-    pub(super) fn poll_came(&mut self, rng: &mut StdRng, now: Duration) {
+    pub(super) fn poll_came(&mut self, rng: &mut Random, now: Duration) {
         self.once = false;
-        let blocked = self.mode == Polling::Auto && self.blocked >= BLOCKED_MAX;
-        if blocked && self.again.is_none() {
-            let pause = AGAIN_FIRST.mul_f64(1.0 + rng.random::<f64>());
+        if self.mode != Polling::Auto || self.again.is_some() {
+            return;
+        }
+        self.probing = self.blocked < BLOCKED_MAX;
+        if !self.probing {
+            let pause = AGAIN_FIRST.mul_f64(1.0 + rng.draw());
             self.again = Some((now.saturating_add(pause), pause));
         }
     }
 
     /// A poll failed, so it may not be the streams.
     pub(super) fn poll_failed(&mut self) {
-        (self.blocked, self.once) = (0, false);
+        (self.blocked, self.once, self.probing) = (0, false, false);
     }
 
     /// The pause until the next poll: a third of the bound, and somewhat less.
-    pub(super) fn interval(bound: Duration, rng: &mut StdRng) -> Duration {
-        (bound / 3).mul_f64(rng.random_range(0.75..1.0))
+    pub(super) fn interval(bound: Duration, rng: &mut Random) -> Duration {
+        (bound / 3).mul_f64(rng.at_least(0.75))
     }
 }

@@ -26,7 +26,7 @@ const DOUBLINGS_MAX: u32 = 6;
 
 /// Names one receipt, so that the late outcome of an earlier one is known for what it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReceiptId(u64);
+pub struct ReceiptId(pub(super) u64);
 
 /// What is known about receipts, across streams.
 #[derive(Debug)]

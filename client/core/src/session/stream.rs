@@ -21,6 +21,8 @@ use crate::error::Error;
 pub(super) const HELLO_TIME_MAX: Duration = Duration::from_secs(10);
 /// The same for a client that holds nothing: it has no time to lose.
 const HELLO_TIME_FIRST: Duration = Duration::from_secs(4);
+/// The least time that a hello is given while nothing suggests that streams are blocked.
+const HELLO_TIME_MIN: Duration = Duration::from_secs(1);
 /// The longest time for a poll, requests and answers.
 const POLL_TIME_MAX: Duration = Duration::from_secs(30);
 /// The longest time one message may take to arrive while its bytes keep coming.
@@ -47,6 +49,9 @@ pub(super) struct Stream {
     pub(super) since: Option<Version>,
     /// Whether it is a poll.
     pub(super) poll: bool,
+    /// Whether a message has shown that the stream gets through. A hello that announces data does not: a
+    /// buffering proxy passes it on when that data fills the buffer, and holds back the rest.
+    pub(super) works: bool,
     /// How long the hello may take.
     pub(super) hello_max: Duration,
     /// Before the request was written: no event of the stream can be earlier.
@@ -125,6 +130,16 @@ pub(super) fn hurried(held: Duration) -> Duration {
     }
 }
 
+/// How long a hello may take so that a poll can still arrive before a state of this age turns stale.
+pub(super) fn before_stale(age: Duration, bound: Duration) -> Duration {
+    let Some(left) = bound.checked_sub(age) else {
+        return HELLO_TIME_FIRST;
+    };
+    let for_poll = bound / 4;
+    let time = left.saturating_sub(for_poll).max(for_poll);
+    time.clamp(HELLO_TIME_MIN, HELLO_TIME_MAX)
+}
+
 impl Stream {
     /// Begins at the moment before the request is written. `part` from 0.75 to 1 spreads renewals:
     /// clients that connected together do not come back together.
@@ -138,6 +153,7 @@ impl Stream {
             attempt,
             since,
             poll: false,
+            works: false,
             hello_max: HELLO_TIME_MAX,
             started: now,
             until: now.saturating_add(STREAM_TIME_MAX.mul_f64(part)),

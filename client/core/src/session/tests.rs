@@ -9,8 +9,11 @@ mod endpoints;
 mod polls;
 mod receipts;
 mod restored;
+mod tokens;
+mod traces;
 mod world;
 
+use self::traces::{Trace, traces};
 use crate::states::{self, delta_message, environment, snapshot, snapshot_message, version};
 
 const BOUND: u64 = 10_000;
@@ -28,6 +31,18 @@ fn hello_of(cluster: &str, intent: Intent, at: u64) -> StreamMessage {
         version: version(at),
         staleness_bound_ms: BOUND,
         heartbeat_ms: HEARTBEAT,
+    }
+}
+
+/// A hello for version 5 of cluster A.
+fn hello_timed(intent: Intent, staleness_bound_ms: u64, heartbeat_ms: u64) -> StreamMessage {
+    StreamMessage::Hello {
+        cluster_id: "A".to_owned(),
+        environment: environment(),
+        intent,
+        version: version(5),
+        staleness_bound_ms,
+        heartbeat_ms,
     }
 }
 
@@ -65,6 +80,7 @@ struct Script {
     polls: Vec<u64>,
     /// When writing to the disk cache was wanted.
     saves: Vec<u64>,
+    trace: Option<Trace>,
 }
 
 impl Script {
@@ -76,8 +92,13 @@ impl Script {
 
     /// Not started yet.
     fn idle(endpoints: usize) -> Script {
+        Script::configured(endpoints, |_| ())
+    }
+
+    /// The same with other settings.
+    fn configured(endpoints: usize, change: impl FnOnce(&mut Settings)) -> Script {
         let urls = (0..endpoints).map(|n| format!("http://n{n}:7400"));
-        let settings = Settings {
+        let mut settings = Settings {
             environment: environment(),
             endpoints: urls.collect(),
             staleness_max: None,
@@ -85,8 +106,10 @@ impl Script {
             broken: None,
             seed: 7,
         };
-        let session = Session::new(settings);
+        change(&mut settings);
+        let mut session = Session::new(settings);
         Script {
+            trace: Trace::begin(&mut session),
             session,
             now: 5_000,
             opened: 0,
@@ -110,12 +133,7 @@ impl Script {
 
     /// Holding version 5, with another seed than the others, hence other dice.
     fn seeded(endpoints: usize, seed: u64) -> Script {
-        let mut s = Script::idle(endpoints);
-        let settings = Settings {
-            seed,
-            ..s.session.settings.clone()
-        };
-        s.session = Session::new(settings);
+        let mut s = Script::configured(endpoints, |settings| settings.seed = seed);
         s.tell(Event::Start);
         s.open();
         s.message(hello_of("A", Intent::Full, 5));
@@ -124,7 +142,11 @@ impl Script {
     }
 
     fn tell(&mut self, event: Event) -> Vec<Effect> {
+        let described = self.trace.as_ref().map(|_| traces::describe(&event));
         let effects = self.session.on_event(event, ms(self.now));
+        if let Some((trace, event)) = self.trace.as_mut().zip(described) {
+            trace.step(self.now, event, &effects, &mut self.session);
+        }
         for effect in &effects {
             match effect {
                 Effect::Disconnect => self.connect = None,
@@ -156,6 +178,14 @@ impl Script {
             }
         }
         effects
+    }
+
+    fn token_changed(&mut self) {
+        self.session.token_changed(ms(self.now));
+        if let Some(trace) = &mut self.trace {
+            let event = serde_json::json!({ "event": "token_changed" });
+            trace.step(self.now, event, &[], &mut self.session);
+        }
     }
 
     fn attempt(&self) -> Attempt {
@@ -636,14 +666,71 @@ fn every_step_of_connecting_has_a_deadline() {
     s.tell(Event::Bytes { attempt });
     s.pass(1_000);
     assert!(s.error().contains("too long to answer"), "{}", s.error());
-    let mut s = Script::holding(2, 5);
-    s.fail();
-    s.next_connect();
+}
+
+#[test]
+fn a_hello_is_awaited_while_a_poll_could_still_keep_the_state_fresh() {
+    for (polling, bound, age, wait) in [
+        (Polling::Auto, 10_000, 1_000, 6_500),
+        (Polling::Auto, 10_000, 9_000, 2_500),
+        (Polling::Auto, 10_000, 11_000, 4_000),
+        (Polling::Auto, 1_000, 500, 1_000),
+        (Polling::Auto, 60_000, 1_000, 10_000),
+        (Polling::Never, 10_000, 9_000, 10_000),
+    ] {
+        let mut s = Script::configured(2, |settings| settings.polling = polling);
+        s.tell(Event::Start);
+        s.open();
+        s.message(hello_timed(Intent::Full, bound, bound / 4));
+        s.message(snapshot_message(0, 5));
+        let proved = s.now;
+        s.fail();
+        s.next_connect();
+        s.now = proved + age;
+        s.open();
+        s.pass(wait - 1);
+        assert!(s.error().starts_with("refused"), "{}", s.error());
+        s.pass(1);
+        assert!(s.error().contains("too long to answer"), "{}", s.error());
+    }
+}
+
+#[test]
+fn the_callers_bound_counts_only_if_it_is_stricter() {
+    for (own, bound) in [(400, 400), (20_000, BOUND)] {
+        let mut s = Script::configured(1, |settings| settings.staleness_max = Some(ms(own)));
+        s.tell(Event::Start);
+        s.open();
+        s.message(hello_of("A", Intent::Full, 5));
+        s.message(snapshot_message(0, 5));
+        s.pass(bound);
+        assert!(s.is_fresh());
+        s.pass(1);
+        assert!(!s.is_fresh());
+    }
+}
+
+#[test]
+fn a_stream_is_renewed_within_the_last_quarter_of_fifteen_minutes() {
+    let mut s = Script::new(2);
     s.open();
-    s.pass(9_999);
-    assert!(s.error().starts_with("refused"), "{}", s.error());
-    s.pass(1);
-    assert!(s.error().contains("too long to answer"), "{}", s.error());
+    s.message(hello_timed(Intent::Full, 240_000, 60_000));
+    s.message(snapshot_message(0, 5));
+    s.message(StreamMessage::Acknowledge {
+        version: version(5),
+    });
+    s.landed(true);
+    let first = s.attempt();
+    while s.attempt() == first {
+        s.message(heartbeat(5));
+        s.pass(2_900);
+        if s.attempt() == first {
+            s.now += 40_000;
+            s.tell(Event::Tick);
+        }
+    }
+    assert!((675_000..=943_000).contains(&(s.now - s.opened)));
+    assert_eq!(s.session.counters().renewals, 1);
 }
 
 /// What a proxy says that has no node behind it.
@@ -866,3 +953,35 @@ fn news_of_a_connection_that_was_given_up_change_nothing() {
     assert_eq!(s.tell(late(delta_message(0, 5, 7))), Vec::new());
     assert_eq!(s.held(), Some(5));
 }
+
+traces!("streams":
+    a_stream_brings_a_snapshot_then_moves_it_on,
+    a_hello_in_between_changes_the_bound_and_nothing_else,
+    it_resumes_elsewhere_from_what_it_holds,
+    an_older_snapshot_is_refused_and_asked_for_elsewhere,
+    a_gap_is_never_bridged,
+    a_wrong_digest_changes_nothing_and_asks_for_everything,
+    even_when_everything_is_asked_for_nothing_older_is_taken,
+    after_a_reset_only_a_snapshot_counts,
+    another_cluster_is_foreign_while_its_versions_are_not_higher,
+    a_rebuilt_cluster_is_taken_over_whole_and_never_given_back,
+    a_foreign_hello_that_promises_more_than_its_snapshot_holds_is_not_believed,
+    a_delta_of_another_cluster_is_never_applied,
+    what_comes_out_of_turn_ends_the_stream,
+    a_silent_stream_is_left_after_three_heartbeats,
+    long_silence_is_left_sooner_than_three_heartbeats,
+    bytes_break_the_silence_but_not_forever,
+    a_node_that_promises_a_snapshot_and_sends_only_heartbeats_is_left,
+    every_step_of_connecting_has_a_deadline,
+    a_hello_is_awaited_while_a_poll_could_still_keep_the_state_fresh,
+    the_callers_bound_counts_only_if_it_is_stricter,
+    a_stream_is_renewed_within_the_last_quarter_of_fifteen_minutes,
+    pauses_grow_with_each_round_are_random_and_end_with_a_fresh_proof,
+    a_token_that_is_refused_is_shown_again_seldom_and_the_state_stays,
+    a_late_burst_of_heartbeats_does_not_make_a_state_look_fresh,
+    a_node_whose_clock_runs_ahead_cannot_make_a_state_fresh_in_the_future,
+    a_proof_about_a_later_version_than_is_held_is_not_kept,
+    a_node_that_stays_stale_is_left_only_when_there_is_another,
+    a_stream_that_the_node_took_up_late_is_opened_anew,
+    news_of_a_connection_that_was_given_up_change_nothing,
+);

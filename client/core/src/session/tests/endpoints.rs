@@ -332,3 +332,17 @@ fn the_one_that_just_worked_is_tried_before_those_that_have_long_been_gone() {
     }
     assert!(tried > 10, "{tried}");
 }
+
+traces!("endpoints":
+    goodbye_is_no_failure_and_sends_to_another_endpoint_soon,
+    goodbye_of_the_only_node_is_waited_out_and_not_for_ever,
+    with_another_node_a_goodbye_never_makes_a_state_stale,
+    an_endpoint_that_fails_again_and_again_is_passed_over_and_a_good_one_is_not,
+    while_all_fail_each_is_tried_again_and_something_always_comes_next,
+    while_nobody_answers_the_next_attempt_is_never_far,
+    a_node_whose_proof_gets_old_is_left_in_good_time_for_one_that_may_be_fresher,
+    while_no_node_can_prove_anything_clients_do_not_rush_about,
+    a_stale_stream_of_the_only_address_is_opened_anew_now_and_then,
+    an_old_proof_is_no_reason_to_leave_for_an_endpoint_that_has_just_failed,
+    who_is_there_and_slow_is_spared,
+);

@@ -5,13 +5,8 @@ use proptest::prelude::*;
 use super::*;
 
 impl Script {
-    fn with_polling(polling: Polling, at: Option<u64>) -> Script {
-        let mut s = Script::idle(2);
-        let settings = Settings {
-            polling,
-            ..s.session.settings.clone()
-        };
-        s.session = Session::new(settings);
+    pub(super) fn with_polling(polling: Polling, at: Option<u64>) -> Script {
+        let mut s = Script::configured(2, |settings| settings.polling = polling);
         s.tell(Event::Start);
         if let Some(at) = at {
             s.open();
@@ -21,7 +16,7 @@ impl Script {
         s
     }
 
-    fn is_poll(&self) -> bool {
+    pub(super) fn is_poll(&self) -> bool {
         match &self.session.phase {
             Phase::Dialing { poll, .. } => *poll,
             Phase::Streaming(stream) => stream.poll,
@@ -30,7 +25,7 @@ impl Script {
     }
 
     /// Answers the poll that is wanted, as a node of a cluster.
-    fn polled(&mut self, cluster: &str, message: StreamMessage, fresh_age_ms: u64) {
+    pub(super) fn polled(&mut self, cluster: &str, message: StreamMessage, fresh_age_ms: u64) {
         assert!(self.is_poll(), "{:?}", self.session.phase);
         if matches!(self.session.phase, Phase::Dialing { .. }) {
             self.open();
@@ -60,13 +55,16 @@ impl Script {
         }
     }
 
-    /// Holding a version, in a network that lets no stream through.
+    /// Holding a version, in a network that cuts every stream off.
     fn blocked(at: u64) -> Script {
         let mut s = Script::with_polling(Polling::Auto, Some(at));
         s.fail();
         for n in 1..=3 {
             assert!(!s.session.is_polling(), "{n}");
-            s.block();
+            s.next_connect();
+            s.open();
+            s.pass(500);
+            s.fail();
         }
         s
     }
@@ -181,6 +179,79 @@ fn streams_are_tried_again_less_and_less_often_and_the_state_stays_fresh() {
     assert!(!s.is_poll());
 }
 
+/// Runs for two minutes behind a proxy that passes only polls and, if `hello`, the first message of a stream.
+/// Returns the longest time between two polls.
+fn behind_proxy(s: &mut Script, hello: bool) -> u64 {
+    let (began, mut was_fresh) = (s.now, false);
+    while s.now - began < 120_000 {
+        if matches!(s.session.phase, Phase::Dialing { .. }) {
+            s.open();
+            match (s.is_poll(), s.held()) {
+                (true, None) => s.polled("A", snapshot_message(0, 5), 20),
+                (true, Some(_)) => s.polled("A", heartbeat(5), 20),
+                (false, None) if hello => s.message(hello_of("A", Intent::Full, 5)),
+                (false, Some(_)) if hello => s.message(hello_of("A", Intent::Changes, 7)),
+                (false, _) => {}
+            }
+        }
+        let is_fresh = s.held().is_some() && s.is_fresh();
+        assert!(is_fresh || !was_fresh, "stale after {} ms", s.now - began);
+        assert!(is_fresh || s.now - began < 5_000, "no fresh state yet");
+        was_fresh = is_fresh;
+        s.pass(50);
+    }
+    assert!(s.session.is_polling());
+    let gaps = s.polls.windows(2).map(|pair| pair[1] - pair[0]);
+    gaps.max().unwrap()
+}
+
+#[test]
+fn behind_a_buffering_proxy_a_client_never_turns_stale() {
+    for hello in [false, true] {
+        let mut silenced = Script::holding(2, 5);
+        silenced.pass(2_000);
+        for mut s in [Script::new(1), restored::with(2, 5, true), silenced] {
+            let longest = behind_proxy(&mut s, hello);
+            assert!(longest < BOUND * 3 / 4, "{longest}");
+        }
+    }
+}
+
+#[test]
+fn after_a_node_that_hangs_the_next_one_is_polled_and_then_streamed_from() {
+    let mut s = Script::holding(3, 5);
+    s.fail();
+    let hanging = s.next_connect().1;
+    s.block();
+    let (pause, next, _) = s.next_connect();
+    assert!(s.is_poll() && next != hanging && pause <= 100);
+    s.polled("A", heartbeat(5), 0);
+    assert_eq!(s.next_connect(), (0, next, Some(5)));
+    s.reopen(0);
+    assert!(!s.session.is_polling() && s.session.connected_since().is_some());
+}
+
+#[test]
+fn the_poll_after_a_timeout_waits_no_longer_than_a_stream() {
+    let mut s = Script::holding(2, 5);
+    s.fail();
+    s.block();
+    s.next_connect();
+    s.open();
+    s.pass(10_000);
+    assert_eq!(s.session.counters().failures, 3);
+}
+
+#[test]
+fn a_node_whose_polls_are_old_is_left_for_another() {
+    let mut s = Script::with_polling(Polling::Only, None);
+    let first = s.connect.unwrap().1;
+    s.polled("A", snapshot_message(0, 5), BOUND / 2);
+    assert_eq!(s.next_connect().1, first);
+    s.polled("A", heartbeat(5), BOUND / 2 + 1);
+    assert_eq!(s.next_connect().1, 1 - first);
+}
+
 #[test]
 fn a_client_without_a_state_polls_once_as_soon_as_a_stream_brings_nothing() {
     let mut s = Script::with_polling(Polling::Auto, None);
@@ -190,8 +261,8 @@ fn a_client_without_a_state_polls_once_as_soon_as_a_stream_brings_nothing() {
     assert!(s.is_poll());
     s.polled("A", snapshot_message(0, 5), 20);
     assert_eq!((s.held(), s.is_fresh()), (Some(5), true));
-    assert!(!s.session.is_polling(), "it may have been chance");
-    s.next_connect();
+    assert!(s.session.is_polling());
+    assert_eq!(s.next_connect().0, 0, "it may have been chance");
     assert!(!s.is_poll());
 }
 
@@ -336,3 +407,19 @@ proptest! {
         }
     }
 }
+
+traces!("polls":
+    when_streams_bring_nothing_again_and_again_the_same_endpoint_is_polled,
+    the_age_of_a_poll_counts_from_its_request,
+    what_no_stream_could_bring_no_poll_brings,
+    streams_are_tried_again_less_and_less_often_and_the_state_stays_fresh,
+    behind_a_buffering_proxy_a_client_never_turns_stale,
+    after_a_node_that_hangs_the_next_one_is_polled_and_then_streamed_from,
+    the_poll_after_a_timeout_waits_no_longer_than_a_stream,
+    a_node_whose_polls_are_old_is_left_for_another,
+    a_client_without_a_state_polls_once_as_soon_as_a_stream_brings_nothing,
+    what_polls_bring_is_acknowledged_between_them,
+    if_the_poll_fails_as_well_it_was_not_the_streams,
+    refusals_and_dead_nodes_are_no_reason_to_poll,
+    polling_can_be_all_there_is_or_nothing,
+);

@@ -74,6 +74,7 @@ fn clients_that_hear_of_a_change_together_do_not_tell_of_it_together() {
         let mut s = Script::seeded(1, seed);
         let first = s.pass_until_told();
         s.landed(true);
+        s.message(heartbeat(5));
         s.pass(2 * HEARTBEAT);
         s.message(delta_message(0, 5, 7));
         let later = s.pass_until_told();
@@ -316,3 +317,14 @@ proptest! {
         prop_assert_eq!(s.session.receipts.wake_at(version(s.held().unwrap())), None);
     }
 }
+
+traces!("receipts":
+    a_change_is_acknowledged_within_a_heartbeat_and_after_it_has_been_published,
+    changes_within_a_heartbeat_share_one_receipt_for_the_newest,
+    one_is_on_its_way_at_a_time_and_the_newest_version_wins,
+    who_asks_is_answered_at_once_or_as_soon_as_the_version_is_there,
+    a_receipt_that_fails_disturbs_nothing_and_is_sent_again_less_and_less_often,
+    a_receipt_without_an_outcome_is_given_up_and_its_late_outcome_is_nothing,
+    what_was_on_its_way_when_the_stream_broke_is_told_to_the_next_node,
+    a_node_of_another_cluster_is_told_nothing_of_this_ones_versions,
+);

@@ -18,7 +18,7 @@ fn restored(at: u64, known: bool) -> Event {
     })
 }
 
-fn with(endpoints: usize, at: u64, known: bool) -> Script {
+pub(super) fn with(endpoints: usize, at: u64, known: bool) -> Script {
     let mut s = Script::idle(endpoints);
     assert_eq!(s.tell(restored(at, known)), [Effect::Publish]);
     s.tell(Event::Start);
@@ -149,3 +149,13 @@ fn without_a_cache_nothing_is_written() {
     s.pass(2_000);
     assert_eq!(s.saves, [0; 0]);
 }
+
+traces!("restored":
+    what_was_restored_is_stale_until_a_node_confirms_it,
+    what_was_restored_counts_as_applied,
+    the_newer_one_counts_and_only_before_the_start,
+    a_state_of_an_unknown_cluster_is_replaced_whole_and_confirmed_by_nobody,
+    changes_are_written_down_one_at_a_time_and_a_second_apart,
+    a_disk_that_fails_is_tried_less_and_less_often,
+    without_a_cache_nothing_is_written,
+);

@@ -76,12 +76,14 @@ struct World {
 }
 
 impl World {
-    fn new() -> World {
+    fn new(seed: u64) -> World {
         let mut nodes = [Node::default(); 4];
         nodes[3].cluster = 1;
         let truth = [Truth { commits: vec![0] }, Truth::default()];
+        let mut script = Script::configured(4, |settings| settings.seed = seed);
+        script.tell(Event::Start);
         World {
-            script: Script::new(4),
+            script,
             truth,
             nodes,
             lines: BTreeMap::new(),
@@ -120,6 +122,9 @@ impl World {
             return;
         }
         self.script.open();
+        if self.script.is_poll() {
+            return self.answer_poll(node, since);
+        }
         let opened = self.script.now + delay;
         self.script.now = opened;
         let cluster = self.nodes[node].cluster;
@@ -151,6 +156,19 @@ impl World {
             }
         }
         self.lines.insert(attempt.0, line);
+    }
+
+    fn answer_poll(&mut self, node: usize, since: Option<u64>) {
+        let node = self.nodes[node];
+        let cluster = node.cluster as u64;
+        let message = match since.filter(|_| !self.session_is_foreign(node.cluster)) {
+            None => snapshot_message(cluster, node.applied),
+            Some(have) if have > node.applied => return self.script.fail_with(bad_gateway()),
+            Some(have) if have == node.applied => heartbeat(have),
+            Some(have) => delta_message(cluster, have, node.applied),
+        };
+        let age = self.script.now - node.fresh_at;
+        self.script.polled(["A", "B"][node.cluster], message, age);
     }
 
     fn session_is_foreign(&self, cluster: usize) -> bool {
@@ -287,7 +305,7 @@ proptest! {
     // I3 I5 I6 I8
     #[test]
     fn whatever_happens_in_whatever_order(steps in prop::collection::vec(step(), 1..160)) {
-        let mut world = World::new();
+        let mut world = World::new(7);
         let mut before = None;
         for step in steps {
             world.step(step);
@@ -297,6 +315,22 @@ proptest! {
         }
     }
 }
+
+/// Seeded histories for the traces.
+fn random() {
+    use proptest::strategy::ValueTree;
+
+    let mut runner = proptest::test_runner::TestRunner::deterministic();
+    let steps = prop::collection::vec(step(), 400);
+    for seed in 0..8 {
+        let mut world = World::new(seed);
+        for step in steps.new_tree(&mut runner).unwrap().current() {
+            world.step(step);
+        }
+    }
+}
+
+traces!("random": random);
 
 /// The property would hold for a session that does nothing; this one shows that it does much.
 #[test]
@@ -309,7 +343,7 @@ fn the_world_of_the_property_gets_to_interesting_places() {
     let mut sum = Counters::default();
     let mut highest = 0;
     for _ in 0..300 {
-        let mut world = World::new();
+        let mut world = World::new(7);
         for step in steps.new_tree(&mut runner).unwrap().current() {
             world.step(step);
         }
