@@ -7,6 +7,7 @@
 //! by number; names and values are looked up in that state when they are asked for. Keeping it alive
 //! writes to no memory that other threads write to (`arc-swap`'s guards).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -116,9 +117,36 @@ impl Evaluation<'static> {
             reason,
         }
     }
+
+    /// As [`Page::all_flags`], keeping the state alive.
+    #[doc(hidden)]
+    pub fn all_guarded(
+        held: Option<Arc<Held>>,
+        terms: Terms<'_>,
+        subject: &Subject,
+    ) -> BTreeMap<String, Evaluation<'static>> {
+        let all = Page::new(held.as_deref(), terms).all_flags(subject);
+        all.map(|(flag, made)| {
+            (
+                flag.to_owned(),
+                made.keeping(Guard::from_inner(held.clone())),
+            )
+        })
+        .collect()
+    }
 }
 
 impl Evaluation<'_> {
+    fn keeping(self, held: Guard<Option<Arc<Held>>>) -> Evaluation<'static> {
+        Evaluation {
+            held: HeldRef::Guarded(held),
+            decision: self.decision,
+            at: self.at,
+            freshness: self.freshness,
+            reason: self.reason,
+        }
+    }
+
     /// The answer of the flag, even if the caller's default is served.
     fn answer(&self) -> Option<pennon_evaluator::Evaluation<'_>> {
         let held = self.held.get()?;
@@ -272,6 +300,37 @@ impl<'a> Page<'a> {
             freshness,
             reason,
         }
+    }
+
+    /// As `Client::all_flags`, in the order of the keys and borrowing the state.
+    pub fn all_flags<'s>(
+        &self,
+        subject: &'s Subject,
+    ) -> impl Iterator<Item = (&'a str, Evaluation<'a>)> + use<'a, 's> {
+        let page = *self;
+        let flags = self.held.into_iter().flat_map(move |held| {
+            // All flags share one reading of each clock.
+            let (at, freshness) = held.judge_by(page.terms.clock); // I5
+            let unix_ms = page.terms.clock.unix_ms();
+            held.snapshot.flags().map(move |flag| {
+                let flag = flag.as_str();
+                let decision = held.snapshot.decide_unreported(flag, subject, &|| unix_ms);
+                let reason = match page.gives_default(held, decision, freshness) {
+                    true => Reason::Stale,
+                    false => Reason::Decided(decision.reason()),
+                };
+                let evaluation = Evaluation {
+                    held: HeldRef::Borrowed(Some(held)),
+                    decision,
+                    at,
+                    freshness,
+                    reason,
+                };
+                (flag, evaluation)
+            })
+        });
+        // Of the flags in a snapshot, only archived ones are not found.
+        flags.filter(|(_, found)| found.decision.reason() != pennon_evaluator::Reason::FlagNotFound)
     }
 
     /// As `Client::is_enabled`.

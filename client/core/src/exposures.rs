@@ -6,13 +6,17 @@
 //! ```
 //!
 //! What must hold: an evaluation that asks for no exposure pays for one bit; one whose exposure was
-//! recorded lately takes no lock and allocates nothing either; no evaluation ever waits or does IO, not
-//! even to wake somebody up. Only the first of its kind copies names and subject key into the queue. What
+//! recorded lately takes no lock and allocates nothing either; no evaluation ever waits, and only
+//! the one that finds the queue filling wakes the uploader. Only the first of its kind copies names and subject key into the queue. What
 //! finds the queue full is dropped and counted, and the next evaluation of the kind tries again.
 //!
 //! Outcomes share the queue, so that they never overtake the exposure that preceded them.
 
 mod lately;
+mod losses;
+mod queue;
+#[cfg(test)]
+mod tests;
 pub mod uploads;
 
 use std::collections::BTreeMap;
@@ -26,16 +30,19 @@ use serde::Serialize;
 use tokio::sync::{Notify, mpsc, watch};
 
 use self::lately::Lately;
+pub use self::losses::LossLog;
+use self::losses::{Loss, Losses};
+pub use self::queue::{CAPACITY_DEFAULT, Queue, check_capacity};
+use self::queue::{Producer, Slot};
 use self::uploads::{Settled, Uploads};
 use crate::platform::clock::Clock;
+use crate::platform::process::Process;
 
 /// For how long the same exposure is not recorded again: subject, flag, variant, experiment, unit and the version
 /// at which the flag, or what it uses, last changed. It is shorter where there are more than some
 /// 20,000 exposures within that time.
 pub const EXPOSURE_WINDOW: Duration = Duration::from_secs(600);
 
-/// Exposures that wait to be sent. Each takes as much memory as its names, subject key, unit and attributes.
-const QUEUE_LEN_MAX: usize = 8_192;
 /// The longest subject key, in bytes, that is recorded.
 const SUBJECT_KEY_LEN_MAX: usize = 1_024;
 
@@ -109,8 +116,7 @@ pub struct ExposureCounters {
     /// Refused by a node for what is in them, or because they may have been counted already: they were sent first so
     /// long ago that the nodes have forgotten since.
     pub rejected: u64,
-    /// Lost: the queue was full, the subject key was too long, or no node took them, be it because the
-    /// cluster is of a release that has no exposures.
+    /// Lost: the queue was full, the event was invalid, the client stopped first, or no node accepted them.
     pub dropped: u64,
 }
 
@@ -121,20 +127,39 @@ pub struct Recorder {
     taken: AtomicBool,
     /// Made for the first exposure, because most clients have none.
     lately: OnceLock<Lately>,
-    queue: mpsc::Sender<Queued>,
+    queue: Producer,
     clock: Arc<dyn Clock>,
     recorded: AtomicU64,
-    /// What never got onto the queue.
-    refused: AtomicU64,
+    /// Losses other than those of uploads.
+    lost: Losses<AtomicU64>,
+    /// Events that were still waiting when the client stopped.
+    abandoned: AtomicU64,
+    /// The losses that `take_lost` has returned.
+    lost_taken: AtomicU64,
     /// What became of those on the queue.
     settled: watch::Sender<Settled>,
     flush: Notify,
+    filling: Notify,
+    /// Whether the uploader has room for events and was not woken yet.
+    may_wake: AtomicBool,
+    process: Process,
 }
 
 impl Recorder {
-    /// Makes a recorder, and where its exposures come out.
+    /// As [`Recorder::with_capacity`], with the default capacity and no limit on the size of events.
     pub fn new(mode: Exposures, clock: Arc<dyn Clock>) -> (Recorder, mpsc::Receiver<Queued>) {
-        let (queue, waiting) = mpsc::channel(QUEUE_LEN_MAX);
+        let (mut recorder, queue) = Recorder::with_capacity(mode, clock, CAPACITY_DEFAULT);
+        recorder.queue.text_max = u64::MAX;
+        (recorder, queue.events)
+    }
+
+    /// Makes a recorder and the queue that it writes to. See [`check_capacity`].
+    pub fn with_capacity(
+        mode: Exposures,
+        clock: Arc<dyn Clock>,
+        capacity: usize,
+    ) -> (Recorder, Queue) {
+        let (queue, waiting) = queue::new(capacity);
         let recorder = Recorder {
             mode,
             taken: AtomicBool::new(true),
@@ -142,9 +167,14 @@ impl Recorder {
             clock,
             queue,
             recorded: AtomicU64::new(0),
-            refused: AtomicU64::new(0),
+            lost: Losses::default(),
+            abandoned: AtomicU64::new(0),
+            lost_taken: AtomicU64::new(0),
             settled: watch::Sender::new(Settled::default()),
             flush: Notify::new(),
+            filling: Notify::new(),
+            may_wake: AtomicBool::new(true),
+            process: Process::default(),
         };
         (recorder, waiting)
     }
@@ -197,18 +227,13 @@ impl Recorder {
             return;
         }
         // Room first: what is dropped was not recorded, and the next evaluation tries again.
-        let room = match self.queue.try_reserve() {
-            Ok(room) if subject.key().len() <= SUBJECT_KEY_LEN_MAX => room,
-            _ => {
-                self.refused.fetch_add(1, Ordering::Relaxed);
-                return;
-            }
+        let Some(slot) = self.reserve(subject.key().len() <= SUBJECT_KEY_LEN_MAX) else {
+            return;
         };
         if lately.note(hash, now)
             && let Some(event) = event(on, decision, subject)
         {
-            self.recorded.fetch_add(1, Ordering::Relaxed);
-            room.send((Event::Exposure(event), self.clock.time_of_day()));
+            self.push(slot, Event::Exposure(event));
         }
     }
 
@@ -217,27 +242,83 @@ impl Recorder {
         let is_valid = (1..=SUBJECT_KEY_LEN_MAX).contains(&subject.key().len())
             && metric.len() <= pennon_evaluator::KEY_LEN_MAX
             && value.is_none_or(f64::is_finite);
-        let Some(room) = self.queue.try_reserve().ok().filter(|_| is_valid) else {
-            self.refused.fetch_add(1, Ordering::Relaxed);
+        let Some(slot) = self.reserve(is_valid) else {
             return;
         };
-        self.recorded.fetch_add(1, Ordering::Relaxed);
         let event = OutcomeEvent {
             metric: metric.to_owned(),
             subject_key: subject.key().to_owned(),
             value,
         };
-        room.send((Event::Outcome(event), self.clock.time_of_day()));
+        self.push(slot, Event::Outcome(event));
+    }
+
+    /// Finds room for an event, or counts it as lost.
+    fn reserve(&self, is_valid: bool) -> Option<Slot<'_>> {
+        let slot = match is_valid {
+            true => self.queue.reserve(),
+            false => Err(Loss::Invalid),
+        };
+        slot.inspect_err(|loss| self.lose(*loss, 1)).ok()
+    }
+
+    fn lose(&self, loss: Loss, count: u64) {
+        self.lost[loss as usize].fetch_add(count, Ordering::Relaxed);
+    }
+
+    fn push(&self, slot: Slot<'_>, event: Event) {
+        self.recorded.fetch_add(1, Ordering::Relaxed);
+        slot.fill((event, self.clock.time_of_day()));
+        // Waking writes to a file descriptor, which a forked child may have reused.
+        if self.is_filling()
+            && self.may_wake.swap(false, Ordering::Relaxed)
+            && !self.process.has_forked()
+        {
+            self.filling.notify_one();
+        }
+    }
+
+    /// Whether the queue should be read now rather than at the next timer.
+    pub fn is_filling(&self) -> bool {
+        self.queue.is_filling()
+    }
+
+    /// Waits until the queue is filling while uploads have room.
+    pub async fn filling(&self) {
+        self.filling.notified().await;
+    }
+
+    fn losses(&self) -> Losses {
+        let settled = *self.settled.borrow();
+        let mut losses = self.lost.each_ref().map(|n| n.load(Ordering::Relaxed));
+        losses[Loss::Rejected as usize] = settled.rejected;
+        losses[Loss::Undelivered as usize] = settled.dropped;
+        losses
+    }
+
+    /// Returns how many events were dropped or rejected since the last call.
+    pub fn take_lost(&self) -> u64 {
+        let lost: u64 = self.losses().iter().sum();
+        lost.saturating_sub(self.lost_taken.fetch_max(lost, Ordering::Relaxed))
+    }
+
+    /// Counts the events that are still waiting as dropped. Call it when uploads have stopped for good.
+    pub fn abandon(&self) {
+        let recorded = self.recorded.load(Ordering::Relaxed);
+        let left = recorded.saturating_sub(self.settled());
+        self.lose(Loss::Closed, left);
+        self.abandoned.fetch_add(left, Ordering::Relaxed);
     }
 
     /// Returns what became of everything so far.
     pub fn counters(&self) -> ExposureCounters {
         let settled = *self.settled.borrow();
+        let lost: u64 = self.lost.iter().map(|n| n.load(Ordering::Relaxed)).sum();
         ExposureCounters {
             recorded: self.recorded.load(Ordering::Relaxed),
             sent: settled.sent,
             rejected: settled.rejected,
-            dropped: settled.dropped + self.refused.load(Ordering::Relaxed),
+            dropped: settled.dropped + lost,
         }
     }
 
@@ -257,13 +338,14 @@ impl Recorder {
 
     /// How many recorded events have left the queue for good.
     pub fn settled(&self) -> u64 {
-        self.settled.borrow().count()
+        self.settled.borrow().count() + self.abandoned.load(Ordering::Relaxed)
     }
 
     /// Lets evaluations and the status know how uploads are going.
     pub fn follow(&self, uploads: &Uploads) {
         let settled = uploads.settled();
         self.taken.store(!uploads.are_off(), Ordering::Relaxed);
+        self.may_wake.store(uploads.have_room(), Ordering::Relaxed);
         self.settled
             .send_if_modified(|before| std::mem::replace(before, settled) != settled);
     }

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use pennon_evaluator::{AgeBound, Freshness};
+use pennon_evaluator::{AgeBound, ConfigSnapshot, Freshness};
 use proptest::prelude::*;
 
 use super::*;
@@ -147,5 +147,22 @@ proptest! {
         let header = [&MAGIC[..], &[format, 0, 0, 0], &[0; 4]].concat();
         let sealed = sealed([header, body].concat());
         prop_assert!(decode(&sealed, &identity(None)).is_err());
+    }
+}
+
+#[test]
+fn bootstrap_data_for_an_older_state_format_gives_a_warning() {
+    // At version 5 the flag `dark` is enabled. At version 4 it is disabled, so its substitute is exact.
+    for (at, replaced, lacks) in [(5, "dark", true), (5, "none", false), (4, "dark", false)] {
+        let mut states = snapshot(0, at).states().to_vec();
+        for state in states.iter_mut().filter(|state| state.key() == replaced) {
+            *state = state.substitute(&environment()).unwrap().0;
+        }
+        let config = ConfigSnapshot::new(environment(), crate::states::version(at), states);
+        let text = config.unwrap().to_json().unwrap().to_string();
+        let restored = bootstrap_of(text.as_bytes(), &identity(None)).unwrap();
+        let warning = restored.warning();
+        assert_eq!(warning.is_some(), lacks, "{at} {replaced}");
+        assert!(warning.is_none_or(|text| text.contains("1, such as dark")));
     }
 }

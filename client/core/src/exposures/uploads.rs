@@ -27,7 +27,7 @@ use serde_json::{Map, Value};
 use super::{Event, Queued};
 
 /// The most events of a batch; nodes take a thousand.
-const BATCH_LEN_MAX: usize = 1_000;
+pub(super) const BATCH_LEN_MAX: usize = 1_000;
 /// The most bytes of events in a batch that still grows; nodes take a megabyte in all.
 const BATCH_SIZE_MAX: usize = 512 << 10;
 /// How long the first event of a batch waits for company.

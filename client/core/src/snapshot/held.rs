@@ -6,7 +6,11 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use pennon_evaluator::{AgeBound, Freshness, Snapshot, judge};
+use pennon_evaluator::wire::HEADER_STATE_FORMAT;
+use pennon_evaluator::{
+    AgeBound, EncodedState, FlagKey, Freshness, Reason, STATE_FORMAT_MAX, Snapshot, StateKey,
+    Subject, judge,
+};
 
 use crate::platform::clock::Clock;
 use crate::platform::process::Process;
@@ -38,6 +42,27 @@ pub struct Restored {
     pub source: Source,
     /// For people: no clock of the wall decides anything here.
     pub written: Option<SystemTime>,
+}
+
+impl Restored {
+    /// A warning if flags are missing because the snapshot was fetched for an older state format.
+    pub fn warning(&self) -> Option<String> {
+        let snapshot = &self.snapshot;
+        let is_missing = |flag: &&FlagKey| {
+            let state = snapshot.state(&StateKey::flag(flag));
+            state.is_some_and(EncodedState::is_substitute) && {
+                let found = snapshot.decide_unreported(flag.as_str(), &Subject::new(""), &|| None);
+                found.reason() == Reason::FlagNotFound
+            }
+        };
+        let mut missing = snapshot.flags().filter(is_missing);
+        let first = missing.next()?;
+        Some(format!(
+            "the initial snapshot lacks flags ({}, such as {first}), which return the caller's default until a node is \
+             reached; fetch bootstrap data with the header `{HEADER_STATE_FORMAT}: {STATE_FORMAT_MAX}`",
+            missing.count() + 1
+        ))
+    }
 }
 
 /// A state, where it comes from, and how old it can be.
