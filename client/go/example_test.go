@@ -1,0 +1,62 @@
+package pennon_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"strings"
+	"testing"
+
+	"pennon"
+	"pennon/internal/kit"
+	"pennon/pennontest"
+)
+
+func ExampleConnect() {
+	ctx := context.Background()
+	flags, err := pennon.Connect(ctx, pennon.Config{URLs: []string{"http://127.0.0.1:7400"}, Environment: "production"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer flags.Close()
+
+	user := pennon.Subject{Key: "user-42", Attributes: map[string]any{"country": "DE"}}
+	if flags.IsEnabled("checkout.new-ui", user) {
+		fmt.Println("new checkout")
+	}
+	rows := flags.Int("search.rows", user, 20)
+	fmt.Println(rows)
+}
+
+func checkout(flags *pennon.Client, user string) string {
+	if flags.IsEnabled("checkout.new-ui", pennon.Subject{Key: user}) {
+		return "new"
+	}
+	return "old"
+}
+
+func TestTheManualsTestClient(t *testing.T) {
+	flags := pennontest.New(t, map[string]any{"search.rows": 50})
+	flags.Set("checkout.new-ui", pennontest.Flag{Value: false, Subjects: map[string]any{"ada": true}, Track: true})
+
+	if page := checkout(flags.Client, "ada"); page != "new" {
+		t.Errorf("ada got the %s page", page)
+	}
+	if exposures := flags.Exposures(); len(exposures) != 1 || exposures[0].SubjectKey != "ada" {
+		t.Errorf("exposures: %v", exposures)
+	}
+}
+
+func TestTheManualsExamplesAreCompiled(t *testing.T) {
+	withoutSpace := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	compiled := withoutSpace(string(kit.Read(t, "example_test.go")) + string(kit.Read(t, "openfeature/example_test.go")))
+	blocks := strings.Split(string(kit.Read(t, kit.Path("docs/go-client.md"))), "```go\n")[1:]
+	if len(blocks) == 0 {
+		t.Fatal("the manual has no examples")
+	}
+	for _, block := range blocks {
+		if code, _, _ := strings.Cut(block, "```"); !strings.Contains(compiled, withoutSpace(code)) {
+			t.Errorf("not in an example_test.go:\n%s", code)
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package pennontest_test
+
+import (
+	"fmt"
+	"reflect"
+	"testing"
+
+	"pennon"
+	"pennon/pennontest"
+)
+
+var ada, bob = pennon.Subject{Key: "ada"}, pennon.Subject{Key: "bob"}
+
+func expect[T any](t *testing.T, got, want T) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Fatalf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestValuesBySubject(t *testing.T) {
+	flags := pennontest.New(t, map[string]any{"rows": 50})
+	flags.Set("color", pennontest.Flag{Subjects: map[string]any{"ada": "<red>"}})
+	expect(t, flags.Int("rows", ada, 20), 50)
+	expect(t, []string{flags.String("color", ada, "none"), flags.String("color", bob, "none")}, []string{"<red>", "none"})
+	flags.Remove("rows")
+	expect(t, flags.Int("rows", ada, 20), 20)
+}
+
+func TestEventsAreKept(t *testing.T) {
+	flags := pennontest.New(t, map[string]any{"tracked": pennontest.Flag{Value: true, Track: true}, "plain": true})
+	for range 2 {
+		flags.IsEnabled("tracked", ada)
+		flags.IsEnabled("plain", ada)
+	}
+	flags.TrackValue("revenue", "ada", 19.5)
+	expect(t, flags.Exposures(), []pennontest.Exposure{{Flag: "tracked", SubjectKey: "ada", Variant: "value"}})
+	expect(t, flags.Outcomes(), []pennontest.Outcome{{Metric: "revenue", SubjectKey: "ada", Value: 19.5, HasValue: true}})
+}
+
+func TestCallbacksRunBeforeASetterReturnsAndCanSetFlags(t *testing.T) {
+	flags := pennontest.New(t, nil)
+	var seen []string
+	unsubscribe := flags.OnChange(func(change pennon.Change) {
+		if seen = append(seen, change.Flags...); len(seen) == 1 {
+			flags.Set("b", true)
+		}
+	})
+	flags.OnFreshness(func(fresh bool) { seen = append(seen, fmt.Sprint(fresh)) })
+	flags.Set("a", true)
+	flags.SetStale(true)
+	unsubscribe()
+	flags.Set("c", true)
+	expect(t, seen, []string{"a", "b", "false"})
+}
+
+func TestStalePolicy(t *testing.T) {
+	flags := pennontest.NewWithPolicy(t, map[string]any{"f": true}, pennon.ReturnDefault)
+	expect(t, flags.IsEnabled("f", ada), true)
+	flags.SetStale(true)
+	expect(t, []any{flags.IsEnabled("f", ada), flags.Details("f", ada).Reason}, []any{false, pennon.ReasonStale})
+}
+
+type failures struct {
+	testing.TB
+	count int
+}
+
+func (f *failures) Fatalf(string, ...any) { f.count++ }
+
+func TestAnInvalidFlagFailsTheTest(t *testing.T) {
+	failed := &failures{TB: t}
+	flags := pennontest.New(failed, nil)
+	flags.Set("a b", true)
+	flags.Set("f", func() {})
+	expect(t, []int{failed.count, len(flags.AllFlags(ada))}, []int{2, 0})
+}
