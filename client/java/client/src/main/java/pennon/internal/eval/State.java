@@ -27,6 +27,11 @@ public record State(
     implements Upsert {
   /** Throws {@link InvalidDataException} only without a kind, key or hash. */
   public static State read(Object json) {
+    return read(json, null);
+  }
+
+  /** Keeps the JSON's source, if it is not null, instead of encoding it again. */
+  public static State read(Object json, byte[] source) {
     Fields fields = Fields.of(json);
     StateKey key = StateKey.of(fields);
     Digest hash = Digest.parse(fields.text("hash"));
@@ -49,7 +54,14 @@ public record State(
       uses.clear();
     }
     return new State(
-        key, hash, Json.write(json), changedAt, List.copyOf(uses), flag, segment, problem);
+        key,
+        hash,
+        source == null ? Json.write(json) : source,
+        changedAt,
+        List.copyOf(uses),
+        flag,
+        segment,
+        problem);
   }
 
   @Override

@@ -11,6 +11,17 @@ public record StateKey(String kind, String key) {
     return new StateKey(fields.text("kind").intern(), fields.text("key"));
   }
 
+  // Written out, because the generated methods are slow until the JIT has compiled them.
+  @Override
+  public boolean equals(Object other) {
+    return other instanceof StateKey that && key.equals(that.key) && kind.equals(that.kind);
+  }
+
+  @Override
+  public int hashCode() {
+    return key.hashCode();
+  }
+
   @Override
   public String toString() {
     return kind + "/" + key;

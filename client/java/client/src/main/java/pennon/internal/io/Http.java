@@ -26,6 +26,9 @@ final class Http {
   private static final Duration CONNECT_MAX = Duration.ofSeconds(10);
   private static final int CAUSES_MAX = 10;
 
+  /** A later HttpClient may inspect its TLS context even if no URL needs it. */
+  private static final int LAST_JAVA_WITHOUT_QUIC = 25;
+
   private final Config config;
   private final ExecutorService executor = Executors.newCachedThreadPool(Threads.named("http"));
 
@@ -58,9 +61,11 @@ final class Http {
             .version(HttpClient.Version.HTTP_1_1)
             .connectTimeout(CONNECT_MAX)
             .executor(executor);
+    boolean isPlain =
+        config.session().endpoints().stream().noneMatch(url -> url.startsWith("https:"));
     if (config.tls() != null) {
       client.sslContext(config.tls());
-    } else if (config.session().endpoints().stream().noneMatch(url -> url.startsWith("https:"))) {
+    } else if (isPlain && Runtime.version().feature() <= LAST_JAVA_WITHOUT_QUIC) {
       client.sslContext(Tls.unused()).sslParameters(new SSLParameters());
     }
     if (config.proxy() != null) {

@@ -28,15 +28,20 @@ public final class SseDecoder {
 
   /** Throws {@link InvalidDataException} if an event exceeds the limit. */
   public void feed(ByteBuffer bytes) {
-    while (bytes.hasRemaining()) {
-      byte next = bytes.get();
-      if (next != '\r' && next != '\n') {
-        append(next);
-      } else if (next == '\r' || !isAfterReturn) {
+    // Latin-1 maps bytes to characters one to one, and indexOf is fast even before the JIT has run.
+    byte[] chunk = new byte[bytes.remaining()];
+    bytes.get(chunk);
+    String text = new String(chunk, StandardCharsets.ISO_8859_1).replace('\r', '\n');
+    int from = 0;
+    for (int end = text.indexOf('\n'); end >= 0; end = text.indexOf('\n', from)) {
+      append(chunk, from, end);
+      if (chunk[end] == '\r' || !isAfterReturn) {
         endLine();
       }
-      isAfterReturn = next == '\r';
+      isAfterReturn = chunk[end] == '\r';
+      from = end + 1;
     }
+    append(chunk, from, chunk.length);
   }
 
   /** Whether part of an event has arrived. */
@@ -44,14 +49,17 @@ public final class SseDecoder {
     return length > 0 || data != null || !name.isEmpty();
   }
 
-  private void append(byte next) {
-    if (length + (data == null ? 0 : data.size()) >= bytesMax) {
+  private void append(byte[] chunk, int from, int to) {
+    int count = to - from;
+    if (count > bytesMax - length - (data == null ? 0 : data.size())) {
       throw new InvalidDataException("a message exceeds " + bytesMax + " bytes");
     }
-    if (length == line.length) {
-      line = Arrays.copyOf(line, length * 2);
+    if (length + count > line.length) {
+      line = Arrays.copyOf(line, Math.max(length + count, line.length * 2));
     }
-    line[length++] = next;
+    System.arraycopy(chunk, from, line, length, count);
+    length += count;
+    isAfterReturn &= count == 0;
   }
 
   private void endLine() {

@@ -5,7 +5,6 @@ import java.io.IOException;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
-import java.security.NoSuchAlgorithmException;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateFactory;
 import javax.net.ssl.SSLContext;
@@ -44,12 +43,8 @@ public final class Tls {
     }
   }
 
-  /** For a client without https URLs. It is never used, and spares loading the trust store. */
+  /** For a client without https URLs. It is never used, and spares loading the TLS classes. */
   static SSLContext unused() {
-    try {
-      return SSLContext.getInstance("TLS");
-    } catch (NoSuchAlgorithmException e) {
-      throw new IllegalStateException("every Java platform has TLS", e);
-    }
+    return new SSLContext(null, null, "none") {};
   }
 }

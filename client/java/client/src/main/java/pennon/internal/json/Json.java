@@ -11,12 +11,12 @@ import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.function.UnaryOperator;
 
 /**
  * Reads and writes JSON as unmodifiable maps and lists, strings, booleans, null, and numbers: Long,
@@ -35,6 +35,11 @@ public final class Json {
                   .build())
           .build();
 
+  /** Converts a list's item. Its source is its UTF-8, or null if the input has another encoding. */
+  public interface Converter {
+    Object convert(Object item, byte[] source);
+  }
+
   private Json() {}
 
   public static Object read(String text) {
@@ -49,10 +54,12 @@ public final class Json {
    * Converts each item of the named top-level lists as soon as it is parsed, so that a large
    * snapshot is never in memory as a tree.
    */
-  public static Object read(byte[] bytes, Map<String, UnaryOperator<Object>> converters) {
+  public static Object read(byte[] bytes, Map<String, Converter> converters) {
     try (JsonParser parser = FACTORY.createParser(bytes)) {
       Object value =
-          parser.nextToken() == JsonToken.START_OBJECT ? object(parser, converters) : value(parser);
+          parser.nextToken() == JsonToken.START_OBJECT
+              ? object(parser, bytes, converters)
+              : value(parser);
       if (parser.nextToken() != null) {
         throw new InvalidDataException("invalid JSON: unexpected text after the value");
       }
@@ -70,8 +77,8 @@ public final class Json {
       throw new InvalidDataException("invalid JSON: unexpected end of input");
     }
     return switch (token) {
-      case START_OBJECT -> object(parser, Map.of());
-      case START_ARRAY -> list(parser, UnaryOperator.identity());
+      case START_OBJECT -> object(parser, null, Map.of());
+      case START_ARRAY -> list(parser);
       case VALUE_STRING -> parser.getText();
       case VALUE_NUMBER_INT ->
           parser.getNumberType() == JsonParser.NumberType.BIG_INTEGER
@@ -93,22 +100,34 @@ public final class Json {
   }
 
   private static Map<String, Object> object(
-      JsonParser parser, Map<String, UnaryOperator<Object>> converters) throws IOException {
+      JsonParser parser, byte[] input, Map<String, Converter> converters) throws IOException {
     Map<String, Object> fields = new LinkedHashMap<>();
     while (parser.nextToken() == JsonToken.FIELD_NAME) {
       String name = parser.currentName();
       boolean isConverted =
           parser.nextToken() == JsonToken.START_ARRAY && converters.containsKey(name);
-      fields.put(name, isConverted ? list(parser, converters.get(name)) : value(parser));
+      fields.put(
+          name, isConverted ? converted(parser, input, converters.get(name)) : value(parser));
     }
     return Collections.unmodifiableMap(fields);
   }
 
-  private static List<Object> list(JsonParser parser, UnaryOperator<Object> convert)
+  private static List<Object> converted(JsonParser parser, byte[] input, Converter converter)
       throws IOException {
     List<Object> items = new ArrayList<>();
     while (parser.nextToken() != JsonToken.END_ARRAY) {
-      items.add(convert.apply(value(parser)));
+      int start = (int) parser.currentTokenLocation().getByteOffset();
+      Object item = value(parser);
+      int end = (int) parser.currentLocation().getByteOffset();
+      items.add(converter.convert(item, start < 0 ? null : Arrays.copyOfRange(input, start, end)));
+    }
+    return Collections.unmodifiableList(items);
+  }
+
+  private static List<Object> list(JsonParser parser) throws IOException {
+    List<Object> items = new ArrayList<>();
+    while (parser.nextToken() != JsonToken.END_ARRAY) {
+      items.add(value(parser));
     }
     return Collections.unmodifiableList(items);
   }

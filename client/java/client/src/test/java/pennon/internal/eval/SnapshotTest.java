@@ -25,7 +25,7 @@ class SnapshotTest {
   void editVectors() {
     for (Fields vector : Kit.read(Kit.CONFORMANCE.resolve("edits.json")).objects("cases")) {
       State base = State.read(vector.get("base"));
-      Upsert upsert = Upsert.read(vector.get("upsert"));
+      Upsert upsert = Upsert.read(vector.get("upsert"), null);
       Supplier<State> apply = () -> upsert.applyTo(upsert.key().equals(base.key()) ? base : null);
       if (vector.has("result")) {
         assertNull(apply.get().problem());

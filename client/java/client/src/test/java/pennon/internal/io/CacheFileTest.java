@@ -84,6 +84,12 @@ class CacheFileTest {
   }
 
   @Test
+  void aCacheThatTheGoClientWroteIsReadable() {
+    byte[] sample = Kit.bytes(Path.of("src/test/resources/cache-format-1"));
+    assertEquals(1_000, FORMAT.decode(sample).snapshot().version());
+  }
+
+  @Test
   void anEditorsLineBreaksDoNoHarm() {
     String text = new String(FORMAT.encode(held(7), 0), StandardCharsets.UTF_8);
     assertEquals(

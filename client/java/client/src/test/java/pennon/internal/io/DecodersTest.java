@@ -8,6 +8,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.nio.ByteBuffer;
+import java.nio.charset.Charset;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -22,6 +24,7 @@ import pennon.internal.eval.AttributesBuilder;
 import pennon.internal.eval.Evaluation;
 import pennon.internal.eval.Node;
 import pennon.internal.eval.Snapshot;
+import pennon.internal.eval.State;
 import pennon.internal.json.Fields;
 import pennon.internal.json.InvalidDataException;
 import pennon.internal.json.Json;
@@ -68,6 +71,19 @@ class DecodersTest {
     for (String ending : List.of("\n", "\r\n", "\r")) {
       for (int chunk = 1; chunk < 20; chunk++) {
         assertEquals(List.of("a [é, 1]", "b 2"), decode(stream.replace("\n", ending), chunk, 100));
+      }
+    }
+  }
+
+  @Test
+  void aStateKeepsItsSourceInEveryEncoding() {
+    Map<String, Object> flag = Kit.flag("zoë", 1, "");
+    String json = "{\"states\": [ " + new String(Json.write(flag), StandardCharsets.UTF_8) + " ]}";
+    for (Charset charset : List.of(StandardCharsets.UTF_8, StandardCharsets.UTF_16LE)) {
+      for (String mark : List.of("", "\uFEFF")) {
+        State state =
+            Messages.parse((mark + json).getBytes(charset)).list("states", State.class).get(0);
+        assertEquals(flag, Json.read(state.json()), charset + mark);
       }
     }
   }
