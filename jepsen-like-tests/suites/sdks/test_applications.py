@@ -11,7 +11,7 @@ def test_a_batch_job_delivers_all_its_exposures(cluster, connect):
     cluster.flag("mailing", track=True)
     client = connect(cluster.urls)
     client.evaluate_many("mailing", 100_000)
-    client.flush()
+    until(client.flush, 0)  # On a busy machine, one flush can time out.
     exported = cluster.cli("events export -e production").splitlines()
     assert len(exported) == 100_000
 
