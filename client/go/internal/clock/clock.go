@@ -28,9 +28,11 @@ func init() { current.Store(&calibration{}) }
 // Now returns the time since the process started.
 func Now() time.Duration {
 	known := current.Load()
-	now := time.Now()
-	awake := now.Sub(origin)
-	skew := time.Duration(now.UnixNano()-origin.UnixNano()) - awake
+	awake, skew := read()
+	// A thread that is descheduled between the two clocks also sees a change, but not twice in a row.
+	if !known.isValid(skew) {
+		awake, skew = read()
+	}
 	if known.isValid(skew) {
 		return awake + known.suspended
 	}
@@ -38,6 +40,12 @@ func Now() time.Duration {
 	// If another goroutine won, its measurement is as good as this one.
 	current.CompareAndSwap(known, next)
 	return awake + next.suspended
+}
+
+func read() (awake, skew time.Duration) {
+	now := time.Now()
+	awake = now.Sub(origin)
+	return awake, time.Duration(now.UnixNano()-origin.UnixNano()) - awake
 }
 
 func (c *calibration) isValid(skew time.Duration) bool {

@@ -22,9 +22,9 @@ func suspendedTime() (time.Duration, bool) {
 func suspendedSinceBoot() (time.Duration, bool) {
 	// Being descheduled between the readings falsifies their difference, so retry a slow measurement.
 	for range 10 {
-		before, _ := read(clockMonotonic)
-		boot, ok := read(clockBoottime)
-		after, _ := read(clockMonotonic)
+		before, _ := readClock(clockMonotonic)
+		boot, ok := readClock(clockBoottime)
+		after, _ := readClock(clockMonotonic)
 		if after-before < ErrorMax/10 {
 			return boot - before, ok
 		}
@@ -32,7 +32,7 @@ func suspendedSinceBoot() (time.Duration, bool) {
 	return 0, false
 }
 
-func read(clock uintptr) (time.Duration, bool) {
+func readClock(clock uintptr) (time.Duration, bool) {
 	var now syscall.Timespec
 	_, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, clock, uintptr(unsafe.Pointer(&now)), 0)
 	return time.Duration(now.Nano()), errno == 0
