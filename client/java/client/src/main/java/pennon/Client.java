@@ -4,6 +4,7 @@ import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
+import java.util.Set;
 import java.util.concurrent.TimeoutException;
 import java.util.function.Consumer;
 import pennon.internal.Backend;
@@ -31,6 +32,9 @@ public class Client extends Flags implements AutoCloseable {
 
   /** How long a client that starts from a cache waits for a node. */
   private static final long SETTLE_MAX = Nanos.SECOND;
+
+  /** Responses that retrying is unlikely to change. */
+  private static final Set<Integer> FINAL_STATUSES = Set.of(401, 403, 404, 407);
 
   final Current current;
   private final Backend backend;
@@ -200,8 +204,7 @@ public class Client extends Flags implements AutoCloseable {
 
   private boolean isRefusedBy(int endpoints) {
     Link link = current.link();
-    return link.failures() >= endpoints
-        && (link.lastFailure().isDenied() || link.lastFailure().status() == 404);
+    return link.failures() >= endpoints && FINAL_STATUSES.contains(link.lastFailure().status());
   }
 
   private boolean isFresh() {
