@@ -84,6 +84,12 @@ class GoClient(DrivenClient):
 class JavaClient(DrivenClient):
     command = (WORK / "sdks/programs/java", "driver")
 
+    def __init__(self, urls, **options):
+        if options.get("connect_timeout"):
+            # A new JVM on a busy machine needs seconds for its first request.
+            options["connect_timeout"] += 8
+        super().__init__(urls, **options)
+
 
 def snake(fields):
     return {re.sub("[A-Z]", r"_\g<0>", k).lower(): v for k, v in fields.items()}

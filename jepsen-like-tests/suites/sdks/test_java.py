@@ -112,7 +112,7 @@ def test_the_examples_of_the_manual_run(
           }}
         }}""")
     cluster.flag("checkout.new-ui", when("country", "in", "DE"))
-    jars = WORK / "sdks/java/target/dependency/*"
+    jars = f"{WORK}/sdks/java/target/dependency/*"
     command = ["java", "-ea", "-XX:TieredStopAtLevel=1", "-cp", jars, "Manual.java"]
     printed = subprocess.check_output(command, cwd=tmp_path, text=True)
     assert printed.splitlines() == ["new checkout", "RULE_MATCH true"]
