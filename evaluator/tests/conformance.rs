@@ -267,7 +267,8 @@ fn the_unreadable_vectors_are_current() {
                 false => snapshot.evaluate(flag, &subject).to_json(flag),
             });
             answer.shift_remove("config_version");
-            json!({"flag": flag, "subject": {"key": "ada", "attributes": {"plan": "pro"}}, "answer": answer})
+            let written = json!({"key": "ada", "attributes": {"plan": "pro"}});
+            json!({"flag": flag, "subject": written, "answer": answer})
         });
         json!({"why": why, "states": states, "blocked": blocked, "decisions": decisions})
     };

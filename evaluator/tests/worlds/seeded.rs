@@ -304,7 +304,8 @@ impl Generator {
             let flags = (first..index).take(1 + self.random.below(2));
             let prerequisites = flags.map(|other| {
                 let accepted = &VARIANTS[self.random.below(VARIANTS.len())..];
-                json!({"flag": format!("f{other}"), "variants": accepted, "negate": self.random.percent(20)})
+                let negate = self.random.percent(20);
+                json!({"flag": format!("f{other}"), "variants": accepted, "negate": negate})
             });
             policy["prerequisites"] = prerequisites.collect();
         }

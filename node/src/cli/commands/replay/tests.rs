@@ -258,7 +258,7 @@ fn an_invalid_line_is_named_and_the_rest_is_compared() {
         ),
         (b"{\"flag\": \"\xff\"}".to_vec(), "invalid unicode"),
         (
-            changed("context", json!({"targetingKey": 1})),
+            changed("context", json!({"targetingKey": true})),
             "targetingKey: must be a string",
         ),
         (changed("at", json!("2026-01-01 12:00")), "Unix seconds"),
