@@ -28,6 +28,16 @@ copy_tree() {
     sed "s/^version = .*/version = \"$2\"/" Cargo.toml >"$1/Cargo.toml"
 }
 
+maven() { MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC ${MAVEN_OPTS:-}" mvn --quiet --batch-mode "$@"; }
+
+# Copies the Go client to $1 as a release has it: without its tests, which need the checkout.
+stage_go() {
+    rm -rf "$1"
+    mkdir -p "$1"
+    tar -c -C client/go --exclude '*_test.go' --exclude testdata --exclude kit . | tar -x -C "$1"
+    cp LICENSE-* "$1"
+}
+
 # Retries a command for up to 30 seconds.
 eventually() {
     local end=$((SECONDS + 30))

@@ -32,6 +32,7 @@ fn every_package_has_the_version_of_the_workspace() {
             "node/deploy/helm/Chart.yaml",
             format!("\nappVersion: {VERSION}\n"),
         ),
+        ("client/java/pom.xml", format!("<version>{VERSION}<")),
         ("docs/install.md", format!("pennon {VERSION} (")),
     ] {
         let has_it = read(file).contains(&expected);
