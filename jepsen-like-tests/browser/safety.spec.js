@@ -108,3 +108,14 @@ test('opening and saving any policy of the decision catalogue changes nothing', 
     expect(outcomes, file).toEqual(['Nothing would change.']);
   }
 });
+
+test('the code snippet names the node, the environment and the flag in every language', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('flags/checkout/clients');
+  const code = page.locator('.card', { hasText: 'Connect an application' }).locator('pre').first();
+  const calls = { Java: 'Subject.of', 'Node.js': 'Client.connect', Python: 'pennon.Client', Rust: 'Subject::new', Go: 'pennon.Connect' };
+  for (const [language, call] of Object.entries(calls)) {
+    await ui.choose('Language', language);
+    for (const text of [call, `"${new URL(page.url()).origin}"`, '"staging"', '"checkout"']) await expect(code).toContainText(text);
+  }
+});

@@ -3,7 +3,8 @@
 
 import { path } from '../api.js';
 import { counted, h } from '../dom.js';
-import { badge, card, heading, hint, pagedTable, polled, snippet } from '../ui/layout.js';
+import { badge, card, heading, hint, pagedTable, polled } from '../ui/layout.js';
+import { snippet } from '../ui/snippet.js';
 /** @import { Json, Page } from '../store.js' */
 
 const DOTS_MAX = 500;

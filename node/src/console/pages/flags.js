@@ -7,7 +7,8 @@ import { counted, fill, h, moment } from '../dom.js';
 import { sorted } from '../store.js';
 import { input, select } from '../ui/controls.js';
 import { activityList, describedCells } from '../ui/description.js';
-import { badge, createLink, heading, hint, linkTo, live, notice, pagedTable, refill, row, snippet } from '../ui/layout.js';
+import { badge, createLink, heading, hint, linkTo, live, notice, pagedTable, refill, row } from '../ui/layout.js';
+import { snippet } from '../ui/snippet.js';
 import { archiveButton, flagSwitch } from '../ui/switch.js';
 /** @import { Item, Json, Page } from '../store.js' */
 

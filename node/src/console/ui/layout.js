@@ -1,7 +1,7 @@
 // @ts-check
 // The parts that pages are made of.
 
-import { ask, path } from '../api.js';
+import { ask } from '../api.js';
 import { problem } from '../change.js';
 import { fill, h, keeper } from '../dom.js';
 import { sorted } from '../store.js';
@@ -137,13 +137,4 @@ export const tabs = async (page, base, views, wanted) => {
   const current = names.find((name) => name.toLowerCase() === wanted) ?? names[0];
   const links = names.map((name) => h('a', { href: page.link(...base, name.toLowerCase()), 'aria-current': name === current && 'page' }, name));
   return [h('nav', { class: 'tabs', 'aria-label': 'Tabs' }, links), await views[current]()];
-};
-
-/** How to evaluate a flag from code. @type {(page: Page, key?: string) => HTMLElement} */
-export const snippet = (page, key = 'my-flag') => {
-  const url = new URL('..', document.baseURI).href;
-  return card('Connect an application', hint('Rust, with local evaluation:'), h('pre', null, `let flags = Client::builder(["${url.slice(0, -1)}"])
-    .environment("${page.env}").connect().await?;
-let result = flags.evaluate("${key}", &Subject::new("user-42"));`),
-  hint('Other languages: give an OpenFeature OFREP provider this base URL.'), h('pre', null, `${url}${path('environments', page.env)}/`));
 };

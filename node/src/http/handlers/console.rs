@@ -48,7 +48,7 @@ static PARTS: &[Part] = parts![
     "pages/import.js" "pages/objects.js" "pages/releases.js" "pages/results.js" "pages/rollout.js"
     "pages/segments.js" "pages/tokens.js" "pages/webhooks.js"
     "ui/controls.js" "ui/description.js" "ui/draft.js" "ui/health.js" "ui/layout.js" "ui/plots.js" "ui/review.js"
-    "ui/subject.js" "ui/switch.js"
+    "ui/snippet.js" "ui/subject.js" "ui/switch.js"
 ];
 
 const KINDS_MODULE: &str = "kinds.js";
