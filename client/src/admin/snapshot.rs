@@ -6,6 +6,7 @@
 //! Left out: streams, which bring the same to a running client (`session.rs`).
 
 use http::{HeaderMap, Method};
+use pennon_evaluator::wire::HEADER_STATE_FORMAT;
 use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, Version};
 
 use super::Admin;
@@ -13,6 +14,9 @@ use super::attempts::Repeat;
 use crate::error::Error;
 use crate::net::http1::segment;
 use crate::snapshot::readable;
+
+/// The oldest state format in which every flag evaluates correctly. Clients since 0.2.0 read it.
+const STATE_FORMAT_EXACT: u8 = 2;
 
 /// All states of an environment, or of what an application needs of it, at one version.
 #[derive(Clone, Debug)]
@@ -58,6 +62,9 @@ impl Admin {
     /// Reads the newest snapshot of an environment; of an application only the flags it needs, with what
     /// they use. It is checked as a client checks it.
     ///
+    /// It is in state format 2, which clients since 0.2.0 read. Every flag evaluates correctly, but exposures
+    /// carry no breakdowns. See [`Admin::snapshot_in_format`].
+    ///
     /// # Errors
     /// `is_not_found()` when there is no such environment or application, `is_not_fresh_enough()` when no
     /// node is within the staleness bound, `is_settings()` when there cannot be such an environment; one
@@ -86,7 +93,22 @@ impl Admin {
         environment: &str,
         application: Option<&str>,
     ) -> Result<EnvironmentSnapshot, Error> {
-        self.snapshot_of(environment, "", application).await
+        self.snapshot_in_format(environment, application, STATE_FORMAT_EXACT)
+            .await
+    }
+
+    /// As [`Admin::snapshot`], for clients that read this state format. Format 3 adds breakdowns and needs clients
+    /// of 0.3.0. Format 1 suits clients of 0.1.0, but enabled flags that need format 2 appear archived.
+    ///
+    /// # Errors
+    /// As [`Admin::snapshot`].
+    pub async fn snapshot_in_format(
+        &self,
+        environment: &str,
+        application: Option<&str>,
+        format: u8,
+    ) -> Result<EnvironmentSnapshot, Error> {
+        self.snapshot_of(environment, "", application, format).await
     }
 
     /// Reads the snapshot at one version: the same bytes whenever and from whichever node, or none. Nodes
@@ -101,7 +123,7 @@ impl Admin {
         version: Version,
     ) -> Result<EnvironmentSnapshot, Error> {
         let which = format!("s/{version}");
-        let snapshot = self.snapshot_of(environment, &which, application);
+        let snapshot = self.snapshot_of(environment, &which, application, STATE_FORMAT_EXACT);
         let snapshot = snapshot.await?;
         match snapshot.version() == version {
             true => Ok(snapshot),
@@ -117,6 +139,7 @@ impl Admin {
         environment: &str,
         which: &str,
         application: Option<&str>,
+        format: u8,
     ) -> Result<EnvironmentSnapshot, Error> {
         let key = EnvironmentKey::try_from(environment);
         let key = key.map_err(|why| Error::settings(format!("{environment:?}: {why}")))?;
@@ -124,7 +147,9 @@ impl Admin {
         if let Some(application) = application {
             path.push_str(&format!("?app={}", segment(application)));
         }
-        let outgoing = self.outgoing(Method::GET, &path, HeaderMap::new(), None)?;
+        let mut headers = HeaderMap::new();
+        headers.insert(HEADER_STATE_FORMAT, u16::from(format).into());
+        let outgoing = self.outgoing(Method::GET, &path, headers, None)?;
         let answer = self.pool.send(&outgoing, Repeat::Safe, self.limits).await?;
         let raw = self.accepted(answer)?;
         let text = raw.body.clone();
