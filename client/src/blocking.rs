@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::error::Error;
 use crate::eval::flags::{Client, TaskGuard};
+use crate::exposures::Flushed;
 use crate::platform::process::Process;
 use crate::transport::Driver;
 
@@ -96,7 +97,15 @@ impl BlockingClient {
         self.wait(async move |client| client.wait_for(version, timeout).await)
     }
 
-    /// Sends the exposures and outcomes recorded so far.
+    /// Sends the exposures and outcomes recorded so far, and reports how many were lost.
+    ///
+    /// # Errors
+    /// As [`Client::flush`].
+    pub fn flush(&self, timeout: Duration) -> Result<Flushed, Error> {
+        self.wait(async move |client| client.flush(timeout).await)
+    }
+
+    /// As [`BlockingClient::flush`], but losses are only logged.
     ///
     /// # Errors
     /// As [`Client::flush_exposures`].
@@ -104,7 +113,8 @@ impl BlockingClient {
         self.wait(async move |client| client.flush_exposures(timeout).await)
     }
 
-    /// Disconnects, writes the cache and sends the remaining events. Without a node, it gives up after five seconds.
+    /// Disconnects, writes the cache and sends the remaining events. It gives up after five seconds without
+    /// progress, or after a minute.
     pub fn close(&self) {
         if self.process.has_forked() {
             return;

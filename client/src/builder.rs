@@ -5,11 +5,11 @@
 //!
 //! Left out: everything after the start.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::HeaderValue;
+use pennon_client_core::exposures::{CAPACITY_DEFAULT, check_capacity};
 use pennon_client_core::settings;
 use pennon_evaluator::Version;
 use rand::rngs::StdRng;
@@ -26,8 +26,8 @@ use crate::eval::flags::{Client, Shared, TaskGuard};
 use crate::eval::status::Report;
 use crate::exposures::{self, Exposures};
 use crate::net::endpoint::{Connector, Endpoint, TcpConnector};
-use crate::net::http1;
 use crate::net::proxy::ProxyConnector;
+use crate::net::token::Token;
 use crate::platform::clock::{BootClock, Clock};
 use crate::platform::process::{Instance, host_name};
 use crate::session::{Counters, Event, Polling, Session, Settings};
@@ -47,7 +47,7 @@ pub struct ClientBuilder {
     urls: Vec<String>,
     environment: Option<String>,
     application: Option<String>,
-    token: Option<String>,
+    token: Result<Token, Error>,
     staleness_max: Option<Duration>,
     policy: StalePolicy,
     connect_deadline: Duration,
@@ -62,6 +62,7 @@ pub struct ClientBuilder {
     polling: Polling,
     on_version: Option<OnVersion>,
     exposures: Exposures,
+    exposure_capacity: usize,
     broken: Option<Broken>,
     #[cfg(feature = "tls")]
     root_certificates: Vec<Vec<u8>>,
@@ -99,7 +100,7 @@ impl ClientBuilder {
             urls: urls.into_iter().map(Into::into).collect(),
             environment: None,
             application: None,
-            token: None,
+            token: Ok(Token::default()),
             staleness_max: None,
             policy: StalePolicy::default(),
             connect_deadline: CONNECT_DEADLINE_DEFAULT,
@@ -114,6 +115,7 @@ impl ClientBuilder {
             polling: Polling::default(),
             on_version: None,
             exposures: Exposures::default(),
+            exposure_capacity: CAPACITY_DEFAULT,
             broken: None,
             #[cfg(feature = "tls")]
             root_certificates: Vec::new(),
@@ -134,16 +136,15 @@ impl ClientBuilder {
             |name: &str| set(name).ok_or_else(|| Error::settings(format!("{name} is not set")));
         let urls = needed("PENNON_URL")?;
         let environment = needed("PENNON_ENV")?;
-        let token = match (set("PENNON_TOKEN"), set("PENNON_TOKEN_FILE")) {
-            (Some(token), _) => Some(token),
-            (None, Some(path)) => Some(crate::read_text(&path).map_err(|e| {
-                Error::settings(format!("PENNON_TOKEN_FILE {path:?} cannot be read: {e}"))
-            })?),
-            (None, None) => None,
-        };
         let builder = ClientBuilder::new(urls.split(',').map(str::trim));
         let mut builder = builder.environment(environment.trim());
         builder.proxy = set("PENNON_PROXY");
+        if let Some(token) = set("PENNON_TOKEN") {
+            builder = builder.token(token);
+        } else if let Some(path) = set("PENNON_TOKEN_FILE") {
+            let token = Token::from_file(Path::new(&path));
+            builder.token = Ok(token.map_err(|error| error.during("PENNON_TOKEN_FILE"))?);
+        }
         #[cfg(feature = "tls")]
         let builder = match set("PENNON_CA_FILE") {
             Some(path) => builder.root_certificate(std::fs::read(&path).map_err(|e| {
@@ -151,10 +152,7 @@ impl ClientBuilder {
             })?),
             None => builder,
         };
-        Ok(match token {
-            Some(token) => builder.token(token),
-            None => builder,
-        })
+        Ok(builder)
     }
 
     /// Sets the environment. There is no default.
@@ -173,13 +171,14 @@ impl ClientBuilder {
 
     /// Sets the token, if the cluster wants one: the text, or the content of the file that has it.
     pub fn token(mut self, token: impl Into<String>) -> ClientBuilder {
-        self.token = Some(
-            token
-                .into()
-                .trim_start_matches('\u{feff}')
-                .trim()
-                .to_owned(),
-        );
+        self.token = Token::from_text(&token.into());
+        self
+    }
+
+    /// Reads the token from a file, instead of [`ClientBuilder::token`]. The client reads it again whenever a node
+    /// rejects the token, so a token can be rotated without a restart. If the file cannot be read now, starting fails.
+    pub fn token_file(mut self, path: impl AsRef<Path>) -> ClientBuilder {
+        self.token = Token::from_file(path.as_ref());
         self
     }
 
@@ -311,10 +310,20 @@ impl ClientBuilder {
     /// version and experiment, never an attribute. Nodes of a release without exposures are left alone.
     ///
     /// Recording never makes an evaluation wait. Exposures are sent within about two seconds, in batches,
-    /// through any node, and counted once however often they have to be sent. A queue that nodes do not
-    /// empty is bounded; what it has no room for is counted in [`Status::exposures`](crate::Status).
+    /// through any node, and counted once however often they have to be sent. See also
+    /// [`ClientBuilder::exposure_capacity`].
     pub fn exposures(mut self, exposures: Exposures) -> ClientBuilder {
         self.exposures = exposures;
+        self
+    }
+
+    /// Sets how many exposures and outcomes can wait for upload: 1 to 10,000,000, by default 250,000. Their text is
+    /// limited to 128 bytes times the capacity, and to no less than 1 MiB. Memory is allocated only as needed.
+    ///
+    /// Events that do not fit are dropped, logged, counted in [`Status::exposures`](crate::Status) and
+    /// reported by [`Client::flush`].
+    pub fn exposure_capacity(mut self, capacity: usize) -> ClientBuilder {
+        self.exposure_capacity = capacity;
         self
     }
 
@@ -389,6 +398,19 @@ impl ClientBuilder {
         BlockingClient::start(self.prepare()?)
     }
 
+    /// Returns the client and its background task, for a host that runs the task itself until `stop` completes.
+    #[doc(hidden)]
+    pub fn into_task(
+        self,
+        stop: oneshot::Receiver<()>,
+    ) -> Result<(Client, impl Future<Output = ()> + Send), Error> {
+        let driver = self.prepare()?;
+        let shared = Arc::clone(&driver.shared);
+        let guard = TaskGuard(Arc::downgrade(&shared));
+        let client = Client::new(shared, oneshot::channel().0);
+        Ok((client, driver.run(stop, guard)))
+    }
+
     /// Validates the description, and makes the background task.
     fn prepare(mut self) -> Result<Driver, Error> {
         if let Some(url) = &self.proxy {
@@ -396,7 +418,8 @@ impl ClientBuilder {
         }
         let endpoints = self.endpoints()?;
         let identity = settings::identity(self.environment.as_deref(), self.application.clone())?;
-        let token = self.token.as_deref().map(http1::bearer).transpose()?;
+        let token = std::mem::replace(&mut self.token, Ok(Token::default()))?;
+        check_capacity(self.exposure_capacity)?;
         let seed = self
             .seed
             .unwrap_or_else(|| rand::make_rng::<StdRng>().random());
@@ -439,7 +462,7 @@ impl ClientBuilder {
         self,
         endpoints: Arc<[Endpoint]>,
         identity: Identity,
-        token: Option<HeaderValue>,
+        token: Token,
         client_id: String,
         seed: u64,
     ) -> Driver {
@@ -459,10 +482,11 @@ impl ClientBuilder {
             endpoints: Arc::clone(&endpoints),
             connector: Arc::clone(&self.connector),
             environment: name,
-            token: token.clone(),
+            token: token.header().cloned(),
         };
         let exposures = exposures::Sender::new(
             self.exposures,
+            self.exposure_capacity,
             destination,
             dice(self.seed),
             Arc::clone(&self.clock),
@@ -476,6 +500,7 @@ impl ClientBuilder {
             polling: session.is_polling(),
             acknowledged: None,
             last_error: None,
+            token_rejected: false,
             cache: cache.as_ref().map(|cache| cache.status().clone()),
             exposures: Arc::clone(exposures.recorder()),
             counters: Counters::default(),
@@ -559,7 +584,7 @@ mod tests {
         let builder = from(&all).unwrap();
         assert_eq!(builder.urls, ["http://a:1", "http://b:2"]);
         assert_eq!(builder.environment.as_deref(), Some("prod"));
-        assert_eq!(builder.token.as_deref(), Some("t"));
+        assert_eq!(builder.token.unwrap().header().unwrap(), "Bearer t");
         assert!(
             from(&all[1..])
                 .unwrap_err()
@@ -579,8 +604,13 @@ mod tests {
                 ("PENNON_TOKEN_FILE", path),
             ])
         };
-        let here = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
-        assert!(with(here).unwrap().token.unwrap().contains("pennon-client"));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "old\n").unwrap();
+        let mut token = with(file.path().to_str().unwrap()).unwrap().token.unwrap();
+        assert_eq!(token.header().unwrap(), "Bearer old");
+        std::fs::write(&file, "new\n").unwrap();
+        assert!(token.reload(Duration::ZERO));
+        assert_eq!(token.header().unwrap(), "Bearer new");
         assert!(
             with("/nonexistent")
                 .unwrap_err()
@@ -616,6 +646,9 @@ mod tests {
             good().application("a b"),
             good().application(""),
             good().token("a\nb".to_owned()),
+            good().token_file("/nonexistent"),
+            good().exposure_capacity(0),
+            good().exposure_capacity(usize::MAX),
             good().client_id(""),
             good().client_id("x".repeat(257)),
         ] {

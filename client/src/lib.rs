@@ -75,7 +75,9 @@ pub use error::{Error, Problem};
 pub use eval::evaluation::{Evaluation, Page, Reason, StalePolicy};
 pub use eval::flags::{Client, Pinned};
 pub use eval::status::{Status, StatusWatch};
-pub use exposures::{EXPOSURE_WINDOW, ExposureCounters, ExposureEvent, Exposures, OutcomeEvent};
+pub use exposures::{
+    EXPOSURE_WINDOW, ExposureCounters, ExposureEvent, Exposures, Flushed, OutcomeEvent,
+};
 pub use net::endpoint::{Connecting, Connector, ENDPOINTS_MAX, Endpoint, Io, TcpConnector};
 pub use net::proxy::ProxyConnector;
 #[doc(hidden)]

@@ -9,15 +9,16 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use pennon_client_core::exposures::CAPACITY_DEFAULT;
 use pennon_client_core::testing::State;
 use pennon_evaluator::FlagKey;
 use serde_json::Value;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
 use crate::eval::evaluation::StalePolicy;
 use crate::eval::flags::{Client, Shared};
 use crate::eval::status::Report;
-use crate::exposures::{Event, ExposureEvent, Exposures, OutcomeEvent, Queued, Recorder};
+use crate::exposures::{Event, ExposureEvent, Exposures, OutcomeEvent, Queue, Recorder};
 use crate::net::endpoint::Endpoint;
 use crate::platform::clock::Clock;
 use crate::session::Counters;
@@ -61,7 +62,7 @@ pub struct TestClient {
 struct Seen {
     events: Vec<ExposureEvent>,
     outcomes: Vec<OutcomeEvent>,
-    waiting: mpsc::Receiver<Queued>,
+    waiting: Queue,
 }
 
 /// Time stands still.
@@ -88,9 +89,10 @@ impl TestClient {
 
     /// The same with what to answer beyond the staleness bound.
     pub fn with_policy(policy: StalePolicy) -> TestClient {
-        let (recorder, waiting) = Recorder::new(
+        let (recorder, waiting) = Recorder::with_capacity(
             Exposures::Automatic,
             Arc::new(crate::platform::clock::BootClock),
+            CAPACITY_DEFAULT,
         );
         let first = Report {
             endpoint: Endpoint::nowhere(),
@@ -100,6 +102,7 @@ impl TestClient {
             polling: false,
             acknowledged: None,
             last_error: None,
+            token_rejected: false,
             cache: None,
             exposures: Arc::new(recorder),
             counters: Counters::default(),
@@ -187,7 +190,7 @@ impl TestClient {
 
     fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        while let Ok((event, _)) = seen.waiting.try_recv() {
+        while let Some((event, _)) = seen.waiting.try_recv() {
             match event {
                 Event::Exposure(event) => seen.events.push(event),
                 Event::Outcome(event) => seen.outcomes.push(event),

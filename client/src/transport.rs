@@ -44,6 +44,7 @@ use crate::exposures;
 use crate::net::endpoint::{Connector, Endpoint};
 use crate::net::http1::{Connection, Outgoing};
 use crate::net::refusal::{Refusal, refusal};
+use crate::net::token::Token;
 use crate::platform::process::Instance;
 use crate::session::{Attempt, Effect, Event, Polled, ReceiptId, Session};
 use crate::snapshot::held::Restored;
@@ -69,7 +70,7 @@ pub(crate) struct Driver {
     pub(crate) application: Option<String>,
     pub(crate) client_id: String,
     pub(crate) instance: Instance,
-    pub(crate) token: Option<HeaderValue>,
+    pub(crate) token: Token,
     pub(crate) link: Link,
     pub(crate) offers: Offers,
     pub(crate) receipts: Receipts,
@@ -96,7 +97,7 @@ impl Driver {
                 false => self.exposures.turn(stream, now),
             };
             let wake = self.session.wake_at(now).into_iter().chain([exposures]);
-            alarm.set(wake.min(), now);
+            alarm.set(wake.chain(self.reload_token_at()).min(), now);
             self.report_usage(now);
             let event = tokio::select! {
                 biased;
@@ -117,6 +118,7 @@ impl Driver {
                 }
             }
             is_message = matches!(event, Event::Message { .. } | Event::Bytes { .. });
+            self.reload_token(&event);
             now = self.tell(event);
         }
         (self.link, self.receipts) = (Link::Closed, Receipts::default());
@@ -127,7 +129,32 @@ impl Driver {
         self.report_usage(Duration::MAX);
         let clock = Arc::clone(&self.shared.clock);
         drop(self.shared); // Who watches the client is told of its end now.
-        tokio::join!(self.exposures.close(clock), self.usage.sent());
+        tokio::join!(self.exposures.close(self.token, clock), self.usage.sent());
+    }
+
+    fn reload_token_at(&self) -> Option<Duration> {
+        let is_rejected = self.session.is_token_rejected();
+        self.token.reload_at().filter(|_| is_rejected)
+    }
+
+    /// Reads the token file again if any request was denied. This comes before the session learns of the
+    /// failure, so that a token that has been rotated already is never reported as rejected.
+    fn reload_token(&mut self, event: &Event) {
+        let error = match event {
+            Event::Failed { error, .. } => Some(error),
+            Event::Receipt { outcome, .. } => outcome.as_ref().err(),
+            _ => None,
+        };
+        // Not `||`: both flags are to be cleared.
+        let is_denied = error.is_some_and(Error::is_denied)
+            | self.exposures.take_denied()
+            | std::mem::take(&mut self.usage.denied);
+        let clock = &self.shared.clock;
+        let is_due = self.reload_token_at().is_some_and(|at| at <= clock.now());
+        if (is_denied || is_due) && self.token.reload(clock.now()) {
+            self.session.token_changed(clock.now());
+            self.exposures.set_token(&self.token);
+        }
     }
 
     /// Looks for a state to begin with.
@@ -149,6 +176,11 @@ impl Driver {
     /// Tells the session of an event, and returns when that was.
     pub(crate) fn tell(&mut self, event: Event) -> Duration {
         let now = self.shared.clock.now(); // I5: before the request is written
+        if let Event::Restored(restored) = &event
+            && let Some(warning) = restored.warning()
+        {
+            tracing::warn!(environment = self.environment.as_str(), "{warning}");
+        }
         let requested = matches!(event, Event::Requested { .. });
         // Bytes of a message to come are nothing to report.
         let is_news = !matches!(event, Event::Bytes { .. });
@@ -306,7 +338,7 @@ impl Driver {
             application: self.application.as_deref(),
             client_id: &self.client_id,
             instance: self.instance.id(),
-            token: self.token.as_ref(),
+            token: self.token.header(),
         }
     }
 }

@@ -7,6 +7,7 @@
 //! Left out: where states come from (`session.rs`, `transport.rs`), what a flag evaluates to
 //! (the evaluator).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::cache::CacheStatus;
 use crate::error::Error;
 use crate::eval::evaluation::{Evaluation, Page, StalePolicy, Terms};
 use crate::eval::status::{Report, Status, StatusWatch};
-use crate::exposures::Recorder;
+use crate::exposures::{Flushed, Recorder};
 use crate::net::endpoint::Endpoint;
 use crate::platform::clock::Clock;
 use crate::session::Session;
@@ -197,6 +198,20 @@ impl Client {
         Evaluation::guarded(held, shared.terms(), flag, subject)
     }
 
+    /// Evaluates every flag that is not archived, at one version; empty before the first snapshot. It records
+    /// no exposures and does not count as usage. Call [`Client::record_exposure`] for what the subject then sees.
+    ///
+    /// ```
+    /// use pennon_client::{Subject, testing::TestClient};
+    /// let flags = TestClient::new().set("dark", true).set_for("ada", "dark", false).set("rows", 20);
+    /// let all = flags.all_flags(&Subject::new("ada"));
+    /// assert_eq!(Vec::from_iter(all.keys()), ["dark", "rows"]);
+    /// assert_eq!(all["dark"].value().and_then(|value| value.as_bool()), Some(false));
+    /// ```
+    pub fn all_flags(&self, subject: &Subject) -> BTreeMap<String, Evaluation<'static>> {
+        Evaluation::all_guarded(self.held(), self.shared.terms(), subject)
+    }
+
     /// Says whether a boolean flag is at a variant of value `true`; `false` when there is no such
     /// flag, when it has another type, and when the answer is the default for being stale.
     pub fn is_enabled(&self, flag: &str, subject: &Subject) -> bool {
@@ -270,6 +285,22 @@ impl Client {
             clock: Arc::clone(&self.shared.clock),
             policy: self.shared.policy,
             exposures: Arc::clone(&self.shared.exposures),
+        }
+    }
+
+    /// Counts the waiting events as dropped, after the background task has died. Returns the losses since the last flush.
+    #[doc(hidden)]
+    pub fn abandon(&self) -> u64 {
+        self.shared.exposures.abandon();
+        self.shared.exposures.take_lost()
+    }
+
+    /// Returns a pin of the same state that records exposures in this client's queue.
+    #[doc(hidden)]
+    pub fn adopt(&self, pinned: &Pinned) -> Pinned {
+        Pinned {
+            held: pinned.held.clone(),
+            ..self.pin()
         }
     }
 
@@ -434,30 +465,45 @@ impl Client {
         self.shared.exposures.track(metric, subject, value.into());
     }
 
-    /// Sends the exposures and outcomes recorded so far, without waiting for company, and waits until nodes have said
-    /// what became of each; [`Status::exposures`](crate::Status) tells. Dropping the last client sends
-    /// them too, but only while its runtime goes on, so a program that ends calls this first.
+    /// Sends the exposures and outcomes recorded so far, waits until nodes have accepted or rejected each, and
+    /// reports how many were lost since the last flush. Dropping the last client sends them too, but only while
+    /// its runtime goes on, so a program calls this before it ends.
     ///
     /// # Errors
     /// `is_timeout()` when it takes longer than that. What is left is sent later.
     ///
     /// ```
     /// use std::time::Duration;
-    /// use pennon_client::Client;
+    /// use pennon_client::{Client, Subject};
     /// # tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
     /// let flags = Client::builder(["http://127.0.0.1:1"]).environment("production").start()?;
-    /// flags.flush_exposures(Duration::from_secs(2)).await?; // nothing was recorded
+    /// flags.track("revenue", &Subject::new("user-42"), f64::NAN); // invalid
+    /// assert_eq!(flags.flush(Duration::from_secs(2)).await?.lost, 1);
     /// # Ok::<(), pennon_client::Error>(()) }).unwrap();
     /// ```
-    pub async fn flush_exposures(&self, timeout: Duration) -> Result<(), Error> {
+    pub async fn flush(&self, timeout: Duration) -> Result<Flushed, Error> {
         let exposures = &self.shared.exposures;
         let recorded = exposures.counters().recorded;
         let flushed = tokio::time::timeout(timeout, exposures.flush()).await;
-        flushed.map_err(|_| {
-            let left = recorded.saturating_sub(exposures.settled());
+        let left = recorded.saturating_sub(exposures.settled());
+        if flushed.is_err() && left > 0 {
             let why = format!("{left} exposures were not sent within {timeout:?}");
-            Error::timed_out(why)
-        })
+            return Err(Error::timed_out(why));
+        }
+        let lost = exposures.take_lost();
+        Ok(Flushed { lost })
+    }
+
+    /// As [`Client::flush`], but losses are only logged.
+    ///
+    /// # Errors
+    /// As [`Client::flush`].
+    pub async fn flush_exposures(&self, timeout: Duration) -> Result<(), Error> {
+        let lost = self.flush(timeout).await?.lost;
+        if lost > 0 {
+            tracing::warn!("{lost} exposures or outcomes were lost since the last flush");
+        }
+        Ok(())
     }
 
     /// Watches for changes of flags, from what is held now on. Versions at which nothing changed in
@@ -502,6 +548,12 @@ impl Pinned {
     /// Decides a flag for a subject, as [`Client::evaluate`].
     pub fn evaluate(&self, flag: &str, subject: &Subject) -> Evaluation<'_> {
         self.page().evaluate(flag, subject)
+    }
+
+    /// As [`Client::all_flags`].
+    pub fn all_flags(&self, subject: &Subject) -> BTreeMap<String, Evaluation<'_>> {
+        let all = self.page().all_flags(subject);
+        all.map(|(flag, found)| (flag.to_owned(), found)).collect()
     }
 
     /// As [`Client::is_enabled`].

@@ -45,6 +45,8 @@ pub struct Status {
     pub acknowledged: Option<Version>,
     /// What went wrong last; it may be long over.
     pub last_error: Option<Error>,
+    /// Whether a node rejected the token, and none has accepted it since. No updates arrive meanwhile.
+    pub token_rejected: bool,
     /// The disk cache, if there is one.
     pub cache: Option<CacheStatus>,
     /// What became of exposures.
@@ -81,6 +83,7 @@ pub(crate) struct Report {
     pub(crate) polling: bool,
     pub(crate) acknowledged: Option<Version>,
     pub(crate) last_error: Option<Error>,
+    pub(crate) token_rejected: bool,
     pub(crate) cache: Option<CacheStatus>,
     pub(crate) exposures: Arc<Recorder>,
     pub(crate) counters: Counters,
@@ -102,6 +105,7 @@ impl Report {
             polling: self.polling,
             acknowledged: self.acknowledged,
             last_error: self.last_error.clone(),
+            token_rejected: self.token_rejected,
             cache: self.cache.clone(),
             exposures: self.exposures.counters(),
             counters: self.counters,
@@ -150,10 +154,17 @@ impl Report {
             // Every error is counted as a failure.
             self.last_error = session.last_error().cloned();
         }
-        let seen = |report: &Report| (report.connected_since, report.polling);
+        let seen = |report: &Report| {
+            (
+                report.connected_since,
+                report.polling,
+                report.token_rejected,
+            )
+        };
         let before = seen(self);
         self.connected_since = session.connected_since();
         self.polling = session.is_polling();
+        self.token_rejected = session.is_token_rejected();
         self.acknowledged = session.acknowledged();
         self.counters = *session.counters();
         failed || seen(self) != before

@@ -1,7 +1,8 @@
 //! Sends exposures: one batch at a time, to any node, beside the stream.
 //!
 //! The order, at each turn: move what waits from the queue to the batch, ask what to send, send it, tell
-//! what became of it. Turns come with everything that happens to the client but messages of its stream, and once a second.
+//! what became of it. Turns come with everything that happens to the client but messages of its stream, when the
+//! queue is filling, and once a second.
 //!
 //! What must hold: nothing here can disturb the stream; whatever goes wrong is an answer that is told.
 //!
@@ -15,26 +16,26 @@ use std::time::Duration;
 use http::HeaderValue;
 use pennon_client_core::{request, response};
 use rand::rngs::StdRng;
-use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::uploads::{Answer, Outcome, Upload, UploadId, Uploads};
-use super::{Exposures, Queued, Recorder};
+use super::{Exposures, LossLog, Queue, Recorder};
 use crate::error::Error;
 use crate::net::endpoint::{Connector, Endpoint};
 use crate::net::http1::{self, Connection, NoAnswer, Outgoing};
 use crate::net::refusal::{Refusal, refusal};
+use crate::net::token::Token;
 use crate::platform::clock::Clock;
 
 /// The longest answer that is read: a line for each of a thousand events.
 const ANSWER_LEN_MAX: usize = 1 << 20;
 /// How soon the queue is looked at again.
 const LOOK_TIME_MAX: Duration = Duration::from_secs(1);
-/// The same of one that fills quickly.
-const LOOK_TIME: Duration = Duration::from_millis(50);
 /// How long a connection is kept for the next batch.
 const REST_TIME_MAX: Duration = Duration::from_secs(10);
-/// How long a client that is closed goes on sending.
-const CLOSE_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long a client that is closed goes on sending: without progress, and in all.
+const CLOSE_STALL_MAX: Duration = Duration::from_secs(5);
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Where exposures go.
 pub(crate) struct Destination {
@@ -81,7 +82,8 @@ struct Open {
 pub(crate) struct Sender {
     uploads: Uploads,
     recorder: Arc<Recorder>,
-    waiting: mpsc::Receiver<Queued>,
+    waiting: Queue,
+    losses: LossLog,
     destination: Destination,
     sending: Option<(UploadId, Sending)>,
     /// The answer to the last upload, until the next turn.
@@ -95,20 +97,24 @@ pub(crate) struct Sender {
     due: Duration,
     /// Whether the last upload failed, so that it is said once.
     failing: bool,
+    /// Whether a node has rejected the token since `take_denied`.
+    denied: bool,
 }
 
 impl Sender {
     pub(crate) fn new(
         mode: Exposures,
+        capacity: usize,
         destination: Destination,
         rng: StdRng,
         clock: Arc<dyn Clock>,
     ) -> Sender {
-        let (recorder, waiting) = Recorder::new(mode, clock);
+        let (recorder, waiting) = Recorder::with_capacity(mode, clock, capacity);
         Sender {
             uploads: Uploads::new(destination.endpoints.len(), rng),
             recorder: Arc::new(recorder),
             waiting,
+            losses: LossLog::default(),
             destination,
             sending: None,
             answered: None,
@@ -117,12 +123,31 @@ impl Sender {
             stream: None,
             due: Duration::ZERO,
             failing: false,
+            denied: false,
         }
     }
 
     /// What evaluations tell.
     pub(crate) fn recorder(&self) -> &Arc<Recorder> {
         &self.recorder
+    }
+
+    /// Returns whether a node has rejected the token since the last call.
+    pub(crate) fn take_denied(&mut self) -> bool {
+        std::mem::take(&mut self.denied)
+    }
+
+    /// Uses a new token, and retries at once.
+    pub(crate) fn set_token(&mut self, token: &Token) {
+        self.destination.token = token.header().cloned();
+        self.uploads.hurry();
+    }
+
+    fn log_losses(&mut self, now: Duration) {
+        if let Some(warning) = self.losses.warning(&self.recorder, now) {
+            let environment = self.destination.environment.as_str();
+            tracing::warn!(environment, "{warning}");
+        }
     }
 
     /// Waits for something that a turn should follow. Dropping the future loses nothing.
@@ -137,6 +162,7 @@ impl Sender {
             biased;
             sent = sending => sent,
             () = self.recorder.flush_requested() => return self.uploads.hurry(),
+            () = self.recorder.filling() => return,
         };
         self.kept = kept;
         let upload = self.sending.take().map(|(upload, _)| upload);
@@ -148,6 +174,7 @@ impl Sender {
     fn told(&mut self, answer: Result<Answer, Unsettled>) -> Answer {
         let failed_before = std::mem::replace(&mut self.failing, answer.is_err());
         answer.unwrap_or_else(|Unsettled { refusal, unsent }| {
+            self.denied |= refusal.error.is_denied();
             if !failed_before {
                 tracing::warn!("exposure upload will be retried: {}", refusal.error);
             }
@@ -168,11 +195,10 @@ impl Sender {
         if let Some((upload, answer)) = self.answered.take() {
             self.uploads.landed(upload, answer, now);
         }
-        while self.uploads.have_room() {
-            match self.waiting.try_recv() {
-                Ok(event) => self.uploads.add(&event, now),
-                Err(_) => break,
-            }
+        while self.uploads.have_room()
+            && let Some(event) = self.waiting.try_recv()
+        {
+            self.uploads.add(&event, now);
         }
         match self.uploads.next(now) {
             Some(upload) => self.send(upload, now),
@@ -184,11 +210,12 @@ impl Sender {
             self.kept = None;
         }
         self.recorder.follow(&self.uploads);
-        let look = match self.waiting.len() > self.waiting.max_capacity() / 2 {
-            true => LOOK_TIME,
-            false => LOOK_TIME_MAX,
+        self.log_losses(now);
+        // The queue may have filled again before evaluations were allowed to wake the task.
+        let look = match self.uploads.have_room() && self.recorder.is_filling() {
+            true => now,
+            false => now.saturating_add(LOOK_TIME_MAX),
         };
-        let look = now.saturating_add(look);
         self.due = self.uploads.wake_at().map_or(look, |at| at.min(look));
         self.due
     }
@@ -219,22 +246,38 @@ impl Sender {
         self.sending = Some((id, Box::pin(sending)));
     }
 
-    /// Sends what is left, after the last client is gone, for a few seconds at most.
-    pub(crate) async fn close(mut self, clock: Arc<dyn Clock>) {
+    /// Sends what is left, after the last client is gone.
+    pub(crate) async fn close(mut self, mut token: Token, clock: Arc<dyn Clock>) {
         self.uploads.hurry();
         let closing = async {
+            let mut progress = (self.recorder.settled(), Instant::now());
             loop {
                 let now = clock.now();
+                if self.take_denied() && token.reload(now) {
+                    self.set_token(&token);
+                }
                 let wake = self.turn(None, now);
-                if self.uploads.are_empty() {
+                if self.recorder.settled() > progress.0 {
+                    progress = (self.recorder.settled(), Instant::now());
+                }
+                let time_left = CLOSE_STALL_MAX.saturating_sub(progress.1.elapsed());
+                if time_left.is_zero() || self.uploads.are_empty() && self.waiting.is_empty() {
                     break;
                 }
                 let wait = wake.saturating_sub(now).max(Duration::from_millis(1));
                 // Its end is as good as an answer: a turn follows either.
-                let _ = tokio::time::timeout(wait, self.next()).await;
+                let _ = tokio::time::timeout(wait.min(time_left), self.next()).await;
             }
         };
         let _ = tokio::time::timeout(CLOSE_TIME_MAX, closing).await;
+    }
+}
+
+/// Also runs when the runtime ends under the client.
+impl Drop for Sender {
+    fn drop(&mut self) {
+        self.recorder.abandon();
+        self.log_losses(Duration::MAX);
     }
 }
 
@@ -317,6 +360,7 @@ mod tests {
         let rng = StdRng::seed_from_u64(1);
         let mut sender = Sender::new(
             Exposures::Automatic,
+            100,
             destination,
             rng,
             Arc::new(crate::BootClock),

@@ -6,3 +6,4 @@ pub(crate) mod proxy;
 pub(crate) mod refusal;
 mod socket;
 pub(crate) mod tls;
+pub(crate) mod token;

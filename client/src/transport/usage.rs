@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use http::HeaderMap;
+use http::{HeaderMap, StatusCode};
 use pennon_client_core::usage::UsedFlags;
 use pennon_evaluator::wire::HEADER_USAGE;
 
@@ -28,8 +28,14 @@ impl Accepted {
 pub(crate) struct Usage {
     pub(super) accepted: Accepted,
     pub(super) flags: UsedFlags,
-    /// Gives the flags that could not be sent.
-    sending: Option<std::pin::Pin<Box<dyn Future<Output = Vec<String>> + Send>>>,
+    sending: Option<std::pin::Pin<Box<dyn Future<Output = Result<(), Unsent>> + Send>>>,
+    /// Whether a node rejected the token of the last report.
+    pub(super) denied: bool,
+}
+
+struct Unsent {
+    flags: Vec<String>,
+    denied: bool,
 }
 
 impl Usage {
@@ -39,9 +45,11 @@ impl Usage {
 
     /// Waits for the report in flight. Dropping the future loses nothing.
     pub(super) async fn sent(&mut self) {
-        if let Some(sending) = &mut self.sending {
-            let failed = sending.await;
-            self.flags.put_back(failed);
+        if let Some(sending) = &mut self.sending
+            && let Err(unsent) = sending.await
+        {
+            self.flags.put_back(unsent.flags);
+            self.denied = unsent.denied;
         }
         self.sending = None;
     }
@@ -64,18 +72,21 @@ impl Driver {
             let send = async {
                 for request in requests {
                     let mut connection = Connection::open(&*connector, &endpoint).await.ok()?;
-                    connection
-                        .send(&request, &endpoint)
-                        .await
-                        .ok()
-                        .filter(|response| response.status().is_success())?;
+                    let status = connection.send(&request, &endpoint).await.ok()?.status();
+                    if !status.is_success() {
+                        return Some(status);
+                    }
                 }
-                Some(())
+                Some(StatusCode::OK)
             };
-            if tokio::time::timeout(SEND_MAX, send).await == Ok(Some(())) {
-                Vec::new()
-            } else {
-                flags
+            let status = tokio::time::timeout(SEND_MAX, send).await.ok().flatten();
+            let denied = matches!(
+                status,
+                Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+            );
+            match status {
+                Some(StatusCode::OK) => Ok(()),
+                _ => Err(Unsent { flags, denied }),
             }
         }));
     }

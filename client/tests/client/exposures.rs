@@ -7,7 +7,7 @@ use crate::common::net::{Door, Net, Request, Requests, Stream, TokioClock, hello
 use crate::common::states::{environment, state, version};
 use pennon_client::{Client, Exposures, Subject};
 use pennon_evaluator::ConfigSnapshot;
-use pennon_evaluator::wire::{Intent, StreamMessage};
+use pennon_evaluator::wire::{Intent, MEDIA_TYPE_FRAMES, StreamMessage};
 use serde_json::{Value, json};
 
 const LONG: Duration = Duration::from_secs(3_600);
@@ -168,7 +168,7 @@ async fn a_cluster_without_exposures_is_left_alone_until_the_next_stream() {
 #[tokio::test(start_paused = true)]
 async fn a_flood_without_nodes_is_bounded_and_counted() {
     let (net, mut requests) = Net::new();
-    let client = builder(&net).start().unwrap();
+    let client = builder(&net).exposure_capacity(8_192).start().unwrap();
     let _stream = connect(&client, &mut requests, 5).await;
     let doors = |door: Door| {
         ["n1:1", "n2:2"]
@@ -232,4 +232,114 @@ async fn only_what_is_told_or_nothing_is_recorded_when_that_is_asked_for() {
         client.record_exposure(&plain, &user);
         assert_eq!(client.status().exposures.recorded, expected, "{mode:?}");
     }
+}
+
+fn see(client: &Client, subjects: std::ops::Range<usize>) {
+    for n in subjects {
+        assert!(client.is_enabled("tracked", &Subject::new(format!("user-{n}"))));
+    }
+}
+
+/// Answers every upload with this outcome.
+fn answer_all(mut requests: Requests, outcome: &'static str) {
+    tokio::spawn(async move {
+        loop {
+            answer(upload(&mut requests).await, outcome);
+        }
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loop_that_never_yields_loses_nothing() {
+    let (net, mut requests) = Net::new();
+    let client = builder(&net).start().unwrap();
+    let _stream = connect(&client, &mut requests, 5).await;
+    answer_all(requests, "accepted");
+    see(&client, 0..20_000);
+    assert_eq!(client.flush(LONG).await.unwrap().lost, 0);
+    assert_eq!(client.status().exposures.sent, 20_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_is_filling_is_emptied_without_waiting_for_the_timer() {
+    let (net, mut requests) = Net::new();
+    let client = builder(&net).exposure_capacity(100).start().unwrap();
+    let _stream = connect(&client, &mut requests, 5).await;
+    answer_all(requests, "accepted");
+    for round in 0..50 {
+        see(&client, round * 60..(round + 1) * 60);
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert_eq!(client.flush(LONG).await.unwrap().lost, 0);
+    assert_eq!(client.status().exposures.sent, 3_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_reports_each_loss_once() {
+    for (outcome, lost) in [("accepted", 5), ("rejected", 15)] {
+        let (net, mut requests) = Net::new();
+        let client = builder(&net).exposure_capacity(10).start().unwrap();
+        let _stream = connect(&client, &mut requests, 5).await;
+        answer_all(requests, outcome);
+        see(&client, 0..15);
+        assert_eq!(client.flush(LONG).await.unwrap().lost, lost);
+        assert_eq!(client.flush(LONG).await.unwrap().lost, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_client_goes_on_uploading_while_nodes_accept_batches() {
+    let (net, mut requests) = Net::new();
+    let client = builder(&net).start().unwrap();
+    let _stream = connect(&client, &mut requests, 5).await;
+    see(&client, 0..4_000);
+    drop(client);
+    for _ in 0..4 {
+        let request = tokio::time::timeout(LONG, upload(&mut requests)).await;
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        answer(request.unwrap(), "accepted");
+    }
+}
+
+#[test]
+fn events_that_are_left_when_the_runtime_ends_are_lost() {
+    let runtime = || {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.enable_time().start_paused(true).build().unwrap()
+    };
+    let (net, _requests) = Net::new();
+    let client = runtime().block_on(async {
+        let client = builder(&net).start().unwrap();
+        client.track("purchase", &Subject::new("ada"), None);
+        client
+    });
+    assert_eq!(runtime().block_on(client.flush(LONG)).unwrap().lost, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_flags_records_neither_exposures_nor_usage() {
+    let (net, mut requests) = Net::new();
+    let client = builder(&net).start().unwrap();
+    let user = Subject::new("ada");
+    assert!(client.all_flags(&user).is_empty());
+    let headers = [("content-type", MEDIA_TYPE_FRAMES), ("pennon-usage", "1")];
+    let request = requests.recv().await.unwrap();
+    let stream = request.stream_with(http::StatusCode::OK, &headers);
+    stream.send(&hello("A", Intent::Full, 5));
+    stream.send(&snapshot(5));
+    client.ready(LONG).await.unwrap();
+
+    let all = client.all_flags(&user);
+    let variants = all.iter().map(|(flag, found)| (&**flag, found.variant()));
+    let expected = ["plain", "tracked", "trial"].map(|flag| (flag, Some("on")));
+    assert_eq!(Vec::from_iter(variants), expected);
+    assert_eq!(client.status().exposures.recorded, 0);
+    assert!(client.is_enabled("plain", &user));
+    assert_eq!(
+        requests.recv().await.unwrap().body,
+        r#"{"flags":["plain"]}"#
+    );
+
+    client.record_exposure(&all["trial"], &user);
+    assert_eq!(client.status().exposures.recorded, 1);
 }

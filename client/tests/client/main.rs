@@ -23,3 +23,4 @@ mod tcp;
 mod testing;
 #[cfg(feature = "tls")]
 mod tls;
+mod tokens;

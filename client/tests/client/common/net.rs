@@ -278,7 +278,7 @@ impl Request {
         self.stream_with(StatusCode::OK, &headers)
     }
 
-    fn stream_with(self, status: StatusCode, headers: &[(&str, &str)]) -> Stream {
+    pub fn stream_with(self, status: StatusCode, headers: &[(&str, &str)]) -> Stream {
         let (sender, receiver) = mpsc::unbounded_channel();
         let mut answer = Response::builder().status(status);
         for (name, value) in headers {

@@ -1,0 +1,92 @@
+//! The client's token. One that comes from a file is read again when a node rejects it.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use http::HeaderValue;
+
+use crate::error::Error;
+use crate::net::http1::bearer;
+use crate::platform::text_file::read_text;
+
+/// How often the file is read while the token stays rejected.
+const READ_INTERVAL: Duration = Duration::from_secs(1);
+const FILE_LEN_MAX: u64 = 64 << 10;
+
+#[derive(Default)]
+pub(crate) struct Token {
+    header: Option<HeaderValue>,
+    file: Option<PathBuf>,
+    read_at: Duration,
+    /// Whether the last read failed, so that it is logged once.
+    is_unreadable: bool,
+}
+
+impl Token {
+    pub(crate) fn from_text(text: &str) -> Result<Token, Error> {
+        Ok(Token {
+            header: Some(bearer(trimmed(text))?),
+            ..Token::default()
+        })
+    }
+
+    /// An empty file gives no token yet.
+    pub(crate) fn from_file(path: &Path) -> Result<Token, Error> {
+        Ok(Token {
+            header: read(path)?,
+            // Absolute, because daemons change their directory. A pipe can be read only once.
+            file: std::path::absolute(path).ok().filter(|path| path.is_file()),
+            ..Token::default()
+        })
+    }
+
+    /// The `Authorization` header.
+    pub(crate) fn header(&self) -> Option<&HeaderValue> {
+        self.header.as_ref()
+    }
+
+    /// When to read the file next if the token stays rejected.
+    pub(crate) fn reload_at(&self) -> Option<Duration> {
+        let at = self.read_at.saturating_add(READ_INTERVAL);
+        self.file.as_ref().map(|_| at)
+    }
+
+    /// Reads the file again, and returns whether the token changed.
+    pub(crate) fn reload(&mut self, now: Duration) -> bool {
+        let Some(path) = &self.file else {
+            return false;
+        };
+        self.read_at = now;
+        let empty = || Error::settings(format!("token file {path:?} is empty"));
+        let header = read(path).and_then(|header| header.ok_or_else(empty));
+        let was_unreadable = std::mem::replace(&mut self.is_unreadable, header.is_err());
+        match header {
+            Ok(header) => self.header.replace(header) != self.header,
+            Err(error) => {
+                if !was_unreadable {
+                    tracing::warn!("keeping the previous token: {error}");
+                }
+                false
+            }
+        }
+    }
+}
+
+fn trimmed(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}').trim()
+}
+
+/// Reads a token file as an `Authorization` header.
+fn read(path: &Path) -> Result<Option<HeaderValue>, Error> {
+    let text = std::fs::metadata(path).and_then(|file| match file.len() {
+        0..=FILE_LEN_MAX => read_text(path),
+        _ => Err(io::Error::other("it is too large for a token")),
+    });
+    let what = format!("token file {path:?}");
+    let text = text.map_err(|e| Error::settings(format!("{what} cannot be read: {e}")))?;
+    match trimmed(&text) {
+        "" => Ok(None),
+        token => bearer(token).map(Some).map_err(|error| error.during(&what)),
+    }
+}
