@@ -37,30 +37,31 @@
 //! | a flag that is not there, or archived | error `FLAG_NOT_FOUND` |
 //! | a value of another type | error `TYPE_MISMATCH` |
 //!
-//! A number can be asked for as a float, and as an integer if it is whole and at most 2^53 either way; a fraction is
+//! A number can be asked for as a float, and as an integer if it is whole and fits an `i64`; a fraction is
 //! refused, not rounded. Within an object it is what it was written as (`1` or `1.0`). The SDK has no `null`: a field that is
 //! `null` is not there, and an object with a list that has one is refused.
 //!
 //! The targeting key is the subject key. Without one a subject gets the fallback variant of a rollout by subject key, and the
 //! metadata say so. Custom fields are attributes: a date as its milliseconds since 1970, which `before` and `after` read. A list
-//! is given as `Arc::new(Attribute::from(["beta", "staff"]))`, an [`Attribute`] in the place of a structure, since the SDK has
-//! none. The fields of a `StructValue` become dotted attributes such as `org.plan`; other structures are ignored.
+//! is given as `Arc::new(Attribute::from(["beta", "staff"]))`, an [`Attribute`](crate::Attribute) in the place of a structure, since
+//! the SDK has none. The fields of a `StructValue` become dotted attributes such as `org.plan`; other structures are ignored,
+//! with one warning per name.
 //!
 //! Left out: events, which the SDK does not have yet; [`Client::changes`] does.
 
-use std::collections::HashMap;
-use std::sync::LazyLock;
+mod context;
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use open_feature::provider::{
     FeatureProvider, ProviderMetadata, ProviderStatus, ResolutionDetails,
 };
 use open_feature::{
-    EvaluationContext, EvaluationContextFieldValue, EvaluationError, EvaluationErrorCode,
-    EvaluationReason, EvaluationResult, FlagMetadata, StructValue, Value,
+    EvaluationContext, EvaluationError, EvaluationErrorCode, EvaluationReason, EvaluationResult,
+    FlagMetadata, StructValue, Value,
 };
-use pennon_evaluator::{
-    Attribute, Detail, Freshness, Reason as Decided, Scalar, Subject, ValueRef,
-};
+use pennon_evaluator::{Detail, Freshness, Reason as Decided, Subject, ValueRef};
 
 use crate::builder::CONNECT_DEADLINE_DEFAULT;
 use crate::eval::evaluation::{Evaluation, Reason};
@@ -68,16 +69,34 @@ use crate::eval::flags::Client;
 
 static METADATA: LazyLock<ProviderMetadata> = LazyLock::new(|| ProviderMetadata::new("Pennon"));
 
+/// The most attribute names that are warned about.
+const WARNED_MAX: usize = 256;
+
 /// Answers OpenFeature's SDK from a [`Client`]. Cloning is as cheap as there, and clones share everything.
 #[derive(Clone, Debug)]
 pub struct Provider {
     client: Client,
+    warned: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl Provider {
     /// Makes a provider of a client. The client goes on working by itself, too.
     pub fn new(client: Client) -> Provider {
-        Provider { client }
+        Provider {
+            client,
+            warned: Arc::default(),
+        }
+    }
+
+    fn subject(&self, context: &EvaluationContext) -> Subject {
+        let (subject, ignored) = context::convert(context);
+        for name in ignored {
+            let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+            if warned.len() < WARNED_MAX && warned.insert(name.clone()) {
+                tracing::warn!("ignoring an unusable value in the context field {name:?}");
+            }
+        }
+        subject
     }
 
     /// Decides a flag and reads its value; `wanted` is what that has to be.
@@ -88,7 +107,7 @@ impl Provider {
         wanted: &str,
         read: impl FnOnce(ValueRef<'_>) -> Option<T>,
     ) -> EvaluationResult<ResolutionDetails<T>> {
-        let evaluation = self.client.evaluate(flag, &subject(context));
+        let evaluation = self.client.evaluate(flag, &self.subject(context));
         let (Reason::Decided(decided), Some(value)) = (evaluation.reason(), evaluation.value())
         else {
             return Err(why_default(flag, &evaluation));
@@ -112,15 +131,22 @@ impl FeatureProvider for Provider {
     /// Waits for the first state, up to [`CONNECT_DEADLINE_DEFAULT`]; a client that was connected has one. Better
     /// so: while the SDK waits for its default provider, it answers nobody.
     async fn initialize(&mut self, _: &EvaluationContext) {
+        let mut watch = self.client.status_watch();
+        let rejected =
+            async { while !self.client.status().token_rejected && watch.next().await.is_some() {} };
         // The SDK has no use for an error here. The client has logged it, and the status shows it.
-        let _ = self.client.ready(CONNECT_DEADLINE_DEFAULT).await;
+        tokio::select! {
+            _ = self.client.ready(CONNECT_DEADLINE_DEFAULT) => {}
+            () = rejected => {}
+        }
     }
 
     /// Says whether there is a state, and whether it is within the staleness bound. Without one it is an error
-    /// as soon as a node was asked in vain.
+    /// as soon as a node was asked in vain. A rejected token is always an error.
     fn status(&self) -> ProviderStatus {
         let status = self.client.status();
         match (status.freshness, status.last_error) {
+            _ if status.token_rejected => ProviderStatus::Error,
             (Some(Freshness::Fresh), _) => ProviderStatus::Ready,
             (Some(Freshness::Stale), _) => ProviderStatus::STALE,
             (None, Some(_)) => ProviderStatus::Error,
@@ -179,71 +205,6 @@ impl FeatureProvider for Provider {
         };
         let wanted = "an object without null in a list";
         self.resolve(flag_key, evaluation_context, wanted, read)
-    }
-}
-
-/// Whom a context is about. There is no limit to it, as there is none for the client's own callers: it goes nowhere.
-fn subject(context: &EvaluationContext) -> Subject {
-    let key = context.targeting_key.clone().unwrap_or_default();
-    let fields = context.custom_fields.iter();
-    let structs = fields.clone().filter_map(|(name, value)| match value {
-        EvaluationContextFieldValue::Struct(value) => Some((name, value.downcast_ref()?)),
-        _ => None,
-    });
-    let subject = structs.fold(Subject::new(key), |subject, (name, value)| {
-        with_struct(subject, name, value)
-    });
-    let attributes = fields.filter_map(|(name, value)| Some((name, attribute(value)?)));
-    attributes.fold(subject, |subject, (name, value)| subject.with(name, value))
-}
-
-/// Adds the fields of a structure under dotted names. A less deeply nested field wins, as on a node.
-fn with_struct(mut subject: Subject, prefix: &str, value: &StructValue) -> Subject {
-    let scalar = |value: &Value| match value {
-        Value::Bool(value) => Some(Scalar::from(*value)),
-        Value::Int(value) => Some((*value).into()),
-        Value::Float(value) => value.is_finite().then(|| (*value).into()),
-        Value::String(value) => Some(value.into()),
-        Value::Array(_) | Value::Struct(_) => None,
-    };
-    let mut fields: Vec<_> = value.fields.iter().collect();
-    fields.sort_by_key(|(name, value)| (!value.is_struct(), *name));
-    for (name, value) in fields {
-        let name = format!("{prefix}.{name}");
-        let attribute = match value {
-            Value::Struct(inner) => {
-                subject = with_struct(subject, &name, inner);
-                None
-            }
-            Value::Array(items) => items
-                .iter()
-                .map(scalar)
-                .collect::<Option<_>>()
-                .map(Attribute::Many),
-            Value::Int(exact) => Some((*exact).into()),
-            value => scalar(value).map(Attribute::One),
-        };
-        if let Some(attribute) = attribute {
-            subject = subject.with(name, attribute);
-        }
-    }
-    subject
-}
-
-/// What a rule can be about; nothing else reaches a node from other languages either.
-fn attribute(value: &EvaluationContextFieldValue) -> Option<Attribute> {
-    match value {
-        EvaluationContextFieldValue::Bool(value) => Some((*value).into()),
-        EvaluationContextFieldValue::Int(value) => Some((*value).into()),
-        // JSON has no other numbers.
-        EvaluationContextFieldValue::Float(value) => value.is_finite().then(|| (*value).into()),
-        EvaluationContextFieldValue::String(value) => Some(value.into()),
-        EvaluationContextFieldValue::DateTime(value) => {
-            let millis = value.unix_timestamp_nanos().div_euclid(1_000_000);
-            // Exact: its years have at most six digits.
-            Some((millis as f64).into())
-        }
-        EvaluationContextFieldValue::Struct(value) => value.downcast_ref::<Attribute>().cloned(),
     }
 }
 
@@ -330,52 +291,4 @@ fn converted(json: serde_json::Value) -> Option<Value> {
             Value::Struct(StructValue { fields: fields? })
         }
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-    use std::time::{Duration, UNIX_EPOCH};
-
-    use super::*;
-
-    #[test]
-    fn a_context_is_a_subject() {
-        assert_eq!(subject(&EvaluationContext::default()), Subject::new(""));
-        let millis = 1_795_370_400_250;
-        let since = UNIX_EPOCH + Duration::from_millis(millis) + Duration::from_micros(999);
-        let groups = Attribute::from(["beta", "staff"]);
-        let context = EvaluationContext::default()
-            .with_targeting_key("u")
-            .with_custom_field("country", "DE")
-            .with_custom_field("age", 42)
-            .with_custom_field("ratio", 0.5)
-            .with_custom_field("staff", true)
-            .with_custom_field("since", EvaluationContextFieldValue::DateTime(since.into()))
-            .with_custom_field("groups", Arc::new(groups.clone()))
-            .with_custom_field("nothing", f64::NAN)
-            .with_custom_field("device", Arc::new("linux"));
-        let expected = Subject::new("u")
-            .with("country", "DE")
-            .with("age", 42)
-            .with("ratio", 0.5)
-            .with("staff", true)
-            .with("since", millis)
-            .with("groups", groups);
-        assert_eq!(subject(&context), expected);
-    }
-
-    #[test]
-    fn a_structure_gives_the_same_subject_as_json_does_on_a_node() {
-        let json = serde_json::json!({"org": {"plan": "pro", "id": i64::MAX, "a.b": 1, "a": {"b": 2, "c": ["x"]}}});
-        let Some(Value::Struct(org)) = converted(json["org"].clone()) else {
-            panic!("not a structure");
-        };
-        let context =
-            EvaluationContext::default().with_custom_field("org", std::sync::Arc::new(org));
-        assert_eq!(
-            Ok(subject(&context)),
-            Subject::from_json("", json.as_object().unwrap())
-        );
-    }
 }
