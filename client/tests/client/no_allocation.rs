@@ -45,7 +45,7 @@ fn an_exposure_allocates_the_first_time_only() {
     assert!(count() > 0);
     assert_eq!((count(), flags.exposures().len()), (0, 1));
     // Nor does one that finds no room.
-    let full = (0..10_000).map(|n| Subject::new(n.to_string()));
+    let full = (0..33_000).map(|n| Subject::new(format!("{n:1000}")));
     full.for_each(|other| assert!(flags.is_enabled("dark", &other)));
     assert!(flags.status().exposures.dropped > 0);
     let subject = Subject::new("one more");
