@@ -1,7 +1,8 @@
-// Compiles the core to WebAssembly and embeds it in dist/wasm.js, where bundlers find it without configuration.
+// Writes what tsc does not: the WebAssembly module, a loader for each entry of `imports` in package.json, and the provider as ESM.
 
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
+import typescript from 'typescript';
 
 const line = 'build --locked -p pennon-client-wasm --profile wasm --target wasm32-unknown-unknown --message-format json-render-diagnostics';
 const cargo = spawnSync('cargo', line.split(' '), { stdio: ['ignore', 'pipe', 'inherit'], encoding: 'utf8', maxBuffer: 1 << 26 });
@@ -11,5 +12,23 @@ if (cargo.status !== 0) {
 }
 const artifacts = cargo.stdout.trim().split('\n').flatMap((message) => JSON.parse(message).filenames ?? []);
 const wasm = readFileSync(artifacts.find((file) => file.endsWith('.wasm')));
-writeFileSync('dist/wasm.js', `exports.base64 = '${wasm.toString('base64')}';\n`);
+writeFileSync('dist/pennon.wasm', wasm);
+
+// An embedded copy works in every bundler without configuration.
+writeFileSync('dist/wasm.js', `const base64 = '${wasm.toString('base64')}';
+const bytes = () => (typeof Buffer === 'function' ? Buffer.from(base64, 'base64') : Uint8Array.from(atob(base64), (c) => c.charCodeAt(0)));
+exports.load = () => new WebAssembly.Module(bytes());
+`);
+// Edge runtimes do not compile bytes at run time.
+writeFileSync('dist/wasm-imported.mjs', "import compiled from './pennon.wasm';\nexport const load = () => compiled;\n");
+writeFileSync('dist/wasm-absent.js', `exports.load = () => {
+  throw new TypeError('this runtime needs the option wasm: import pennon/pennon.wasm as a WebAssembly.Module, and pass it');
+};
+`);
+
+// The CommonJS build of the OpenFeature SDK fails in an ESM bundle, so `import` gets a provider that imports the other build.
+const compilerOptions = { module: 'esnext', target: 'es2022' };
+const provider = typescript.transpileModule(readFileSync('src/openfeature.ts', 'utf8'), { compilerOptions }).outputText;
+writeFileSync('dist/openfeature.mjs', `${provider}export default { PennonProvider };\n`);
+
 for (const name of ['LICENSE-MIT', 'LICENSE-APACHE']) copyFileSync(`../../${name}`, `dist/${name}`);

@@ -1,9 +1,6 @@
 // The cache file. Its content is the core's.
 
-import { randomUUID } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import { open, rename, rm } from 'node:fs/promises';
-import { resolve } from 'node:path';
+import { crypto, fs, path as paths } from './node.js';
 
 export class Cache {
   readonly #path: string;
@@ -14,13 +11,13 @@ export class Cache {
     path: string,
     private readonly warn: (message: string) => void,
   ) {
-    this.#path = resolve(path);
+    this.#path = paths.resolve(path);
   }
 
   /** A damaged file is replaced later. One of another environment or a newer release is left alone. */
-  load(restore: (bytes: Buffer) => void): void {
+  load(restore: (bytes: Uint8Array) => void): void {
     try {
-      restore(readFileSync(this.#path));
+      restore(fs.readFileSync(this.#path));
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException;
       if (code === 'ENOENT') return;
@@ -30,7 +27,7 @@ export class Cache {
   }
 
   /** Replaces the file atomically, after any earlier write. Resolves to whether that needs no retry. */
-  save(encode: () => Buffer): Promise<boolean> {
+  save(encode: () => Uint8Array): Promise<boolean> {
     this.#writing = this.#writing.then(() => this.#replace(encode)).then(() => true, (error: Error) => {
       this.warn(`the flag cache was not written: ${this.#path}: ${(error as NodeJS.ErrnoException).code ?? error.message}`);
       return false;
@@ -38,16 +35,16 @@ export class Cache {
     return this.#writing;
   }
 
-  async #replace(encode: () => Buffer): Promise<void> {
+  async #replace(encode: () => Uint8Array): Promise<void> {
     const bytes = this.#writable ? encode() : undefined;
     if (!bytes?.length) return;
-    const aside = `${this.#path}.${randomUUID()}.new`;
-    const file = await open(aside, 'wx', 0o600);
+    const aside = `${this.#path}.${crypto.randomUUID()}.new`;
+    const file = await fs.promises.open(aside, 'wx', 0o600);
     try {
       await file.writeFile(bytes).then(() => file.sync()).finally(() => file.close());
-      await rename(aside, this.#path);
+      await fs.promises.rename(aside, this.#path);
     } finally {
-      await rm(aside, { force: true });
+      await fs.promises.rm(aside, { force: true });
     }
   }
 }

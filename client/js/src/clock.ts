@@ -1,11 +1,9 @@
-import { performance } from 'node:perf_hooks';
-
 /** Smaller differences between the two clocks are rounding. They add up until they count. */
 const JUMP_MIN_MS = 5;
 
 /**
- * A monotonic clock that counts suspend. Node's own stops during suspend while the wall clock goes on, so every forward
- * jump of the wall clock counts as elapsed time. Setting the wall clock can make a snapshot look older, never younger.
+ * A monotonic clock that counts suspend. The runtime's own stops during suspend, or in a frozen sandbox, while the wall clock goes on, so
+ * every forward jump of the wall clock counts as elapsed time. Setting the wall clock can make a snapshot look older, never younger.
  */
 export class Clock {
   /** The wall clock at the last `now()`. */
@@ -14,10 +12,11 @@ export class Clock {
   #suspended = 0;
   #last = 0;
   // Captured, so that fake timers in an application's tests do not affect freshness.
-  readonly #monotonic = performance.now.bind(performance);
+  readonly #monotonic: () => number;
   readonly #wall = Date.now;
 
-  constructor() {
+  constructor(performance: { now(): number }) {
+    this.#monotonic = performance.now.bind(performance);
     this.#offset = this.#wall() - this.#monotonic();
   }
 

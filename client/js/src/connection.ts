@@ -1,84 +1,95 @@
-// Runs the core's commands: requests, the timer, the cache file and warnings.
+// Runs the core's commands in Node.js: requests, the timer, and the files for the cache and the token.
 
 import { Cache } from './cache.js';
 import type { Core, IoEvent, Reply } from './core.js';
 import { Http } from './http.js';
+import { crypto, timers } from './node.js';
+import { bytesOf, connectionOptions } from './options.js';
+import { TokenFile } from './token.js';
 import type { Options } from './types.js';
 
 export class Connection {
   readonly #http: Http;
   readonly #cache?: Cache;
-  readonly #logged = new Set<string>();
-  #failures = 0;
+  readonly #tokenFile?: TokenFile;
   #timer?: NodeJS.Timeout;
+  #isTickDue = false;
   #ended = false;
 
+  /** Throws for invalid options, before anything is opened. */
   constructor(
     private readonly core: Core,
-    private readonly options: Options,
-    private readonly onReply: (reply: Reply) => void,
+    urls: string | readonly string[],
+    options: Options,
   ) {
+    const { tokenFile, cacheFile, bootstrap, clientId, polling } = options;
+    const settings = { ...connectionOptions(urls, options), clientId, polling, seed: [...crypto.randomBytes(32)] };
+    if (tokenFile !== undefined && settings.token !== undefined) {
+      core.log.warn('tokenFile is ignored, because token is set');
+    } else if (tokenFile !== undefined) {
+      this.#tokenFile = new TokenFile(tokenFile, core.log);
+      settings.token = this.#tokenFile.token;
+    }
+    core.send({ op: 'connect', settings });
     this.#http = new Http(options, (event, payload) => this.tell(event, payload));
-    if (options.cacheFile !== undefined) this.#cache = new Cache(options.cacheFile, (message) => this.#warn(message));
-  }
 
-  /** Throws for invalid bootstrap bytes, before anything is opened. */
-  start(): void {
-    const restore = (kind: 'cache' | 'bootstrap', bytes: Buffer) => this.onReply(this.core.call({ op: 'io', event: { kind } }, bytes));
-    this.#cache?.load((bytes) => restore('cache', bytes));
-    if (this.options.bootstrap !== undefined) restore('bootstrap', Buffer.from(this.options.bootstrap));
+    if (cacheFile !== undefined) this.#cache = new Cache(cacheFile, (message) => core.log.warnUnlessRecent(message));
+    this.#cache?.load((bytes) => core.send({ op: 'io', event: { kind: 'cache' } }, bytes));
+    if (bootstrap !== undefined) core.send({ op: 'io', event: { kind: 'bootstrap' } }, bytesOf(bootstrap));
+    core.onFilling = () => this.#tickSoon();
     this.tell({ kind: 'start' });
   }
 
   tell(event: IoEvent, payload?: Uint8Array): void {
     if (this.#ended) return;
+    // The core must have a rotated token before it handles the rejection of the old one.
+    const isRejected = event.kind === 'head' ? [401, 403].includes(event.status) : event.kind === 'tick' && this.core.last.status.tokenRejected;
+    if (isRejected && this.#tokenFile?.reload()) this.tell({ kind: 'token', token: this.#tokenFile.token });
+
     let reply: Reply;
     try {
       reply = this.core.call({ op: 'io', event }, payload);
     } catch (error) {
-      this.#warn(`the client stopped: ${String(error)}`);
+      this.core.log.warn(`the client stopped: ${String(error)}`);
       return this.#stop();
     }
-    clearTimeout(this.#timer);
+    timers.clearTimeout(this.#timer);
     const delay = Math.ceil((reply.wakeAt ?? 0) - this.core.clock.now());
-    // After a blocked event loop, the data that is waiting must be read before any deadline is checked.
-    this.#timer = setTimeout(() => setImmediate(() => this.tell({ kind: 'tick' })), Math.max(delay, 1)).unref();
-    // Requests start asynchronously, so the callbacks below run before a receipt is sent.
+    this.#timer = timers.setTimeout(() => this.#tickSoon(), Math.max(delay, 1)).unref();
+    // Requests start asynchronously, so the application's callbacks run before a receipt is sent.
     for (const command of reply.commands ?? []) {
       if (command.do === 'send') this.#http.send(command);
       else if (command.do === 'abort') this.#http.abort(command.id);
-      else if (command.do === 'warn') this.#warn(command.message);
-      else void this.save().then((done) => this.tell({ kind: 'saved', done }));
+      else if (command.do === 'save') void this.#save().then((done) => this.tell({ kind: 'saved', done }));
     }
-    const { failures = 0, lastError, connected } = reply.status;
-    if (failures !== this.#failures) {
-      this.#failures = failures;
-      this.#warn(`reconnecting: ${lastError}`);
-    }
-    if (connected) this.#logged.delete(`reconnecting: ${lastError}`);
-    this.onReply(reply);
+    this.core.announce(reply);
   }
 
-  async save(): Promise<boolean> {
-    return (await this.#cache?.save(() => this.core.cache())) ?? true;
-  }
-
+  /** Counts and logs the events that are left, and writes the cache. */
   async end(): Promise<void> {
+    this.tell({ kind: 'abandon' });
     this.#stop();
-    await this.save();
+    this.core.logLosses();
+    await this.#save();
+  }
+
+  /** After a blocked event loop, the data that is waiting must be read before any deadline is checked. */
+  #tickSoon(): void {
+    if (this.#isTickDue) return;
+    this.#isTickDue = true;
+    timers.setImmediate(() => {
+      this.#isTickDue = false;
+      this.tell({ kind: 'tick' });
+    });
+  }
+
+  async #save(): Promise<boolean> {
+    return (await this.#cache?.save(() => this.core.cache())) ?? true;
   }
 
   #stop(): void {
     this.#ended = true;
-    clearTimeout(this.#timer);
+    timers.clearTimeout(this.#timer);
     this.#http.close();
-  }
-
-  /** Logs a message that repeats only once. */
-  #warn(message: string): void {
-    if (this.#logged.has(message)) return;
-    if (this.#logged.size > 256) this.#logged.clear();
-    this.#logged.add(message);
-    (this.options.logger ?? console).warn(`pennon: ${message}`);
   }
 }

@@ -1,10 +1,14 @@
 // One instance of the WebAssembly module. wasm/lib.rs and wasm/messages.rs are the other side.
 
+import { load } from '#wasm';
 import { Clock } from './clock.js';
 import { Input } from './input.js';
+import { Log } from './log.js';
+import { integerOf, isRounded } from './numbers.js';
 import { writeSubject } from './subject.js';
-import type { Change, Details, JsonValue, Status } from './types.js';
-import { base64 } from './wasm.js';
+import type { Change, CommonOptions, Details, Flushed, JsonValue, Status } from './types.js';
+import { decode, encode } from './utf8.js';
+import { keyOf, numberOf } from './values.js';
 
 export interface Request {
   id: number;
@@ -21,7 +25,8 @@ export interface Request {
 export type Command = ({ do: 'send' } & Request) | { do: 'abort'; id: number } | { do: 'save' } | { do: 'warn'; message: string };
 
 export type IoEvent =
-  | { kind: 'cache' | 'bootstrap' | 'start' | 'tick' | 'flush' | 'close' }
+  | { kind: 'cache' | 'bootstrap' | 'start' | 'tick' | 'poll' | 'upload' | 'flush' | 'close' | 'abandon' }
+  | { kind: 'token'; token: string }
   | { kind: 'saved'; done: boolean }
   | { kind: 'reached' | 'requested' | 'data' | 'end'; id: number }
   | { kind: 'head'; id: number; status: number; headers: string[] }
@@ -36,6 +41,17 @@ export interface Reply {
   change: Change | null;
   /** Events that have left the queue for good. */
   settled: number;
+  boundMs: number | null;
+  /** A report of lost events, when one is due. */
+  lossWarning?: string | null;
+  /** Only in the reply to `takeLost`. */
+  lost?: number;
+  endpoints?: number;
+  /** Polls that have ended, with a response or without. */
+  polls?: number;
+  /** When the next poll is due; null while one is in flight. */
+  pollAt?: number | null;
+  closed?: boolean;
   /** The HTTP status of the last error. */
   httpStatus?: number | null;
   commands?: Command[];
@@ -53,73 +69,175 @@ interface Exports {
   cache: () => number;
   value: (length: number, now: number, unixMs: number, pin: number) => number;
   details: (length: number, now: number, unixMs: number, pin: number, record: number) => number;
+  all_flags: (length: number, now: number, unixMs: number, pin: number) => number;
+  check_queue: () => number;
   track: (length: number, now: number, unixMs: number, hasValue: number, value: number) => number;
 }
 
+/** The module gives a value as JSON text, which has all digits. */
+type RawDetails = Details & { json?: string };
+
 const FAILED: Details = { reason: 'NOT_READY', enabled: false, exposureDue: false, configVersion: 0, fresh: false };
+const ROUNDED = 'has an integer that a JavaScript number cannot hold, so its value is rounded; use getBigInt, or exactJson in its details';
+/** The most evaluations between two checks of the event queue. */
+const CHECK_INTERVAL_MAX = 64;
 
 let compiled: WebAssembly.Module | undefined;
 
 export class Core {
-  readonly clock = new Clock();
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly listeners = new Set<(reply: Reply) => void>();
+  /** The reply that was announced last. */
+  last: Reply;
+  /** Called when events should be uploaded without waiting for a timer. */
+  onFilling?: () => void;
   readonly #wasm: Exports;
   readonly #input: Input;
+  readonly #checkInterval: number;
+  #untilCheck = 0;
 
-  constructor() {
-    compiled ??= new WebAssembly.Module(Buffer.from(base64, 'base64'));
-    this.#wasm = new WebAssembly.Instance(compiled).exports as unknown as Exports;
+  /** Throws a TypeError for invalid options. */
+  constructor({ logger, stalePolicy, exposures, exposureCapacity }: Partial<CommonOptions>, performance: { now(): number }, wasm?: object) {
+    if (exposureCapacity !== undefined && !(Number.isInteger(exposureCapacity) && exposureCapacity > 0)) {
+      throw new TypeError('exposureCapacity must be a positive integer');
+    }
+    this.clock = new Clock(performance);
+    this.log = new Log(logger ?? console);
+    this.#wasm = new WebAssembly.Instance(wasm ?? (compiled ??= load())).exports as unknown as Exports;
     this.#input = new Input(this.#wasm.memory, this.#wasm.input);
+    this.#checkInterval = Math.min(Math.ceil((exposureCapacity ?? Infinity) / 16), CHECK_INTERVAL_MAX);
+    this.last = this.call({ op: 'new', stalePolicy, exposures, capacity: exposureCapacity });
   }
 
-  /** Throws a TypeError if the module rejects the message. */
-  call(message: object, payload: Uint8Array = new Uint8Array(0)): Reply {
-    const json = Buffer.from(JSON.stringify(message));
+  /** Takes an object or its JSON. Throws a TypeError if the module rejects it. The caller must announce the reply. */
+  call(message: object | string, payload: Uint8Array = new Uint8Array(0)): Reply {
+    const json = encode(typeof message === 'string' ? message : JSON.stringify(message));
     this.#input.uses++;
     this.#input.raw(this.#input.raw(0, json), payload);
     this.#input.forget();
     const length = this.#wasm.call(json.length, payload.length, this.clock.now(), this.clock.unixMs);
-    const reply = this.#json(length) as Reply | { error: string };
+    const reply = JSON.parse(this.#text(length)) as Reply | { error: string };
     if ('error' in reply) throw new TypeError(reply.error);
     return reply;
   }
 
-  cache(): Buffer {
-    return Buffer.from(this.#output(this.#wasm.cache()));
+  /** Tells the listeners, and logs the reply's warnings. Both can call the client again. */
+  announce(reply: Reply): void {
+    const before = this.last.status;
+    const { failures, lastError, connected } = reply.status;
+    this.last = reply;
+    if (reply.closed) this.#untilCheck = 0;
+    for (const listener of this.listeners) listener(reply);
+
+    if (reply.lossWarning) this.log.warn(reply.lossWarning);
+    for (const command of reply.commands ?? []) {
+      if (command.do === 'warn') this.log.warnUnlessRecent(command.message);
+    }
+    if (failures && failures !== before.failures) this.log.warnUnlessRecent(`reconnecting: ${lastError}`);
+    if (connected || (reply.published && reply.status.fresh)) this.log.forget(`reconnecting: ${lastError}`);
+  }
+
+  send(message: object | string, payload?: Uint8Array): Reply {
+    const reply = this.call(message, payload);
+    this.announce(reply);
+    return reply;
+  }
+
+  /** Also logs the losses that have not been logged yet. */
+  takeLost(): Flushed {
+    return { lost: this.send({ op: 'takeLost' }).lost ?? 0 };
+  }
+
+  /** Ignores the rate limit. */
+  logLosses(): Reply {
+    return this.send({ op: 'logLosses' });
+  }
+
+  cache(): Uint8Array {
+    return this.#output(this.#wasm.cache()).slice();
   }
 
   // Evaluations never throw. The module traps only if it runs out of memory, and then callers get their defaults.
 
-  value(pin: number, flag: unknown, key: unknown, attributes: unknown): JsonValue | undefined {
+  /** A boolean, the JSON text of another value, or undefined for the caller's default. */
+  evaluate(pin: number, flag: unknown, key: unknown, attributes: unknown): boolean | string | undefined {
     try {
-      const length = writeSubject(this.#input, flag, key, attributes);
+      const length = writeSubject(this.#input, this.log, flag, key, attributes);
       const result = this.#wasm.value(length, this.clock.atLatest(), this.clock.unixMs, pin);
-      if (result < 0) return result === -2;
-      return result === 0 ? undefined : (this.#json(result) as JsonValue);
+      const found = result < 0 ? result === -2 : result === 0 ? undefined : this.#text(result);
+      if (--this.#untilCheck <= 0) this.#checkQueue();
+      return found;
     } catch {
       return undefined;
     }
   }
 
+  value(pin: number, flag: unknown, key: unknown, attributes: unknown): JsonValue | undefined {
+    const found = this.evaluate(pin, flag, key, attributes);
+    if (typeof found !== 'string') return found;
+    if (isRounded(found)) this.log.warnOnceAbout('flag', keyOf(flag) ?? '', ROUNDED);
+    return JSON.parse(found) as JsonValue;
+  }
+
+  integer(pin: number, flag: unknown, key: unknown, attributes: unknown): bigint | undefined {
+    const found = this.evaluate(pin, flag, key, attributes);
+    return typeof found === 'string' ? integerOf(found) : undefined;
+  }
+
   details(pin: number, flag: unknown, key: unknown, attributes: unknown, record: boolean): Details {
     try {
-      const length = writeSubject(this.#input, flag, key, attributes);
-      return this.#json(this.#wasm.details(length, this.clock.now(), this.clock.unixMs, pin, Number(record))) as Details;
+      const length = writeSubject(this.#input, this.log, flag, key, attributes);
+      const text = this.#text(this.#wasm.details(length, this.clock.now(), this.clock.unixMs, pin, Number(record)));
+      if (--this.#untilCheck <= 0) this.#checkQueue();
+      return this.#withValue(flag, JSON.parse(text) as RawDetails);
     } catch {
       return { ...FAILED };
     }
   }
 
+  allFlags(pin: number, key: unknown, attributes: unknown): Record<string, Details> {
+    try {
+      const length = writeSubject(this.#input, this.log, '', key, attributes);
+      const text = this.#text(this.#wasm.all_flags(length, this.clock.now(), this.clock.unixMs, pin));
+      const found = JSON.parse(text) as [string, RawDetails][];
+      return Object.fromEntries(found.map(([flag, details]) => [flag, this.#withValue(flag, details)]));
+    } catch {
+      return {};
+    }
+  }
+
   track(metric: unknown, key: unknown, value: unknown): void {
-    const length = writeSubject(this.#input, metric, key, undefined);
     const hasValue = Number(value !== undefined && value !== null);
-    this.#wasm.track(length, this.clock.now(), this.clock.unixMs, hasValue, typeof value === 'number' ? value : NaN);
+    const number = numberOf(value);
+    const length = writeSubject(this.#input, this.log, metric, key, undefined);
+    this.#wasm.track(length, this.clock.now(), this.clock.unixMs, hasValue, number);
+    this.#checkQueue();
   }
 
-  #output(length: number): Buffer {
-    return Buffer.from(this.#wasm.memory.buffer, this.#wasm.output() >>> 0, length);
+  #withValue(flag: unknown, { json, ...details }: RawDetails): Details {
+    if (json === undefined) return details;
+    details.value = JSON.parse(json) as JsonValue;
+    if (isRounded(json)) {
+      details.exactJson = json;
+      this.log.warnOnceAbout('flag', keyOf(flag) ?? '', ROUNDED);
+    }
+    return details;
   }
 
-  #json(length: number): unknown {
-    return JSON.parse(this.#output(length).toString());
+  #checkQueue(): void {
+    // A closed client has no timer that would report a loss.
+    this.#untilCheck = this.last.closed ? 1 : this.#checkInterval;
+    const result = this.#wasm.check_queue();
+    if (result > 0) this.log.warn(this.#text(result));
+    if (result !== 0) this.onFilling?.();
+  }
+
+  #output(length: number): Uint8Array {
+    return new Uint8Array(this.#wasm.memory.buffer, this.#wasm.output() >>> 0, length);
+  }
+
+  #text(length: number): string {
+    return decode(this.#output(length));
   }
 }

@@ -1,5 +1,5 @@
 import type { Core } from './core.js';
-import type { Attributes, Details, JsonValue } from './types.js';
+import type { Attributes, Details, JsonValue, SubjectKey } from './types.js';
 
 /**
  * Evaluates flags. Every method is synchronous, does no IO and never throws. A getter returns its default if the flag is
@@ -16,37 +16,49 @@ export class Flags {
   }
 
   /** Whether a boolean flag is true for the subject. */
-  isEnabled(flag: string, subjectKey = '', attributes?: Attributes): boolean {
-    return this.#core.value(this.#pin, flag, subjectKey, attributes) === true;
+  isEnabled(flag: string, subjectKey?: SubjectKey, attributes?: Attributes): boolean {
+    // An omitted key is meant to be empty. An explicit `undefined` is usually a missing id, and is reported.
+    return this.#core.evaluate(this.#pin, flag, arguments.length < 2 ? '' : subjectKey, attributes) === true;
   }
 
-  getBoolean(flag: string, subjectKey: string, attributes: Attributes | undefined, defaultValue: boolean): boolean {
-    const value = this.#core.value(this.#pin, flag, subjectKey, attributes);
+  getBoolean(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: boolean): boolean {
+    const value = this.#core.evaluate(this.#pin, flag, subjectKey, attributes);
     return typeof value === 'boolean' ? value : defaultValue;
   }
 
-  getString(flag: string, subjectKey: string, attributes: Attributes | undefined, defaultValue: string): string {
+  getString(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: string): string {
     const value = this.#core.value(this.#pin, flag, subjectKey, attributes);
     return typeof value === 'string' ? value : defaultValue;
   }
 
-  getNumber(flag: string, subjectKey: string, attributes: Attributes | undefined, defaultValue: number): number {
+  /** An integer beyond 2^53 is rounded, with a warning. `getBigInt` is exact. */
+  getNumber(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: number): number {
     const value = this.#core.value(this.#pin, flag, subjectKey, attributes);
     return typeof value === 'number' ? value : defaultValue;
   }
 
+  /** The exact value of a number flag. The default also applies if the number is not whole. */
+  getBigInt(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: bigint): bigint {
+    return this.#core.integer(this.#pin, flag, subjectKey, attributes) ?? defaultValue;
+  }
+
   /** The value of a flag of any type. Objects and arrays are fresh copies. */
-  getJson(flag: string, subjectKey: string, attributes: Attributes | undefined, defaultValue: JsonValue): JsonValue {
+  getJson(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: JsonValue): JsonValue {
     return this.#core.value(this.#pin, flag, subjectKey, attributes) ?? defaultValue;
   }
 
   /** The value with its variant, reason, version and freshness. */
-  details(flag: string, subjectKey = '', attributes?: Attributes): Details {
-    return this.#core.details(this.#pin, flag, subjectKey, attributes, false);
+  details(flag: string, subjectKey?: SubjectKey, attributes?: Attributes): Details {
+    return this.#core.details(this.#pin, flag, arguments.length < 2 ? '' : subjectKey, attributes, false);
+  }
+
+  /** The details of every flag that is not archived, at one version. Records no exposures and no usage. */
+  allFlags(subjectKey: SubjectKey, attributes?: Attributes): Record<string, Details> {
+    return this.#core.allFlags(this.#pin, subjectKey, attributes);
   }
 
   /** As `details`, and records an exposure even if the flag asks for none. */
-  recordExposure(flag: string, subjectKey: string, attributes?: Attributes): Details {
+  recordExposure(flag: string, subjectKey: SubjectKey, attributes?: Attributes): Details {
     return this.#core.details(this.#pin, flag, subjectKey, attributes, true);
   }
 }

@@ -1,16 +1,16 @@
 // Performs the core's HTTP requests and reports each step. Deadlines are the core's. No socket keeps the process alive.
 
-import { Agent, type ClientRequest, type RequestOptions, request } from 'node:http';
-import { type Socket, connect, isIP } from 'node:net';
-import { connect as connectTls } from 'node:tls';
+import type { ClientRequest, RequestOptions } from 'node:http';
+import type { Socket } from 'node:net';
 import type { IoEvent, Request } from './core.js';
+import { http, net, timers, tls } from './node.js';
 import type { Options } from './types.js';
 
 type Opened = (error: Error | null, socket?: Socket) => void;
 type Opening = RequestOptions & { open: (done: Opened) => void };
 
 /** Keeps connections between requests. Each request says how to open one. */
-class Pool extends Agent {
+class Pool extends http.Agent {
   override createConnection(options: RequestOptions, done?: (error: Error | null, socket: Socket) => void): undefined {
     (options as Opening).open(done as Opened);
   }
@@ -60,10 +60,10 @@ export class Http {
     };
     let outgoing: ClientRequest;
     try {
-      outgoing = request(options);
+      outgoing = http.request(options);
     } catch (error) {
       // Such as a header that Node.js refuses to send.
-      return void setImmediate(() => this.tell({ kind: 'failed', id, message: `invalid request: ${(error as Error).message}` }));
+      return void timers.setImmediate(() => this.tell({ kind: 'failed', id, message: `invalid request: ${(error as Error).message}` }));
     }
     this.#aborts.set(id, () => [outgoing, ...opening].forEach((part) => part.destroy()));
     outgoing.on('error', fail('the connection failed'));
@@ -102,14 +102,14 @@ export class Http {
     const first = proxy ? { host: proxy.hostname.replace(/^\[|\]$/g, ''), port: Number(proxy.port || 80) } : { host, port };
     let socket: Socket;
     try {
-      socket = await ready(connect({ ...first, noDelay: true }), 'connect');
-      if (proxy) await tunnel(socket, proxy, `${isIP(host) === 6 ? `[${host}]` : host}:${port}`);
+      socket = await ready(net.connect({ ...first, noDelay: true }), 'connect');
+      if (proxy) await tunnel(socket, proxy, `${net.isIP(host) === 6 ? `[${host}]` : host}:${port}`);
     } catch (error) {
       throw proxy ? new Error(`proxy ${proxy.origin}: ${(error as Error).message}`, { cause: error }) : error;
     }
     this.tell({ kind: 'reached', id });
     if (!secure) return socket;
-    return ready(connectTls({ socket, host, servername: isIP(host) ? undefined : host, ca: this.#ca }), 'secureConnect');
+    return ready(tls.connect({ socket, host, servername: net.isIP(host) ? undefined : host, ca: this.#ca }), 'secureConnect');
   }
 }
 
@@ -120,7 +120,7 @@ function tunnel(socket: Socket, proxy: URL, authority: string): Promise<void> {
     headers['proxy-authorization'] = `Basic ${Buffer.from(credentials).toString('base64')}`;
   }
   return new Promise((resolve, reject) => {
-    request({ method: 'CONNECT', path: authority, headers, createConnection: () => socket })
+    http.request({ method: 'CONNECT', path: authority, headers, createConnection: () => socket })
       .on('error', reject)
       .on('connect', ({ statusCode = 0 }) => {
         if (statusCode >= 200 && statusCode < 300) return resolve();

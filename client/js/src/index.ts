@@ -1,3 +1,3 @@
 export { Client } from './client.js';
 export { Flags } from './flags.js';
-export type { Attributes, Change, Details, JsonValue, Options, Status } from './types.js';
+export type { Attributes, Change, Details, Flushed, JsonValue, Options, Status, SubjectKey } from './types.js';

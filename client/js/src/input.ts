@@ -1,4 +1,5 @@
-const encoder = new TextEncoder();
+import { encodeInto } from './utf8.js';
+
 /** In place of a one-byte length: four bytes of length follow. */
 const LONG = 127;
 
@@ -66,7 +67,7 @@ export class Input {
   /** A lone surrogate becomes U+FFFD. */
   #encode(at: number, text: string): number {
     const bytes = this.#reserve(at + 5 + 3 * text.length);
-    const { written } = encoder.encodeInto(text, bytes.subarray(at + 5));
+    const written = encodeInto(text, bytes.subarray(at + 5));
     bytes[at] = LONG;
     this.#view.setUint32(at + 1, written, true);
     return at + 5 + written;

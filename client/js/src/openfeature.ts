@@ -1,13 +1,18 @@
+// build.mjs also compiles this file alone to ESM, so it may import only types from this package.
+
 import {
   ErrorCode, type EvaluationContext, type JsonValue, OpenFeatureEventEmitter, type Provider, ProviderEvents,
   type ResolutionDetails, type TrackingEventDetails,
 } from '@openfeature/server-sdk';
 import type { Client } from './client.js';
+import type { Reply } from './core.js';
 
 const REASONS: Record<string, string | undefined> = {
   TARGET_MATCH: 'TARGETING_MATCH', RULE_MATCH: 'TARGETING_MATCH', SPLIT: 'SPLIT', STATIC: 'STATIC', DISABLED: 'DISABLED',
 };
 const ERRORS: Record<string, ErrorCode | undefined> = { FLAG_NOT_FOUND: ErrorCode.FLAG_NOT_FOUND, NOT_READY: ErrorCode.PROVIDER_NOT_READY };
+
+type State = ProviderEvents.Ready | ProviderEvents.Stale | ProviderEvents.Error;
 
 /** An OpenFeature server provider that evaluates locally. It wraps a client, which stays open when the provider closes. */
 export class PennonProvider implements Provider {
@@ -15,16 +20,27 @@ export class PennonProvider implements Provider {
   readonly runsOn = 'server';
   readonly events = new OpenFeatureEventEmitter();
   #subscriptions: (() => void)[] = [];
+  /** What the SDK was told last; undefined until it has handled the result of `initialize`. */
+  #state?: State;
 
   constructor(private readonly client: Client) {}
 
-  async initialize(): Promise<void> {
-    await this.onClose();
+  initialize(): Promise<void> {
+    void this.onClose();
+    this.#state = undefined;
     this.#subscriptions = [
       this.client.onChange(({ flags }) => this.events.emit(ProviderEvents.ConfigurationChanged, { flagsChanged: flags })),
-      this.client.onFreshness((fresh) => this.events.emit(fresh ? ProviderEvents.Ready : ProviderEvents.Stale)),
+      this.client.onReply(() => this.#report(this.client.lastReply)),
     ];
-    await this.client.ready();
+    const ready = this.client.ready();
+    const follow = (state: State) => {
+      this.#state = state;
+      this.client.status();
+    };
+    // The SDK derives READY or ERROR from this promise, which cannot say STALE. A handler that is added in a later microtask
+    // runs right after the SDK's, and corrects the status before `setProviderAndWait` returns.
+    queueMicrotask(() => void ready.then(() => follow(ProviderEvents.Ready), () => follow(ProviderEvents.Error)));
+    return ready;
   }
 
   onClose(): Promise<void> {
@@ -52,8 +68,17 @@ export class PennonProvider implements Provider {
     return Promise.resolve(this.#resolve('object', flag, defaultValue, context));
   }
 
+  #report(reply: Reply): void {
+    const state = stateOf(reply);
+    if (this.#state === undefined || this.#state === state) return;
+    this.#state = state;
+    this.events.emit(state, { message: state === ProviderEvents.Ready ? undefined : (reply.status.lastError ?? undefined) });
+  }
+
   #resolve<T>(type: string, flag: string, defaultValue: T, { targetingKey, ...attributes }: EvaluationContext): ResolutionDetails<T> {
-    const { value, variant, reason, fresh, configVersion, experiment, detail } = this.client.details(flag, targetingKey, attributes);
+    const { value, variant, reason, fresh, configVersion, experiment, detail } = this.client.details(flag, targetingKey ?? '', attributes);
+    // After a blocked event loop, the client's timer has not reported this yet.
+    if (!fresh && this.#state === ProviderEvents.Ready) this.client.status();
     const errorCode = value !== undefined && typeof value !== type ? ErrorCode.TYPE_MISMATCH : ERRORS[reason];
     if (errorCode) return { value: defaultValue, reason: 'ERROR', errorCode, errorMessage: `flag ${flag}: ${errorCode}` };
     return {
@@ -63,4 +88,10 @@ export class PennonProvider implements Provider {
       flagMetadata: { config_version: configVersion, ...(experiment && { experiment }), ...(detail && { detail }) },
     };
   }
+}
+
+function stateOf({ status, closed }: Reply): State {
+  if (status.version === null || status.tokenRejected) return ProviderEvents.Error;
+  // A closed client has no timer that would report the end of freshness.
+  return status.fresh && !closed ? ProviderEvents.Ready : ProviderEvents.Stale;
 }

@@ -1,18 +1,19 @@
-// Encodes a flag key and a subject for wasm/subject.rs. What cannot be converted counts as missing.
+// Encodes a flag key and a subject for wasm/subject.rs, and reports what cannot be used.
 
-import { isDate, isMap, isSet } from 'node:util/types';
 import type { Input } from './input.js';
+import type { Log } from './log.js';
+import { type Scalar, flatten, keyOf } from './values.js';
 
 const TEXT = 0, NUMBER = 1, FALSE = 2, TRUE = 3, INTEGER = 4, LIST = 5, END = 6;
 
-// Bounds on nested objects, which can share children or be generated without end.
-const DEPTH_MAX = 16;
-const NESTED_MAX = 256;
-
-type Scalar = string | number | boolean | bigint;
+const UNUSABLE_KEY = 'a subject key is not a string, a whole number or an object with a text form, and is treated as the empty key, '
+  + "which is in no rollout; pass '' if there is no subject";
+const UNUSABLE_ATTRIBUTES = 'the attributes are not an object or a Map with usable keys, and are ignored in whole or in part';
+const UNUSABLE_ATTRIBUTE = 'is ignored in whole or in part; use strings, finite numbers, booleans, dates and lists of them, '
+  + 'under a name other than subject_key';
 
 /** Returns the number of bytes written. */
-export function writeSubject(input: Input, flag: unknown, key: unknown, attributes: unknown): number {
+export function writeSubject(input: Input, log: Log, flag: unknown, key: unknown, attributes: unknown): number {
   const use = ++input.uses;
   try {
     const length = writePlain(input, flag, key, attributes);
@@ -21,8 +22,20 @@ export function writeSubject(input: Input, flag: unknown, key: unknown, attribut
   } catch {
     // A getter threw; the attribute is left out below.
   }
-  const flat = flatten(attributes);
-  let at = input.text(input.text(0, keyOf(flag)), keyOf(key));
+  return writeConverted(input, log, flag, key, attributes);
+}
+
+function writeConverted(input: Input, log: Log, flag: unknown, key: unknown, attributes: unknown): number {
+  // Everything that runs the application's code, its logger too, comes before the first write.
+  const flagText = keyOf(flag);
+  const keyText = keyOf(key);
+  if (keyText === undefined) log.warnOnce(UNUSABLE_KEY);
+  const flat = flatten(attributes, (name) => {
+    if (name === undefined) log.warnOnce(UNUSABLE_ATTRIBUTES);
+    else log.warnOnceAbout('attribute', name, UNUSABLE_ATTRIBUTE);
+  });
+
+  let at = input.text(input.text(0, flagText ?? ''), keyText ?? '');
   for (const [name, value] of flat) {
     at = input.text(at, name);
     if (Array.isArray(value)) {
@@ -43,6 +56,7 @@ function writePlain(input: Input, flag: unknown, key: unknown, attributes: unkno
   for (const name in attributes) {
     if (!Object.prototype.hasOwnProperty.call(attributes, name)) continue;
     const value = (attributes as Record<string, unknown>)[name];
+    if (name === 'subject_key') return 0;
     if (typeof value === 'string' || typeof value === 'boolean' || (typeof value === 'number' && Number.isFinite(value))) {
       at = writeScalar(input, input.text(at, name), value);
     } else if (value !== undefined && value !== null) {
@@ -57,57 +71,4 @@ function writeScalar(input: Input, at: number, value: Scalar): number {
   if (typeof value === 'number') return input.number(input.byte(at, NUMBER), value);
   if (typeof value === 'boolean') return input.byte(at, value ? TRUE : FALSE);
   return input.text(input.byte(at, INTEGER), value.toString());
-}
-
-function flatten(attributes: unknown): [string, Scalar | Scalar[]][] {
-  const flat: [string, Scalar | Scalar[]][] = [];
-  let nested = 0;
-  const add = (prefix: string, object: object, parents: object[]): void => {
-    // The less deeply nested of two equal names wins, so it comes last.
-    const plain: typeof flat = [];
-    for (const field of isMap(object) ? object.keys() : Object.keys(object)) {
-      try {
-        const name = prefix + keyOf(field);
-        const value: unknown = isMap(object) ? object.get(field) : Reflect.get(object, field as string);
-        const converted = attributeOf(value);
-        if (converted !== undefined) {
-          plain.push([name, converted]);
-        } else if (isNested(value) && !parents.includes(value) && parents.length < DEPTH_MAX && ++nested <= NESTED_MAX) {
-          add(`${name}.`, value, [...parents, value]);
-        }
-      } catch {
-        // Missing.
-      }
-    }
-    for (const entry of plain) flat.push(entry);
-  };
-  try {
-    if (isNested(attributes)) add('', attributes, [attributes]);
-  } catch {
-    // No attributes.
-  }
-  return flat;
-}
-
-function isNested(value: unknown): value is object {
-  return typeof value === 'object' && value !== null && !ArrayBuffer.isView(value);
-}
-
-function attributeOf(value: unknown): Scalar | Scalar[] | undefined {
-  if (!Array.isArray(value) && !isSet(value)) return scalarOf(value);
-  // Object.values skips the holes of a sparse array, however long it is.
-  const items = isSet(value) ? [...value] : Object.values(value);
-  return items.map(scalarOf).filter((item) => item !== undefined);
-}
-
-function scalarOf(value: unknown): Scalar | undefined {
-  if (typeof value === 'string' || typeof value === 'boolean') return value;
-  if (typeof value === 'bigint' && value >= -(2n ** 63n) && value < 2n ** 64n) return value;
-  const number = typeof value === 'bigint' || isDate(value) ? Number(value) : value;
-  return typeof number === 'number' && Number.isFinite(number) ? number : undefined;
-}
-
-function keyOf(value: unknown): string {
-  if (typeof value === 'string') return value;
-  return typeof value === 'bigint' || Number.isSafeInteger(value) ? String(value) : '';
 }

@@ -1,6 +1,10 @@
 import { Client } from './client.js';
 import type { Reply } from './core.js';
+import { stringify } from './numbers.js';
 import type { JsonValue, Options } from './types.js';
+
+/** A JSON value in which integers can be bigints. */
+export type FlagValue = JsonValue | bigint | FlagValue[] | { [name: string]: FlagValue };
 
 export interface Exposure {
   flag: string;
@@ -18,18 +22,20 @@ export interface Outcome {
 export class TestClient extends Client {
   readonly #exposures: Exposure[] = [];
   readonly #outcomes: Outcome[] = [];
-  #flags = new Map<string, object>();
+  /** The JSON of each flag. */
+  #flags = new Map<string, string>();
   #stale = false;
 
-  constructor(flags: Record<string, JsonValue> = {}, options: Pick<Options, 'stalePolicy' | 'logger'> = {}) {
+  constructor(flags: Record<string, FlagValue> = {}, options: Pick<Options, 'stalePolicy' | 'exposures' | 'exposureCapacity' | 'logger'> = {}) {
     super(null, options);
+    this.onReply((reply) => this.#collect(reply));
     this.#publish(this.#flags);
     for (const [flag, value] of Object.entries(flags)) this.set(flag, value);
   }
 
   /** Replaces a flag. `subjects` gives other values by subject key, and with `track` evaluations record exposures. */
-  set(flag: string, value: JsonValue, { subjects = {}, track = false }: { subjects?: Record<string, JsonValue>; track?: boolean } = {}): this {
-    const definition = structuredClone({ value, bySubject: subjects, track, changedAt: (this.version ?? 0) + 1 });
+  set(flag: string, value: FlagValue, { subjects = {}, track = false }: { subjects?: Record<string, FlagValue>; track?: boolean } = {}): this {
+    const definition = stringify({ value, bySubject: subjects, track, changedAt: (this.version ?? 0) + 1 });
     return this.#publish(new Map(this.#flags).set(flag, definition));
   }
 
@@ -52,22 +58,20 @@ export class TestClient extends Client {
     return [...this.#outcomes];
   }
 
-  /** @internal */
-  protected override send(message: object): Reply {
-    const reply = super.send(message);
+  #collect(reply: Reply): void {
     for (const event of reply.events ?? []) {
       const subjectKey = event.subject_key;
       if ('flag' in event) this.#exposures.push({ flag: event.flag, subjectKey, variant: event.variant });
       else this.#outcomes.push({ metric: event.metric, subjectKey, ...('value' in event && { value: event.value }) });
     }
-    return reply;
   }
 
-  #publish(flags: Map<string, object>): this {
+  #publish(flags: Map<string, string>): this {
     const before = this.#flags;
     this.#flags = flags;
     try {
-      this.send({ op: 'setFlags', flags: Object.fromEntries(flags), version: (this.version ?? 0) + 1, stale: this.#stale });
+      const entries = [...flags].map(([flag, json]) => `${JSON.stringify(flag)}: ${json}`);
+      this.send(`{"op": "setFlags", "flags": {${entries.join()}}, "version": ${(this.version ?? 0) + 1}, "stale": ${this.#stale}}`);
     } catch (error) {
       this.#flags = before;
       throw error;

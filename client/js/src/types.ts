@@ -3,36 +3,58 @@ export type JsonValue = null | boolean | number | string | JsonValue[] | { [name
 /** Strings, numbers, booleans, bigints, dates and arrays of them. Rules address nested objects by dotted name. */
 export type Attributes = object | null;
 
-export interface Options {
+/** A string, a whole number, UTF-8 bytes, or an object with a text form, such as an ObjectId. */
+export type SubjectKey = string | number | bigint | object;
+
+export interface Logger {
+  warn(message: string): void;
+}
+
+/** The options of all clients. */
+export interface CommonOptions {
   environment: string;
   token?: string;
   /** Receive only this application's flags. */
   application?: string;
   /** The name in receipts. */
   clientId?: string;
+  /** A snapshot to start from: a cache file, or the body of `GET …/snapshot`. */
+  bootstrap?: string | Uint8Array;
+  /** A stricter staleness bound than the environment's. */
+  stalenessMaxMs?: number;
+  stalePolicy?: 'serve-last-good' | 'return-default';
+  exposures?: 'automatic' | 'explicit' | 'off';
+  /** How many events can wait for upload. The default is 250,000. */
+  exposureCapacity?: number;
+  /** The default is `console`. */
+  logger?: Logger;
+}
+
+export interface Options extends CommonOptions {
+  /** A file with the token. It is read again when a node rejects the token. */
+  tokenFile?: string;
   /** PEM certificates to trust instead of those of Node.js. */
   ca?: string | Uint8Array;
   /** An HTTP proxy to tunnel through: `http://[user:password@]host[:port]`. */
   proxy?: string;
   /** Saves the snapshot, so that the process can restart during an outage. */
   cacheFile?: string;
-  /** A snapshot to start from: a cache file, or the body of `GET …/snapshot`. */
-  bootstrap?: string | Uint8Array;
-  /** A stricter staleness bound than the environment's. */
-  stalenessMaxMs?: number;
-  stalePolicy?: 'serve-last-good' | 'return-default';
   polling?: 'auto' | 'never' | 'only';
-  exposures?: 'automatic' | 'explicit' | 'off';
   /** How long `Client.connect` waits for the first snapshot. The default is 10,000. */
   connectTimeoutMs?: number;
-  /** The default is `console`. */
-  logger?: { warn(message: string): void };
+}
+
+export interface Flushed {
+  /** Events that were dropped or rejected since the last flush. */
+  lost: number;
 }
 
 /** An evaluation, and the snapshot that it was made on. */
 export interface Details {
   /** Absent if the caller's default applies. */
   value?: JsonValue;
+  /** The value as JSON text, only if it has an integer that `value` rounds. */
+  exactJson?: string;
   variant?: string;
   /** Such as RULE_MATCH, DISABLED, FLAG_NOT_FOUND, NOT_READY or STALE. */
   reason: string;
@@ -71,6 +93,8 @@ export interface Status {
   /** The newest version in a receipt. */
   acknowledged?: number | null;
   failures?: number;
+  /** Whether a node rejected the token, and none has accepted it since. */
+  tokenRejected?: boolean;
   /** The last connection error, which may be long over. */
   lastError?: string | null;
 }

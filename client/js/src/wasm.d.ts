@@ -1,2 +1,4 @@
-/** The WebAssembly module, written by build.mjs. */
-export const base64: string;
+/** The files that build.mjs writes. package.json chooses one for the runtime. */
+declare module '#wasm' {
+  export function load(): WebAssembly.Module;
+}

@@ -1,6 +1,7 @@
 //! Turns the effects of the session and the exposure queue into HTTP requests, and responses into events.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -12,7 +13,8 @@ use pennon_client_core::request::{self, Outgoing, Requests};
 use pennon_client_core::response::{self, Refusal};
 use pennon_client_core::session::{Attempt, Effect, Event, ReceiptId, Session, Settings};
 use pennon_client_core::settings::{self, Address};
-use pennon_client_core::usage::UsedFlags;
+use pennon_client_core::snapshot::held::{Held, Restored};
+use pennon_evaluator::Freshness;
 use pennon_evaluator::wire::{FRAME_LEN_MAX_DEFAULT, FrameDecoder, HEADER_USAGE};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -21,12 +23,12 @@ use serde_json::{Value, json};
 use crate::clock::{HostClock, from_ms, to_ms};
 use crate::flags::Flags;
 use crate::messages::{Command, Io, Options};
+use crate::usage::Usage;
 
 /// The longest response body other than a snapshot.
 const BODY_LEN_MAX: usize = 1 << 20;
-/// How soon the exposure queue is read again, and how soon if it was found busy.
+/// How soon the exposure queue is read again, unless JavaScript finds it filling.
 const LOOK: Duration = Duration::from_secs(1);
-const LOOK_BUSY: Duration = Duration::from_millis(50);
 
 enum Purpose {
     Stream(Attempt, FrameDecoder),
@@ -55,12 +57,15 @@ pub(crate) struct Connection {
     token: Option<HeaderValue>,
     session: Session,
     uploads: Uploads,
-    usage: UsedFlags,
+    usage: Usage,
     takes_usage: bool,
     exchanges: BTreeMap<u32, Exchange>,
     last_id: u32,
     commands: Vec<Command>,
     look_at: Duration,
+    /// Polls that have ended, with a response or without.
+    polls: u64,
+    is_on_demand: bool,
     is_closed: bool,
 }
 
@@ -87,25 +92,29 @@ impl Connection {
             client_id: options.client_id,
             identity,
             addresses,
-            usage: UsedFlags::default(),
+            usage: Usage::default(),
             takes_usage: false,
             exchanges: BTreeMap::new(),
             last_id: 0,
             commands: Vec::new(),
             look_at: Duration::ZERO,
+            polls: 0,
+            is_on_demand: options.on_demand,
             is_closed: false,
         })
     }
 
     /// Fails only for bytes to start from.
     pub(crate) fn handle(&mut self, io: Io, bytes: &[u8], flags: &mut Flags) -> Result<(), String> {
+        let is_flush = matches!(io, Io::Flush);
+        let may_upload = !self.is_on_demand || is_flush || matches!(io, Io::Upload);
         let event = match io {
             Io::Cache => match cache::decode(bytes, &self.identity) {
-                Ok(restored) => Some(Event::Restored(restored)),
+                Ok(restored) => Some(self.restore(restored)),
                 Err(warning) => return Err(warning.to_string()),
             },
             Io::Bootstrap => match cache::bootstrap_of(bytes, &self.identity) {
-                Ok(restored) => Some(Event::Restored(restored)),
+                Ok(restored) => Some(self.restore(restored)),
                 Err(error) => return Err(error.to_string()),
             },
             Io::Start => {
@@ -113,13 +122,27 @@ impl Connection {
                 Some(Event::Start)
             }
             Io::Tick => Some(Event::Tick),
-            Io::Flush | Io::Close => {
-                if matches!(io, Io::Close) {
-                    self.disconnect();
-                    self.is_closed = true;
-                    self.report_usage(Duration::MAX);
-                }
+            Io::Poll => {
+                self.tell(Event::Start, flags);
+                Some(Event::Tick)
+            }
+            Io::Upload => None,
+            Io::Flush => {
                 self.uploads.hurry();
+                None
+            }
+            Io::Close => {
+                self.disconnect();
+                self.is_closed = true;
+                self.report_usage(|usage| usage.flags.take(Duration::MAX));
+                None
+            }
+            Io::Abandon => {
+                flags.abandon();
+                return Ok(());
+            }
+            Io::Token { token } => {
+                self.change_token(&token);
                 None
             }
             Io::Saved { done } => Some(Event::Saved { done }),
@@ -140,11 +163,41 @@ impl Connection {
         if let Some(event) = event {
             self.tell(event, flags);
         }
-        self.upload(flags);
-        if !self.is_closed {
-            self.report_usage(HostClock.now());
+        if may_upload {
+            self.upload(flags);
+        }
+        flags.recorder.follow(&self.uploads);
+
+        let now = HostClock.now();
+        if !self.is_on_demand && !self.is_closed {
+            self.report_usage(|usage| usage.flags.take(now));
+        }
+        // During an outage, a flush without events should not wait for this report.
+        let is_fresh = |held: &Arc<Held>| held.freshness(now).1 == Freshness::Fresh;
+        if self.is_on_demand && is_flush && flags.held.as_ref().is_some_and(is_fresh) {
+            self.report_usage(|usage| usage.take_new(now));
         }
         Ok(())
+    }
+
+    fn restore(&mut self, restored: Restored) -> Event {
+        let warning = restored.warning().map(|message| Command::Warn { message });
+        self.commands.extend(warning);
+        Event::Restored(restored)
+    }
+
+    fn change_token(&mut self, token: &str) {
+        match request::bearer(token) {
+            Ok(token) => {
+                self.token = Some(token);
+                self.session.token_changed(HostClock.now());
+                self.uploads.hurry();
+            }
+            Err(error) => {
+                let message = format!("the old token stays in use: {error}");
+                self.commands.push(Command::Warn { message });
+            }
+        }
     }
 
     pub(crate) fn describe(&mut self, reply: &mut Value) {
@@ -155,8 +208,17 @@ impl Connection {
         status["acknowledged"] = json!(session.acknowledged());
         status["failures"] = json!(session.counters().failures);
         status["lastError"] = json!(session.last_error().map(ToString::to_string));
+        status["tokenRejected"] = json!(session.is_token_rejected());
+        reply["closed"] = json!(self.is_closed);
+        reply["endpoints"] = json!(self.addresses.len());
         reply["httpStatus"] = json!(session.last_error().and_then(Error::status));
         let wake = session.wake_at(HostClock.now()).filter(|_| !self.is_closed);
+        if self.is_on_demand {
+            let mut exchanges = self.exchanges.values();
+            let is_asking = exchanges.any(|exchange| matches!(exchange.purpose, Purpose::Poll(_)));
+            reply["pollAt"] = json!(wake.filter(|_| !is_asking).map(to_ms));
+            reply["polls"] = json!(self.polls);
+        }
         let wake = wake.into_iter().chain(self.uploads.wake_at());
         reply["wakeAt"] = json!(to_ms(wake.fold(self.look_at, Duration::min)));
         reply["idle"] = json!(self.exchanges.is_empty() && self.uploads.are_empty());
@@ -202,9 +264,11 @@ impl Connection {
                 flags.held = self.session.held().cloned();
                 if let Some(held) = &flags.held {
                     let snapshots = self.session.counters().snapshots;
-                    self.usage.follow(&held.snapshot, snapshots);
+                    self.usage.flags.follow(&held.snapshot, snapshots);
                 }
             }
+            // The next poll tells the node the version, at no extra request.
+            Effect::Acknowledge { .. } if self.is_on_demand => {}
             Effect::Acknowledge {
                 receipt,
                 endpoint,
@@ -220,10 +284,9 @@ impl Connection {
 
     fn upload(&mut self, flags: &mut Flags) {
         let now = HostClock.now();
-        let is_busy = flags.queue.len() > flags.queue.max_capacity() / 8;
-        self.look_at = now + if is_busy { LOOK_BUSY } else { LOOK };
+        self.look_at = now + LOOK;
         while self.uploads.have_room()
-            && let Ok(event) = flags.queue.try_recv()
+            && let Some(event) = flags.next_event()
         {
             self.uploads.add(&event, now);
         }
@@ -237,12 +300,11 @@ impl Connection {
             let request = request::upload(environment, self.token.as_ref(), upload);
             self.send(purpose, endpoint, request);
         }
-        flags.recorder.follow(&self.uploads);
     }
 
-    fn report_usage(&mut self, now: Duration) {
+    fn report_usage(&mut self, take: impl FnOnce(&mut Usage) -> Vec<String>) {
         let used = match self.takes_usage {
-            true => self.usage.take(now),
+            true => take(&mut self.usage),
             false => Vec::new(),
         };
         if !used.is_empty() {
@@ -300,8 +362,10 @@ impl Connection {
     fn abort(&mut self, which: impl Fn(&Purpose) -> bool) {
         for (id, exchange) in self.exchanges.extract_if(.., |_, e| which(&e.purpose)) {
             self.commands.push(Command::Abort { id });
-            if let Purpose::Usage(used) = exchange.purpose {
-                self.usage.put_back(used);
+            match exchange.purpose {
+                Purpose::Usage(used) => self.usage.put_back(used),
+                Purpose::Poll(_) => self.polls += 1,
+                _ => {}
             }
         }
     }
@@ -379,6 +443,7 @@ impl Connection {
                 )
             }
             Purpose::Poll(attempt) => {
+                self.polls += 1;
                 let polled = status.and_then(|status| {
                     let body = Some(body).filter(|_| status != 304);
                     let polled = response::polled(headers, body, &self.identity.environment);

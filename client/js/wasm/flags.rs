@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use pennon_client_core::evaluation::{Page, StalePolicy, Terms};
-use pennon_client_core::exposures::{Exposures, Queued, Recorder};
+use pennon_client_core::evaluation::{Evaluation, Page, StalePolicy, Terms};
+use pennon_client_core::exposures::{Exposures, LossLog, Queue, Queued, Recorder};
 use pennon_client_core::platform::clock::Clock;
 use pennon_client_core::snapshot::held::Held;
 use pennon_evaluator::{Freshness, Subject};
-use serde_json::json;
-use tokio::sync::mpsc::Receiver;
+use serde_json::{Value, json};
 
 use crate::clock::{HostClock, to_ms};
 
@@ -18,19 +18,37 @@ pub(crate) struct Flags {
     pub(crate) pins: BTreeMap<u32, Arc<Held>>,
     policy: StalePolicy,
     pub(crate) recorder: Recorder,
-    pub(crate) queue: Receiver<Queued>,
+    /// None once the client is closed.
+    queue: Option<Queue>,
+    losses: LossLog,
 }
 
 impl Flags {
-    pub(crate) fn new(policy: StalePolicy, exposures: Exposures) -> Flags {
-        let (recorder, queue) = Recorder::new(exposures, Arc::new(HostClock));
+    pub(crate) fn new(policy: StalePolicy, exposures: Exposures, capacity: usize) -> Flags {
+        let (recorder, queue) = Recorder::with_capacity(exposures, Arc::new(HostClock), capacity);
         Flags {
             held: None,
             pins: BTreeMap::new(),
             policy,
             recorder,
-            queue,
+            queue: Some(queue),
+            losses: LossLog::default(),
         }
+    }
+
+    pub(crate) fn next_event(&mut self) -> Option<Queued> {
+        self.queue.as_mut()?.try_recv()
+    }
+
+    /// Counts the waiting events as lost, and all later ones.
+    pub(crate) fn abandon(&mut self) {
+        self.recorder.abandon();
+        self.queue = None;
+    }
+
+    /// `Duration::MAX` ignores the rate limit.
+    pub(crate) fn loss_warning(&mut self, now: Duration) -> Option<String> {
+        self.losses.warning(&self.recorder, now)
     }
 
     #[inline(always)]
@@ -47,31 +65,42 @@ impl Flags {
         Page::new(held.map(Arc::as_ref), terms)
     }
 
-    /// The JSON of `Details` in `src/types.ts`.
     pub(crate) fn details(&self, pin: u32, flag: &str, subject: &Subject, record: bool) -> String {
         let found = self.page(pin).evaluate(flag, subject);
         if let Some((snapshot, decision)) = found.seen().filter(|_| record) {
             let now = HostClock.now();
             self.recorder.record(snapshot, decision, subject, now);
         }
-        let mut details = json!({
-            "variant": found.variant(),
-            "reason": found.reason().as_str(),
-            "enabled": found.enabled(),
-            "ruleId": found.rule_id(),
-            "experiment": found.experiment(),
-            "detail": found.detail().map(|detail| detail.as_str()),
-            "bucket": found.bucket(),
-            "exposureDue": found.exposure_due(),
-            "configVersion": found.config_version(),
-            "version": found.snapshot_version(),
-            "fresh": found.freshness() == Freshness::Fresh,
-            "ageMs": found.age().map(to_ms),
-        });
-        if let Some(fields) = details.as_object_mut() {
-            fields.retain(|_, value| !value.is_null());
-            fields.extend(found.value().map(|value| ("value".into(), value.to_json())));
-        }
-        details.to_string()
+        describe(&found).to_string()
     }
+
+    /// The JSON of a list of flag keys with their details.
+    pub(crate) fn all(&self, pin: u32, subject: &Subject) -> String {
+        let found = self.page(pin).all_flags(subject);
+        let pairs = found.map(|(flag, found)| json!([flag, describe(&found)]));
+        pairs.collect::<Value>().to_string()
+    }
+}
+
+/// `RawDetails` in `src/core.ts`.
+fn describe(found: &Evaluation) -> Value {
+    let mut details = json!({
+        "json": found.value().map(|value| value.as_json()),
+        "variant": found.variant(),
+        "reason": found.reason().as_str(),
+        "enabled": found.enabled(),
+        "ruleId": found.rule_id(),
+        "experiment": found.experiment(),
+        "detail": found.detail().map(|detail| detail.as_str()),
+        "bucket": found.bucket(),
+        "exposureDue": found.exposure_due(),
+        "configVersion": found.config_version(),
+        "version": found.snapshot_version(),
+        "fresh": found.freshness() == Freshness::Fresh,
+        "ageMs": found.age().map(to_ms),
+    });
+    if let Some(fields) = details.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    details
 }

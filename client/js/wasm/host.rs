@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
+use std::time::Duration;
 
 use pennon_client_core::cache;
+use pennon_client_core::exposures::{CAPACITY_DEFAULT, check_capacity};
 use pennon_client_core::platform::clock::Clock;
 use pennon_client_core::snapshot::changes::Change;
 use pennon_client_core::snapshot::held::Held;
@@ -34,12 +36,13 @@ fn reply(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Result<Valu
         Message::New {
             exposures,
             policy,
-            connection,
+            capacity,
         } => {
-            let connection = connection.map(|options| Connection::new(*options));
+            let capacity = capacity.map_or(CAPACITY_DEFAULT, |capacity| capacity as usize);
+            check_capacity(capacity)?;
             let new = host.insert(Host {
-                flags: Flags::new(policy.into(), exposures.into()),
-                connection: connection.transpose()?,
+                flags: Flags::new(policy.into(), exposures.into(), capacity),
+                connection: None,
             });
             return Ok(new.describe(None));
         }
@@ -48,7 +51,15 @@ fn reply(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Result<Valu
     let host = host.as_mut().ok_or("the client was not created")?;
     let before = host.flags.held.clone();
     let flags = &mut host.flags;
+    let takes_lost = matches!(message, Message::TakeLost);
+    let log_time = match message {
+        Message::LogLosses | Message::TakeLost => Duration::MAX,
+        _ => HostClock.now(),
+    };
     match (message, &mut host.connection) {
+        (Message::Connect { settings }, connection) => {
+            *connection = Some(Connection::new(*settings)?);
+        }
         (Message::Pin { pin }, _) => flags.pins.extend(before.clone().map(|held| (pin, held))),
         (Message::Unpin { pin }, _) => drop(flags.pins.remove(&pin)),
         (
@@ -62,7 +73,12 @@ fn reply(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Result<Valu
         (Message::Io { event }, Some(connection)) => connection.handle(event, payload, flags)?,
         _ => {}
     }
-    Ok(host.describe(before.as_ref()))
+    let mut reply = host.describe(before.as_ref());
+    if takes_lost {
+        reply["lost"] = json!(host.flags.recorder.take_lost());
+    }
+    reply["lossWarning"] = json!(host.flags.loss_warning(log_time));
+    Ok(reply)
 }
 
 fn compile(flags: BTreeMap<String, TestFlag>, version: u64, stale: bool) -> Result<Held, String> {
@@ -114,6 +130,7 @@ impl Host {
                     "dropped": counters.dropped,
                 },
             },
+            "boundMs": held.map(|held| to_ms(held.bound())),
             "published": held.map(Arc::as_ptr) != before.map(Arc::as_ptr),
             "change": change.map(|change| json!({"version": change.version(), "flags": change.flags()})),
             "settled": self.flags.recorder.settled(),
@@ -121,7 +138,7 @@ impl Host {
         match &mut self.connection {
             Some(connection) => connection.describe(&mut reply),
             None => {
-                let queued = std::iter::from_fn(|| self.flags.queue.try_recv().ok());
+                let queued = std::iter::from_fn(|| self.flags.next_event());
                 reply["events"] = json!(queued.map(|(event, _)| event).collect::<Vec<_>>());
             }
         }

@@ -11,11 +11,14 @@ mod flags;
 mod host;
 mod messages;
 mod subject;
+mod usage;
 
 use std::cell::RefCell;
 
+use pennon_client_core::platform::clock::Clock;
 use pennon_evaluator::Subject;
 
+use crate::clock::HostClock;
 use crate::flags::Flags;
 use crate::host::Host;
 
@@ -93,6 +96,28 @@ pub extern "C" fn value(len: usize, now: f64, unix: f64, pin: u32) -> isize {
 pub extern "C" fn details(len: usize, now: f64, unix: f64, pin: u32, record: u32) -> isize {
     with_subject(len, now, unix, |flags, flag, subject, output| {
         write(output, &flags.details(pin, flag, subject, record != 0))
+    })
+}
+
+/// Evaluates all flags. Returns the length of the list.
+#[unsafe(no_mangle)]
+pub extern "C" fn all_flags(len: usize, now: f64, unix: f64, pin: u32) -> isize {
+    with_subject(len, now, unix, |flags, _, subject, output| {
+        write(output, &flags.all(pin, subject))
+    })
+}
+
+/// Returns the length of a warning about lost events if one is due, or else -1 if the queue is filling, or else 0.
+#[unsafe(no_mangle)]
+pub extern "C" fn check_queue() -> isize {
+    INSTANCE.with_borrow_mut(|instance| {
+        let Some(host) = &mut instance.host else {
+            return 0;
+        };
+        match host.flags.loss_warning(HostClock.now()) {
+            Some(warning) => write(&mut instance.output, &warning),
+            None => -isize::from(host.flags.recorder.is_filling()),
+        }
     })
 }
 

@@ -11,16 +11,24 @@ use serde_json::Value;
 #[derive(Deserialize)]
 #[serde(tag = "op", rename_all = "camelCase")]
 pub(crate) enum Message {
-    /// Makes a client, or without a connection a test client.
+    /// Makes a client. Without `Connect` it is a test client.
     New {
         #[serde(default)]
         exposures: ExposureMode,
         #[serde(default, rename = "stalePolicy")]
         policy: Policy,
-        connection: Option<Box<Options>>,
+        capacity: Option<f64>,
+    },
+    /// Sets or replaces the connection.
+    Connect {
+        settings: Box<Options>,
     },
     /// Only asks for a reply.
     Status,
+    /// Asks for the warning about lost events, whatever its rate limit.
+    LogLosses,
+    /// The same, and asks how many were lost since the last such message.
+    TakeLost,
     Pin {
         pin: u32,
     },
@@ -48,8 +56,18 @@ pub(crate) enum Io {
     Bootstrap,
     Start,
     Tick,
+    /// On demand: polls if that is due.
+    Poll,
+    /// On demand: continues a flush.
+    Upload,
     Flush,
     Close,
+    /// Gives up on the events that are left.
+    Abandon,
+    /// The token file has changed.
+    Token {
+        token: String,
+    },
     Saved {
         done: bool,
     },
@@ -90,6 +108,9 @@ pub(crate) struct Options {
     pub(crate) staleness_max_ms: Option<f64>,
     #[serde(default)]
     pub(crate) polling: PollingMode,
+    /// Whether only `Poll`, `Flush` and `Upload` may start requests.
+    #[serde(default)]
+    pub(crate) on_demand: bool,
     pub(crate) seed: [u8; 32],
 }
 
