@@ -11,6 +11,9 @@ const own = {
     client.onChange(({ flags }) => changed.push(...flags));
   },
   changed: () => changed,
+  evaluateMany(flag, count) {
+    for (let n = 0; n < count; n++) client.isEnabled(flag, `user-${n}`);
+  },
 };
 
 for await (const line of createInterface({ input: process.stdin })) {

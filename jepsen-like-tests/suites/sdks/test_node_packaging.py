@@ -1,0 +1,96 @@
+"""The installed npm package in bundlers, test runners and the TypeScript compiler."""
+
+import json
+from pathlib import Path
+
+import pytest
+from rig.cluster import Cluster
+from rig.processes import WORK, run
+
+TOOLS = WORK / "node_modules/.bin"
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Path:
+    folder = tmp_path / "project"
+    folder.mkdir()
+    (folder / "node_modules").symlink_to(WORK / "node_modules")
+    (folder / "package.json").write_text("{}")
+    return folder
+
+
+@pytest.mark.parametrize(("form", "name"), [("esm", "app.mjs"), ("cjs", "app.cjs")])
+def test_an_esbuild_bundle_runs_by_itself(
+    cluster: Cluster, project: Path, tmp_path: Path, form: str, name: str
+) -> None:
+    cluster.flag("a")
+    (project / "main.js").write_text("""
+        import { Client } from 'pennon';
+        import { EdgeClient } from 'pennon/edge';
+        import { PennonProvider } from 'pennon/openfeature';
+        import { TestClient } from 'pennon/testing';
+
+        Client.fromEnv({ cacheFile: 'flags.cache' }).then(async (client) => {
+          const edge = new EdgeClient(process.env.PENNON_URL, { environment: 'production', pollTimeoutMs: 60000 });
+          await edge.refresh();
+          const { value } = await new PennonProvider(client).resolveBooleanEvaluation('a', false, {});
+          console.log(value, ...[client, edge, new TestClient({ a: true })].map((flags) => flags.isEnabled('a', 'u')));
+          await client.close();
+        });""")
+    options = f"--bundle --minify --platform=node --format={form}".split()
+    bundle = tmp_path / name
+    run(TOOLS / "esbuild", "main.js", *options, f"--outfile={bundle}", cwd=project)
+    done = run("node", bundle, env=cluster.client_environ(), cwd=tmp_path, timeout=120)
+    assert done.stdout.split() == ["true"] * 4
+    assert (tmp_path / "flags.cache").exists()
+
+
+def test_jest_with_jsdom(cluster: Cluster, project: Path) -> None:
+    cluster.flag("a", track=True)
+    (project / "flags.test.js").write_text("""
+        const { Client } = require('pennon');
+        const { TestClient } = require('pennon/testing');
+
+        test('the test client', () => {
+          const flags = new TestClient({ greeting: 'hello' }).set('greeting', 'hello', { subjects: { zoë: 'grüß dich' } });
+          expect(flags.getString('greeting', Buffer.from('zoë'), { at: new Date() }, '')).toBe('grüß dich');
+        });
+
+        test('a real client under fake timers', async () => {
+          jest.useFakeTimers();
+          const flags = await Client.fromEnv();
+          expect(flags.isEnabled('a', 'zoë')).toBe(true);
+          await flags.close();
+        }, 60000);""")
+    options = (
+        "--env=jsdom --runInBand --no-watchman --cacheDirectory=cache --transform={}"
+    )
+    environ = cluster.client_environ()
+    run(TOOLS / "jest", *options.split(), env=environ, cwd=project, timeout=120)
+    assert [event["subject_key"] for event in cluster.events()] == ["zoë"]
+
+
+@pytest.mark.parametrize("module", ["commonjs", "node16"])
+def test_typescript_finds_every_subpath(project: Path, module: str) -> None:
+    (project / "app.ts").write_text("""
+        import { Client } from 'pennon';
+        import { EdgeClient } from 'pennon/edge';
+        import { PennonProvider } from 'pennon/openfeature';
+        import { TestClient } from 'pennon/testing';
+
+        const client: Client = new TestClient({ id: 7n });
+        // As written for release 0.2.0.
+        const flushed: Promise<void> = client.flush();
+        // @ts-expect-error The option is misspelt.
+        const edge = new EdgeClient('http://127.0.0.1:1', { environment: 'production', tokn: '' });
+        // @ts-expect-error A boolean is not a subject key.
+        edge.isEnabled('id', true);
+        const name: string = new PennonProvider(client).metadata.name;
+        client.flush().then(({ lost }) => console.log(name, lost, `${client.getBigInt('id', 42, {}, 0n)}`));""")
+    options = {"module": module, "target": "es2020", "lib": ["es2022"], "strict": True}
+    # Checking the package's declarations is slow, and once is enough.
+    options |= {"types": ["node"], "skipLibCheck": module != "commonjs"}
+    config = {"compilerOptions": options, "files": ["app.ts"]}
+    (project / "tsconfig.json").write_text(json.dumps(config))
+    run(TOOLS / "tsc", cwd=project, timeout=300)
+    assert run("node", "app.js", cwd=project, timeout=120).stdout == "pennon 0 7\n"
