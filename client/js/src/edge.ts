@@ -105,8 +105,10 @@ export class EdgeClient extends BaseClient {
 
   #start(): void {
     if (this.#isStarted) return;
+    // If this throws, the next call must try again: event ids come from the seed.
+    const seed = crypto.getRandomValues(new Uint8Array(32));
     this.#isStarted = true;
-    this.#connect(crypto.getRandomValues(new Uint8Array(32)));
+    this.#connect(seed);
   }
 
   /** A poll that another call has started counts too. */

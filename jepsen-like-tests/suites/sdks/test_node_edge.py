@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from rig.cluster import Cluster
-from rig.documents import put
+from rig.documents import OFF, put
 from rig.processes import WORK, Server, free_addresses, run, until
 
 TOOLS = WORK / "node_modules/.bin"
@@ -68,8 +68,7 @@ def test_a_worker_follows_changes_and_sends_events(cluster: Cluster) -> None:
             assert all(one["value"] for one in found)
         until(lambda: {event["subject_key"] for event in cluster.events()}, subjects)
 
-        # The write does not wait for a client that polls.
-        assert cluster.disable("a") == (0, 0)
+        cluster.flag("a", OFF)
         until(lambda: get("/a/u")["reason"], "DISABLED")
         cluster.kill("n1")
         until(lambda: not get("/a/u")["fresh"])
@@ -82,6 +81,17 @@ def test_a_worker_survives_a_cancelled_poll(cluster: Cluster) -> None:
     with worker(cluster, "--conditions=workerd") as get:
         get("/abandon")
         until(lambda: get("/a/u")["fresh"])
+
+
+def test_delivery_lists_a_worker_and_does_not_wait_for_it(cluster: Cluster) -> None:
+    cluster.write(put("environment", "production", {"staleness_bound_ms": 300_000}))
+    cluster.flag("a")
+    with worker(cluster, "--conditions=workerd") as get:
+        until(lambda: get("/a/u")["fresh"])
+        delivery = cluster.write(put("policy", "a", OFF), ack="delivered")["delivery"]
+    assert delivery["complete"]
+    [laggard] = delivery["laggards"]
+    assert laggard["id"].startswith("edge-") and laggard["state"] == "disconnected"
 
 
 def test_the_application_can_pass_the_module(cluster: Cluster) -> None:
