@@ -13,9 +13,10 @@ import pennon.Subject;
 final class Server {
   private Server() {}
 
-  static void run() throws IOException, InterruptedException {
+  static void run() throws IOException {
     System.setProperty("sun.net.httpserver.nodelay", "true");
-    Client flags = Client.fromEnv().connect();
+    // A JVM starts slowly enough for the first fault to come before the first snapshot.
+    Client flags = Client.fromEnv().start();
     AtomicLong sequence = new AtomicLong();
     HttpServer server =
         HttpServer.create(

@@ -20,8 +20,9 @@ import pennon.internal.json.InvalidDataException;
 abstract class Exchange {
   private final Executor executor;
   private final AtomicBoolean isOver = new AtomicBoolean();
-  private volatile CompletableFuture<?> request;
+  private volatile CompletableFuture<HttpResponse<Void>> request;
   private volatile Flow.Subscription subscription;
+  private volatile boolean hasHead;
 
   Exchange(Executor executor) {
     this.executor = executor;
@@ -41,6 +42,7 @@ abstract class Exchange {
         client.sendAsync(
             outgoing,
             head -> {
+              hasHead = true;
               step(() -> onHead(head.statusCode(), head.headers()));
               return new Body();
             });
@@ -50,6 +52,10 @@ abstract class Exchange {
         (response, cause) -> {
           if (cause != null) {
             executor.execute(() -> fail(cause));
+          } else if (!hasHead) {
+            // A proxy refused the tunnel. HttpClient does not pass that response to the handler.
+            step(() -> onHead(response.statusCode(), response.headers()));
+            step(this::end);
           }
         });
   }
@@ -67,6 +73,12 @@ abstract class Exchange {
     }
     if (request != null) {
       request.cancel(true);
+    }
+  }
+
+  private void end() {
+    if (isOver.compareAndSet(false, true)) {
+      onEnd();
     }
   }
 
@@ -125,12 +137,7 @@ abstract class Exchange {
 
     @Override
     public void onComplete() {
-      step(
-          () -> {
-            if (isOver.compareAndSet(false, true)) {
-              onEnd();
-            }
-          });
+      step(Exchange.this::end);
       done.complete(null);
     }
   }
