@@ -1,28 +1,26 @@
 """The connected client and its life cycle."""
 
-import atexit
 import os
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
-from . import _native
+from . import _native, _process
 from ._flags import Flags
 from ._listener import Listener
-from ._types import Change, StalePolicy, Status
+from ._types import Change, StalePolicy, Status, SubjectKey
 
 # How long a client that starts from a cache waits for a node, in seconds.
 SETTLE_MAX = 1.0
-
-_open: set["Client"] = set()
 
 
 class Client(Flags):
     """Streams a snapshot on a background thread, and evaluates on the calling thread.
 
-    Create one per process and share it. It reconnects by itself after a fork, and
-    sends its remaining events at exit. Times are in seconds.
+    Create one per process and share it. It sends its remaining events at exit. In a
+    forked process the first call reconnects, and waits up to `fork_timeout` for a node.
+    Times are in seconds.
 
     The constructor waits up to `connect_timeout` for the first snapshot, and raises
     ConnectionError without one. With None it returns at once, and evaluations give
@@ -35,6 +33,7 @@ class Client(Flags):
         *,
         environment: str,
         token: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
         application: str | None = None,
         client_id: str | None = None,
         ca_file: str | os.PathLike[str] | None = None,
@@ -45,13 +44,23 @@ class Client(Flags):
         stale_policy: StalePolicy = "serve-last-good",
         polling: Literal["auto", "never", "only"] = "auto",
         exposures: Literal["automatic", "explicit", "off"] = "automatic",
+        exposure_capacity: int | None = None,
         connect_timeout: float | None = 10.0,
+        fork_timeout: float = 2.0,
     ) -> None:
+        if token is not None and token_file is not None:
+            raise ValueError("pass either token or token_file, not both")
+        if token_file:
+            # Kept for a forked process that can no longer read the file.
+            token = _read_text(Path(token_file))
+            if not os.path.isfile(token_file):
+                token_file = None  # A pipe can be read only once.
         urls = urls.split(",") if isinstance(urls, str) else list(urls)
         options: dict[str, object] = {
             "urls": urls,
             "environment": environment,
             "token": token,
+            "token_file": os.path.abspath(token_file) if token_file else None,
             "application": application,
             "client_id": client_id,
             "ca": Path(ca_file).read_bytes() if ca_file else None,
@@ -62,13 +71,16 @@ class Client(Flags):
             "stale_policy": stale_policy,
             "polling": polling,
             "exposures": exposures,
+            "exposure_capacity": exposure_capacity,
+            "fork_timeout": fork_timeout,
         }
+        self._endpoints = len(urls)
         self._listener = Listener()
         super().__init__(_native.Flags(options, self._listener))
-        _open.add(self)
+        _process.register(self._native)
         try:
             if connect_timeout is not None:
-                self._connect(connect_timeout, len(urls))
+                self._connect(connect_timeout)
         except BaseException:
             self.close()
             raise
@@ -79,7 +91,6 @@ class Client(Flags):
         names = {
             "urls": "PENNON_URL",
             "environment": "PENNON_ENV",
-            "token": "PENNON_TOKEN",
             "ca_file": "PENNON_CA_FILE",
             "proxy": "PENNON_PROXY",
         }
@@ -88,19 +99,20 @@ class Client(Flags):
                 options.setdefault(option, value)
             elif option in ("urls", "environment") and option not in options:
                 raise ValueError(f"{name} is not set")
-        if "token" not in options and (path := os.environ.get("PENNON_TOKEN_FILE")):
-            data = Path(path).read_bytes()
-            is_utf16 = data[:2] in (b"\xff\xfe", b"\xfe\xff")
-            options["token"] = data.decode("utf-16" if is_utf16 else "utf-8")
+        if not options.keys() & {"token", "token_file"}:
+            if token := os.environ.get("PENNON_TOKEN", "").strip():
+                options["token"] = token
+            elif path := os.environ.get("PENNON_TOKEN_FILE"):
+                options["token_file"] = path
         return Client(**options)
 
-    def _connect(self, timeout: float, endpoints: int) -> None:
+    def _connect(self, timeout: float) -> None:
         def is_decided() -> bool:
             status = self.status()
             # One of several URLs could be wrong, so each gets a try.
             is_refused = status.last_http_status in (401, 403, 404)
             return status.version is not None or (
-                is_refused and status.failures >= endpoints
+                is_refused and status.failures >= self._endpoints
             )
 
         _until(is_decided, timeout)
@@ -116,7 +128,9 @@ class Client(Flags):
         """The current snapshot, so that one request sees one version."""
         return Flags(self._native.pin())
 
-    def track(self, metric: str, subject_key: str, value: float | None = None) -> None:
+    def track(
+        self, metric: str, subject_key: SubjectKey, value: float | None = None
+    ) -> None:
         """Queues an outcome for experiments. An invalid one counts as dropped."""
         self._native.track(metric, subject_key, value)
 
@@ -147,20 +161,29 @@ class Client(Flags):
     def status(self) -> Status:
         return Status(**self._native.status())
 
-    def flush(self, timeout: float = 5.0) -> None:
-        """Blocks until the queued events are sent, or raises TimeoutError."""
-        self._native.flush(timeout)
+    def flush(self, timeout: float = 5.0) -> int:
+        """Blocks until the queued events are sent, or raises TimeoutError.
+
+        Returns the number of events that were dropped or rejected since the last flush.
+        """
+        return self._native.flush(timeout)
 
     def close(self) -> None:
         """Disconnects, writes the cache and sends the remaining events."""
         self._native.close()
-        _open.discard(self)
+        _process.unregister(self._native)
 
     def __enter__(self) -> "Client":  # noqa: PYI034 (Self needs Python 3.11)
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+def _read_text(path: Path) -> str:
+    data = path.read_bytes()
+    is_utf16 = data[:2] in (b"\xff\xfe", b"\xfe\xff")
+    return data.decode("utf-16" if is_utf16 else "utf-8")
 
 
 def _until(condition: Callable[[], bool], timeout: float) -> bool:
@@ -172,19 +195,3 @@ def _until(condition: Callable[[], bool], timeout: float) -> bool:
         time.sleep(pause)
         pause = min(pause * 2, 0.01)
     return True
-
-
-@atexit.register
-def _close_all() -> None:
-    for client in list(_open):
-        client.close()
-
-
-def _reconnect_all() -> None:
-    # Any call reconnects. An idle worker should send receipts too.
-    for client in list(_open):
-        client.status()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_reconnect_all)

@@ -3,12 +3,13 @@
 from typing import Any
 
 from . import _native
-from ._types import Attributes, Details
+from ._types import Attributes, Details, SubjectKey
 
 
 class Flags:
-    """Evaluates flags. No method does IO or waits, and no subject makes one raise.
+    """Evaluates flags. No subject makes a method raise.
 
+    No method does IO, and only the first call after a fork waits.
     A getter returns its default if the flag is missing, has another type, or must not
     be served while stale.
     """
@@ -17,7 +18,7 @@ class Flags:
         self._native = native
 
     def is_enabled(
-        self, flag: str, subject_key: str = "", attributes: Attributes = None
+        self, flag: str, subject_key: SubjectKey = "", attributes: Attributes = None
     ) -> bool:
         """Whether a boolean flag is true for the subject."""
         return self._native.value(flag, subject_key, attributes) is True
@@ -25,7 +26,7 @@ class Flags:
     def get_bool(
         self,
         flag: str,
-        subject_key: str = "",
+        subject_key: SubjectKey = "",
         attributes: Attributes = None,
         *,
         default: bool,
@@ -36,7 +37,7 @@ class Flags:
     def get_str(
         self,
         flag: str,
-        subject_key: str = "",
+        subject_key: SubjectKey = "",
         attributes: Attributes = None,
         *,
         default: str,
@@ -47,7 +48,7 @@ class Flags:
     def get_int(
         self,
         flag: str,
-        subject_key: str = "",
+        subject_key: SubjectKey = "",
         attributes: Attributes = None,
         *,
         default: int,
@@ -58,7 +59,7 @@ class Flags:
     def get_float(
         self,
         flag: str,
-        subject_key: str = "",
+        subject_key: SubjectKey = "",
         attributes: Attributes = None,
         *,
         default: float,
@@ -69,7 +70,7 @@ class Flags:
     def get_json(
         self,
         flag: str,
-        subject_key: str = "",
+        subject_key: SubjectKey = "",
         attributes: Attributes = None,
         *,
         default: Any,
@@ -79,13 +80,20 @@ class Flags:
         return default if value is None else value
 
     def details(
-        self, flag: str, subject_key: str = "", attributes: Attributes = None
+        self, flag: str, subject_key: SubjectKey = "", attributes: Attributes = None
     ) -> Details:
         """The value with its variant, reason, version and freshness."""
         return Details(**self._native.details(flag, subject_key, attributes, False))
 
+    def all_flags(
+        self, subject_key: SubjectKey = "", attributes: Attributes = None
+    ) -> dict[str, Details]:
+        """Every flag that is not archived, at one version. Records no exposures or usage."""
+        found = self._native.all_flags(subject_key, attributes)
+        return {flag: Details(**fields) for flag, fields in found.items()}
+
     def record_exposure(
-        self, flag: str, subject_key: str, attributes: Attributes = None
+        self, flag: str, subject_key: SubjectKey, attributes: Attributes = None
     ) -> Details:
         """As `details`, and records an exposure even if the flag asks for none."""
         return Details(**self._native.details(flag, subject_key, attributes, True))

@@ -1,88 +1,259 @@
-"""Makes unusual subjects plain. What cannot be converted counts as missing."""
+"""Makes unusual subjects plain, by the rule under "Subjects" in docs/policies.md."""
 
+import dataclasses
 import math
-from collections.abc import Mapping
+import sys
+from collections import deque
+from collections.abc import Iterable, Mapping, Sized
 from contextlib import suppress
 from datetime import date, datetime, timezone
+from decimal import Decimal
 from enum import Enum
-from ipaddress import IPv4Address, IPv6Address
-from numbers import Integral
-from typing import SupportsFloat
-from uuid import UUID
+from itertools import islice
+from numbers import Number, Rational
+from types import SimpleNamespace
+from typing import Any, NamedTuple, TypeGuard
 
-# Bounds on nested mappings, which can share children or be generated without end.
+from ._listener import logger
+
+# Records can share children, and collections such as `range` can be generated without end.
 DEPTH_MAX = 16
 NESTED_MAX = 256
+GENERATED_MAX = 100_000
+# A decimal with a larger exponent is not expanded to an integer.
+DIGITS_MAX = 4_000
+# Attribute names can come from users, so the number of warnings is bounded.
+WARNINGS_MAX = 256
 
 Scalar = str | bool | int | float
 
 
+class Record(NamedTuple):
+    fields: list[tuple[object, object]]
+
+
+class Unusable(Exception):
+    pass
+
+
 def normalize(
-    flag: object, key: object, attributes: object
+    flag: object, key: object, attributes: object, reported: set[str]
 ) -> tuple[str, str, dict[str, object]]:
+    """Logs what cannot be used, unless it is in `reported`."""
+    subject_key = _key(key)
+    if subject_key is None:
+        _warn(reported, "the subject key", key, "it is evaluated as the empty key")
+    flat = {} if attributes is None else _flatten(attributes, reported)
+    return _key(flag) or "", subject_key or "", flat
+
+
+def _warn(reported: set[str], what: str, value: object, effect: str) -> None:
+    if what in reported or len(reported) > WARNINGS_MAX:
+        return
+    reported.add(what)
+    # The value may be personal data, so only its type is logged.
+    logger.warning("%s has an unusable %s; %s", what, type(value).__name__, effect)
+    if len(reported) > WARNINGS_MAX:
+        logger.warning("further unusable attributes are not reported")
+
+
+def _flatten(attributes: object, reported: set[str]) -> dict[str, object]:
+    def ignore(name: str, value: object) -> None:
+        what = f"attribute {name[:100]!r}" if name else "the attributes argument"
+        _warn(reported, what, value, "it is ignored")
+
     flat: dict[str, object] = {}
     nested = 0
+    # Breadth first, so that the less nested of two equal names wins.
+    queue: deque[tuple[str, object, tuple[object, ...]]] = deque([("", attributes, ())])
+    while queue:
+        name, value, parents = queue.popleft()
+        try:
+            plain = _plain(value)
+            if plain is None:
+                continue
+            if not isinstance(plain, Record):
+                if not parents or name == "subject_key":
+                    raise Unusable
+                if isinstance(plain, list):
+                    plain, unusable = _items(plain)
+                    for item in unusable[:1]:
+                        ignore(name, item)
+                else:
+                    plain = _scalar(plain)
+                flat.setdefault(name, plain)
+                continue
+            is_cycle = any(value is parent for parent in parents)
+            if is_cycle or len(parents) >= DEPTH_MAX or nested > NESTED_MAX:
+                raise Unusable
+        except Exception:  # noqa: BLE001 (a value's own methods can raise anything)
+            ignore(name, value)
+            continue
+        nested += 1
+        prefix = f"{name}." if parents else ""
+        for field, child in plain.fields:
+            if (text := _key(field)) is None:
+                ignore(name, field)
+            else:
+                queue.append((prefix + text, child, (*parents, value)))
+    return flat
 
-    def add(prefix: str, fields: Mapping[object, object], parents: list[int]) -> None:
-        nonlocal nested
-        # The less deeply nested of two equal names wins, so it comes last.
-        for field, value in sorted(
-            fields.items(), key=lambda item: not isinstance(item[1], Mapping)
-        ):
-            with suppress(Exception):
-                name = prefix + _key(field)
-                if not isinstance(value, Mapping):
-                    if (plain := _attribute(value)) is not None:
-                        flat[name] = plain
-                elif id(value) not in parents and len(parents) < DEPTH_MAX:
-                    nested += 1
-                    if nested <= NESTED_MAX:
-                        add(name + ".", value, [*parents, id(value)])
 
+def _items(values: list[object]) -> tuple[list[Any], list[object]]:
+    """The usable items of a collection, and the others."""
+    usable, unusable = [], []
+    for value in values:
+        try:
+            if (plain := _plain(value)) is not None:
+                usable.append(_scalar(plain))
+        except Exception:  # noqa: BLE001
+            unusable.append(value)
+    return usable, unusable
+
+
+def _key(value: object) -> str | None:
     with suppress(Exception):
-        if isinstance(attributes, Mapping):
-            add("", attributes, [id(attributes)])
-    return _key(flag), _key(key), flat
+        plain = _plain(value)
+        if isinstance(plain, str):
+            return plain
+        if type(plain) is int:
+            return str(Decimal(plain))  # `str` limits the digits of an int.
+        if type(plain) is float and plain.is_integer() and abs(plain) < 2**53:
+            return str(int(plain))
+    return None
 
 
-def _key(value: object) -> str:
-    with suppress(Exception):
-        if type(value) is int:
-            return str(value)
-        plain = _scalar(value)
-        if isinstance(plain, str) or type(plain) is int:
-            return str(plain)
-    return ""
+def _scalar(plain: object) -> Scalar:
+    if isinstance(plain, int) and not -(2**63) <= plain < 2**64:
+        return float(plain)
+    if isinstance(plain, Scalar):
+        return plain
+    raise Unusable
 
 
-def _attribute(value: object) -> Scalar | list[Scalar] | None:
-    if not isinstance(value, list | tuple | set | frozenset):
-        return _scalar(value)
-    items = []
-    for item in value:
-        with suppress(Exception):
-            if (plain := _scalar(item)) is not None:
-                items.append(plain)
-    return items
-
-
-def _scalar(value: object) -> Scalar | None:
-    if isinstance(value, Enum):
-        value = value.value
-    if isinstance(value, UUID | IPv4Address | IPv6Address):
-        value = str(value)
-    if isinstance(value, str):
-        # A lone surrogate becomes U+FFFD, as in JavaScript.
-        units = str.encode(value, "utf-16-le", "surrogatepass")
-        return units.decode("utf-16-le", "replace")
-    if isinstance(value, bool):
-        return value
-    if isinstance(value, Integral) and -(2**63) <= int(value) < 2**64:
-        return int(value)
+def _plain(value: Any, depth: int = 0) -> Scalar | Record | list[object] | None:
+    """Converts one level of a value. It raises if the value is unusable."""
+    kind = type(value)
+    if (
+        value is None
+        or kind is bool
+        or kind is int
+        or (kind is str and value.isascii())
+    ):
+        return value  # type: ignore[no-any-return]
+    if kind is dict:
+        return Record(list(value.items()))
+    if kind in (list, tuple, set, frozenset):
+        return list(value)
+    if (inner := _unwrap(value)) is not value:
+        if depth >= DEPTH_MAX:
+            raise Unusable
+        return _plain(inner, depth + 1)
+    # Lazy strings and UserString are no `str`, and would pass for collections.
+    if isinstance(value, str) or hasattr(kind, "casefold"):
+        return _text(value)
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value).decode()
     if isinstance(value, date):
         if not isinstance(value, datetime):
             value = datetime(value.year, value.month, value.day, tzinfo=timezone.utc)
-        return round(value.timestamp() * 1000)
-    if isinstance(value, SupportsFloat) and math.isfinite(number := float(value)):
-        return number
-    return None
+        return round(float(value.timestamp()) * 1000)
+    if isinstance(value, Mapping):
+        return Record(_bounded(value.items()))
+    if isinstance(value, tuple) and hasattr(value, "_fields"):
+        return (
+            _text(value) if _has_text(kind) else Record(list(zip(value._fields, value)))
+        )
+    if isinstance(value, Number):
+        return _number(value)
+    if _is_collection(value):
+        return _bounded(value)
+    if hasattr(kind, "__float__"):
+        return _number(value)
+    # A lazy object has a text form even if the object behind it has none.
+    if _has_text(value.__class__):
+        return _text(value)
+    return _record(value)
+
+
+def _unwrap(value: Any) -> object:
+    """The value that an enum member, a NumPy scalar or an object with a JSON form stands for."""
+    if isinstance(value, Enum):
+        has_value = value.value is not None and type(value.value) is not object
+        return value.value if has_value else value.name
+    numpy = sys.modules.get("numpy")
+    if numpy and isinstance(value, numpy.datetime64):
+        # Without a unit, `item` returns nanoseconds or a naive datetime.
+        return None if numpy.isnat(value) else value.astype("M8[ms]").astype("i8")
+    if numpy and isinstance(value, numpy.ndarray) and value.ndim == 0:
+        return value[()]
+    if numpy and isinstance(value, numpy.bool_):
+        return bool(value)
+    if hasattr(type(value), "__json__"):
+        return value.__json__()
+    return value
+
+
+def _text(value: object) -> str:
+    text = value if issubclass(type(value), str) else str(value)
+    # A lone surrogate becomes U+FFFD, as in JavaScript.
+    units = str.encode(text, "utf-16-le", "surrogatepass")  # type: ignore[arg-type]
+    return units.decode("utf-16-le", "replace")
+
+
+def _has_text(kind: type) -> bool:
+    owner = next(base for base in kind.__mro__ if "__str__" in vars(base))
+    # Pydantic generates the text of its models.
+    is_generated = owner.__module__.startswith("pydantic") and owner.__name__ in (
+        "BaseModel",
+        "Representation",
+    )
+    return owner is not object and not is_generated
+
+
+def _number(value: Any) -> Scalar:
+    if value.__class__ is not type(value):
+        # A lazy object, which need not forward `__int__` or `__float__`.
+        if isinstance(value, bool):
+            return bool(value)
+        value = float(str(value)) if isinstance(value, float) else Decimal(str(value))
+    if isinstance(value, Rational) and value.denominator == 1:
+        return int(value.numerator)
+    if isinstance(value, Decimal) and value.adjusted() < DIGITS_MAX:
+        is_whole = value == value.to_integral_value()
+        if is_whole:
+            return int(value)
+    if isinstance(value, complex) or not math.isfinite(number := float(value)):
+        raise Unusable
+    return number
+
+
+def _is_collection(value: object) -> TypeGuard[Iterable[object]]:
+    # An iterator has no length, and reading it would use it up. A scalar tensor has none either.
+    with suppress(TypeError):
+        return (
+            isinstance(value, Sized) and isinstance(value, Iterable) and len(value) >= 0
+        )
+    return False
+
+
+def _bounded(values: Iterable[Any]) -> list[Any]:
+    items = list(islice(values, GENERATED_MAX + 1))
+    if len(items) > GENERATED_MAX:
+        raise Unusable
+    return items
+
+
+def _record(value: Any) -> Scalar | Record | list[object] | None:
+    kind = value.__class__
+    if hasattr(kind, "model_dump"):
+        return _plain(value.model_dump())
+    if isinstance(value, SimpleNamespace):
+        return Record(list(vars(value).items()))
+    if dataclasses.is_dataclass(kind):
+        names = [field.name for field in dataclasses.fields(kind)]
+    elif hasattr(kind, "__attrs_attrs__"):
+        names = [field.name for field in kind.__attrs_attrs__]
+    else:
+        raise Unusable
+    return Record([(name, getattr(value, name, None)) for name in names])

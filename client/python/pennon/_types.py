@@ -1,10 +1,11 @@
 """The results of a client."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple
 
-Attributes = Mapping[str, object] | None
+# The types that `_subject.py` converts have no common base class.
+SubjectKey = object
+Attributes = object
 StalePolicy = Literal["serve-last-good", "return-default"]
 
 
@@ -61,3 +62,5 @@ class Status:
     events_sent: int
     events_rejected: int
     events_dropped: int
+    token_rejected: bool = False
+    """Whether nodes currently respond with 401 or 403."""

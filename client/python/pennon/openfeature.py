@@ -1,17 +1,21 @@
 """An OpenFeature provider that evaluates locally. It needs `openfeature-sdk`."""
 
+import os
+import threading
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
+from openfeature import api
 from openfeature.evaluation_context import EvaluationContext
-from openfeature.event import ProviderEventDetails
+from openfeature.event import EventDetails, ProviderEvent, ProviderEventDetails
 from openfeature.exception import ErrorCode, ProviderNotReadyError
 from openfeature.flag_evaluation import FlagResolutionDetails, Reason
 from openfeature.provider import AbstractProvider, Metadata
 from openfeature.track import TrackingEventDetails
 
 from ._client import Client
-from ._types import Change
+from ._types import Change, Status
 
 REASONS = {
     "TARGET_MATCH": Reason.TARGETING_MATCH,
@@ -24,6 +28,22 @@ ERRORS = {
     "FLAG_NOT_FOUND": ErrorCode.FLAG_NOT_FOUND,
     "NOT_READY": ErrorCode.PROVIDER_NOT_READY,
 }
+NAME = "pennon"
+# How long `initialize` waits for the first snapshot, in seconds.
+INITIALIZE_TIMEOUT = 10.0
+
+
+def _state_of(status: Status) -> ProviderEvent:
+    if status.token_rejected or status.version is None:
+        return ProviderEvent.PROVIDER_ERROR
+    return (
+        ProviderEvent.PROVIDER_READY if status.fresh else ProviderEvent.PROVIDER_STALE
+    )
+
+
+def _key_of(context: EvaluationContext | None) -> object:
+    key = context.targeting_key if context else None
+    return "" if key is None else key
 
 
 class PennonProvider(AbstractProvider):
@@ -33,32 +53,72 @@ class PennonProvider(AbstractProvider):
         super().__init__()
         self._client = client
         self._subscriptions: list[Callable[[], None]] = []
+        # The last event that the SDK was given; None until `initialize` ends.
+        self._state: ProviderEvent | None = None
+        self._locks: dict[int, threading.RLock] = {}
+
+    @property
+    def _lock(self) -> "threading.RLock":
+        """One per process, because a fork can copy a lock while another thread holds it."""
+        return self._locks.setdefault(os.getpid(), threading.RLock())
 
     def get_metadata(self) -> Metadata:
-        return Metadata(name="pennon")
+        return Metadata(name=NAME)
 
     def initialize(self, evaluation_context: EvaluationContext) -> None:
         self.shutdown()
         self._subscriptions = [
             self._client.on_change(self._changed),
-            self._client.on_freshness(self._freshness_changed),
+            self._client._listener.statuses.add(lambda _: self._update_state()),
         ]
         try:
-            self._client.wait_for(0)
-        except TimeoutError as error:
-            raise ProviderNotReadyError(self._client.status().last_error) from error
+            self._client._connect(INITIALIZE_TIMEOUT)
+        except ConnectionError as error:
+            self._state = ProviderEvent.PROVIDER_ERROR
+            raise ProviderNotReadyError(str(error)) from error
+        with self._lock:
+            self._state = _state_of(self._client.status())
+        if self._state != ProviderEvent.PROVIDER_READY:
+            # The SDK reports READY when this method returns, so the correction must follow that.
+            api.add_handler(ProviderEvent.PROVIDER_READY, self._correct_ready)
+            self._subscriptions.append(self._remove_handler)
 
     def shutdown(self) -> None:
+        self._state = None
         while self._subscriptions:
             self._subscriptions.pop()()
+
+    def _remove_handler(self) -> None:
+        # `api.clear_providers` may have removed it.
+        with suppress(ValueError):
+            api.remove_handler(ProviderEvent.PROVIDER_READY, self._correct_ready)
 
     def _changed(self, change: Change) -> None:
         details = ProviderEventDetails(flags_changed=list(change.flags))
         self.emit_provider_configuration_changed(details)
 
-    def _freshness_changed(self, fresh: bool) -> None:
-        emit = self.emit_provider_ready if fresh else self.emit_provider_stale
-        emit(ProviderEventDetails())
+    def _correct_ready(self, event: EventDetails) -> None:
+        # The provider's own events have a message.
+        if event.provider_name == NAME and event.message is None:
+            self._update_state(sdk_is_ready=True)
+
+    def _update_state(self, *, sdk_is_ready: bool = False) -> None:
+        with self._lock:
+            if self._state is None:
+                return
+            before = ProviderEvent.PROVIDER_READY if sdk_is_ready else self._state
+            status = self._client.status()
+            self._state = _state_of(status)
+            if self._state == before:
+                return
+            details = ProviderEventDetails(
+                message=status.last_error or "no node has confirmed the snapshot"
+            )
+            if self._state == ProviderEvent.PROVIDER_READY:
+                details.message = "the snapshot is fresh"
+            elif self._state == ProviderEvent.PROVIDER_ERROR:
+                details.error_code = ErrorCode.GENERAL
+            self.emit(self._state, details)
 
     def track(
         self,
@@ -66,9 +126,8 @@ class PennonProvider(AbstractProvider):
         evaluation_context: EvaluationContext | None = None,
         tracking_event_details: TrackingEventDetails | None = None,
     ) -> None:
-        key = evaluation_context.targeting_key if evaluation_context else None
         value = tracking_event_details.value if tracking_event_details else None
-        self._client.track(tracking_event_name, key or "", value)
+        self._client.track(tracking_event_name, _key_of(evaluation_context), value)
 
     def _resolve(
         self,
@@ -78,8 +137,7 @@ class PennonProvider(AbstractProvider):
         *types: type,
     ) -> FlagResolutionDetails[Any]:
         context = context or EvaluationContext()
-        key = context.targeting_key or ""
-        found = self._client.details(flag, key, context.attributes)
+        found = self._client.details(flag, _key_of(context), context.attributes)
         error = ERRORS.get(found.reason)
         if found.value is not None and type(found.value) not in types:
             error = ErrorCode.TYPE_MISMATCH

@@ -36,6 +36,8 @@ class TestClient(Client):
     ) -> None:
         self._test = _native.TestFlags(stale_policy)
         Flags.__init__(self, self._test.flags())
+        self._endpoints = 1
+        self._flushed_drops = 0
         self._listener = Listener()
         self._listener.status_changed(self._native.status())
         for flag, value in (flags or {}).items():
@@ -59,6 +61,11 @@ class TestClient(Client):
     def set_stale(self, stale: bool) -> None:
         self._test.set_stale(stale)
         self._listener.status_changed(self._native.status())
+
+    def flush(self, timeout: float = 5.0) -> int:
+        super().flush(timeout)
+        before, self._flushed_drops = self._flushed_drops, self.status().events_dropped
+        return self._flushed_drops - before
 
     @property
     def exposures(self) -> list[Exposure]:

@@ -1,9 +1,13 @@
 //! `pennon._native`: the Rust client for the Python package, whose `_native.pyi` describes this interface.
 
+mod descriptors;
 mod live;
+mod log;
 mod options;
+mod os;
 mod results;
 mod subject;
+mod task;
 mod testing;
 
 use std::sync::Arc;
@@ -11,13 +15,14 @@ use std::time::Duration;
 
 use pennon_client::testing::TestClient;
 use pennon_client::{Client, Page, Pinned};
-use pyo3::exceptions::{PyTimeoutError, PyValueError};
+use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use pyo3::types::PyDict;
+use pyo3::types::{PyDict, PySet, PyString};
 
 use crate::live::Live;
 use crate::options::Options;
 use crate::subject::with_subject;
+use crate::task::Task;
 
 #[derive(Clone)]
 enum Source {
@@ -30,27 +35,38 @@ enum Source {
 struct Flags {
     source: Source,
     pinned: Option<Pinned>,
+    /// The task that sends the exposures of `pinned`.
+    pinned_by: Option<Arc<Task>>,
+    /// The unusable keys and attributes that were logged.
+    reported: Py<PySet>,
 }
 
 impl Flags {
-    fn new(source: Source) -> Flags {
-        let pinned = None;
-        Flags { source, pinned }
+    fn new(py: Python<'_>, source: Source) -> PyResult<Flags> {
+        Ok(Flags {
+            source,
+            pinned: None,
+            pinned_by: None,
+            reported: PySet::empty(py)?.unbind(),
+        })
     }
 
     #[inline]
-    fn with_client<T>(&self, run: impl FnOnce(&Client) -> T) -> T {
+    fn with_client<T>(&self, py: Python<'_>, run: impl FnOnce(&Client) -> T) -> T {
         match &self.source {
-            Source::Live(live) => run(&live.running().client),
+            Source::Live(live) => live.with_task(py, |task| run(&task.client)),
             Source::Test(test) => run(test),
         }
     }
 
     #[inline]
-    fn read<T>(&self, run: impl FnOnce(Page<'_>) -> T) -> T {
-        match &self.pinned {
-            Some(pinned) => run(pinned.page()),
-            None => self.with_client(|client| client.read(run)),
+    fn read<T>(&self, py: Python<'_>, run: impl FnOnce(Page<'_>) -> T) -> T {
+        match (&self.pinned, &self.pinned_by) {
+            (None, _) => self.with_client(py, |client| client.read(run)),
+            (Some(pinned), Some(task)) if !task.is_running() => {
+                self.with_client(py, |client| run(client.adopt(pinned).page()))
+            }
+            (Some(pinned), _) => run(pinned.page()),
         }
     }
 }
@@ -58,9 +74,8 @@ impl Flags {
 #[pymethods]
 impl Flags {
     #[new]
-    fn start(options: Options, listener: Py<PyAny>) -> PyResult<Flags> {
-        let live = Live::start(options, listener)?;
-        Ok(Flags::new(Source::Live(Arc::new(live))))
+    fn start(py: Python<'_>, options: Options, listener: Py<PyAny>) -> PyResult<Flags> {
+        Flags::new(py, Source::Live(Live::start(options, listener)?))
     }
 
     fn value<'py>(
@@ -70,8 +85,10 @@ impl Flags {
         attributes: &Bound<'py, PyAny>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let py = flag.py();
-        with_subject(flag, key, attributes, |flag, subject| {
-            self.read(|page| results::value(py, page.evaluate(flag, subject).value()))
+        with_subject(flag, key, attributes, &self.reported, |flag, subject| {
+            self.read(py, |page| {
+                results::value(py, page.evaluate(flag, subject).value())
+            })
         })?
     }
 
@@ -83,13 +100,31 @@ impl Flags {
         record: bool,
     ) -> PyResult<Bound<'py, PyDict>> {
         let py = flag.py();
-        with_subject(flag, key, attributes, |flag, subject| {
-            self.read(|page| {
+        with_subject(flag, key, attributes, &self.reported, |flag, subject| {
+            self.read(py, |page| {
                 let evaluation = page.evaluate(flag, subject);
                 if record {
-                    self.with_client(|client| client.record_exposure(&evaluation, subject));
+                    self.with_client(py, |client| client.record_exposure(&evaluation, subject));
                 }
                 results::details(py, &evaluation)
+            })
+        })?
+    }
+
+    fn all_flags<'py>(
+        &self,
+        key: &Bound<'py, PyAny>,
+        attributes: &Bound<'py, PyAny>,
+    ) -> PyResult<Bound<'py, PyDict>> {
+        let py = key.py();
+        let no_flag = PyString::new(py, "").into_any();
+        with_subject(&no_flag, key, attributes, &self.reported, |_, subject| {
+            self.read(py, |page| {
+                let all = PyDict::new(py);
+                for (flag, evaluation) in page.all_flags(subject) {
+                    all.set_item(flag, results::details(py, &evaluation)?)?;
+                }
+                Ok(all)
             })
         })?
     }
@@ -100,41 +135,55 @@ impl Flags {
         key: &Bound<'_, PyAny>,
         value: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<()> {
+        let py = key.py();
         // The client counts a value that is not finite as dropped.
         let value = value.map(|value| value.extract().unwrap_or(f64::NAN));
-        let none = key.py().None().into_bound(key.py());
-        with_subject(metric, key, &none, |metric, subject| {
-            self.with_client(|client| client.track(metric, subject, value));
+        let none = py.None().into_bound(py);
+        with_subject(metric, key, &none, &self.reported, |metric, subject| {
+            self.with_client(py, |client| client.track(metric, subject, value));
         })
     }
 
-    fn pin(&self) -> Flags {
+    fn pin(&self, py: Python<'_>) -> Flags {
+        let (pinned, pinned_by) = match &self.source {
+            Source::Live(live) => {
+                live.with_task(py, |task| (task.client.pin(), Some(Arc::clone(task))))
+            }
+            Source::Test(test) => (test.pin(), None),
+        };
         Flags {
             source: self.source.clone(),
-            pinned: Some(self.with_client(Client::pin)),
+            pinned: Some(pinned),
+            pinned_by,
+            reported: self.reported.clone_ref(py),
         }
     }
 
-    fn version(&self) -> Option<u64> {
-        self.read(|page| page.version()).map(|at| at.get())
+    fn version(&self, py: Python<'_>) -> Option<u64> {
+        self.read(py, |page| page.version()).map(|at| at.get())
     }
 
     fn status<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        results::status(py, &self.with_client(Client::status))
+        results::status(py, &self.with_client(py, Client::status))
     }
 
-    fn flush(&self, py: Python<'_>, seconds: f64) -> PyResult<()> {
-        let Source::Live(live) = &self.source else {
-            return Ok(());
-        };
-        let (running, timeout) = (Arc::clone(&live.running()), duration("timeout", seconds)?);
-        let flushed = py.detach(|| running.client.flush_exposures(timeout));
-        flushed.map_err(|why| PyTimeoutError::new_err(why.to_string()))
+    fn flush(&self, py: Python<'_>, seconds: f64) -> PyResult<u64> {
+        let timeout = duration("timeout", seconds)?;
+        match &self.source {
+            Source::Live(live) => live.flush(py, timeout),
+            Source::Test(_) => Ok(0),
+        }
+    }
+
+    fn note_fork(&self) {
+        if let Source::Live(live) = &self.source {
+            live.note_fork();
+        }
     }
 
     fn close(&self, py: Python<'_>) {
         if let Source::Live(live) = &self.source {
-            py.detach(|| live.close());
+            live.close(py);
         }
     }
 }
@@ -150,6 +199,8 @@ fn duration(name: &str, seconds: f64) -> PyResult<Duration> {
 // The GIL orders the restart after a fork, and keeps attributes from changing while they are read.
 #[pymodule(gil_used = true)]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    log::install();
+    module.add_function(wrap_pyfunction!(os::limit_sigterm_delay, module)?)?;
     module.add_class::<Flags>()?;
     module.add_class::<testing::TestFlags>()
 }

@@ -1,6 +1,7 @@
 //! The arguments of `pennon.Client`. They are kept, to start again after a fork.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use pennon_client::{Client, ClientBuilder, Exposures, Polling, StalePolicy};
 use pyo3::exceptions::PyValueError;
@@ -12,6 +13,7 @@ pub(crate) struct Options {
     urls: Vec<String>,
     environment: String,
     token: Option<String>,
+    token_file: Option<PathBuf>,
     application: Option<String>,
     client_id: Option<String>,
     ca: Option<Vec<u8>>,
@@ -22,6 +24,8 @@ pub(crate) struct Options {
     stale_policy: String,
     polling: String,
     exposures: String,
+    exposure_capacity: Option<i64>,
+    fork_timeout: f64,
 }
 
 impl Options {
@@ -49,13 +53,39 @@ impl Options {
             )*};
         }
         optional!(
-            token => token, application => application, client_id => client_id, ca => root_certificate,
-            proxy => proxy, cache_file => cache_file, bootstrap => bootstrap
+            token => token, token_file => token_file, application => application, client_id => client_id,
+            ca => root_certificate, proxy => proxy, cache_file => cache_file, bootstrap => bootstrap
         );
+        if let Some(capacity) = self.exposure_capacity {
+            // The builder rejects zero, and names the range.
+            builder = builder.exposure_capacity(usize::try_from(capacity).unwrap_or(0));
+        }
         if let Some(seconds) = self.staleness_max {
             builder = builder.staleness_max(crate::duration("staleness_max", seconds)?);
         }
         Ok(builder)
+    }
+
+    /// As `builder`, for a process that may have dropped the privileges to read the token file. Also returns a warning.
+    pub(crate) fn restart_builder(&self) -> PyResult<(ClientBuilder, Option<String>)> {
+        let builder = self.builder()?;
+        if let (Some(path), Some(token)) = (&self.token_file, &self.token)
+            && let Err(why) = pennon_client::read_text(path)
+        {
+            let warning = format!(
+                "cannot read the token file {path:?}, so this process keeps the first token: {why}"
+            );
+            return Ok((builder.token(token), Some(warning)));
+        }
+        Ok((builder, None))
+    }
+
+    pub(crate) fn fork_timeout(&self) -> PyResult<Duration> {
+        crate::duration("fork_timeout", self.fork_timeout)
+    }
+
+    pub(crate) fn endpoints(&self) -> u64 {
+        self.urls.len() as u64
     }
 }
 

@@ -28,6 +28,8 @@ pub(crate) fn value<'py>(
         text.into_bound_py_any(py)
     } else if let Some(integer) = value.as_i64() {
         integer.into_bound_py_any(py)
+    } else if let Some(integer) = value.as_u64() {
+        integer.into_bound_py_any(py)
     } else if let Some(number) = value.as_f64() {
         number.into_bound_py_any(py)
     } else {
@@ -71,6 +73,7 @@ pub(crate) fn status<'py>(py: Python<'py>, of: &Status) -> PyResult<Bound<'py, P
         events_sent: of.exposures.sent,
         events_rejected: of.exposures.rejected,
         events_dropped: of.exposures.dropped,
+        token_rejected: of.token_rejected,
     ))
 }
 

@@ -3,22 +3,23 @@
 use pennon_client::{Attribute, AttributeValue, Scalar, Subject};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString};
+use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PySet, PyString};
 use smallvec::SmallVec;
 
-/// Calls `run` with the flag key and the subject.
+/// Calls `run` with the flag key and the subject. `reported` has the unusable names that were logged.
 #[inline]
 pub(crate) fn with_subject<'py, T>(
     flag: &Bound<'py, PyAny>,
     key: &Bound<'py, PyAny>,
     attributes: &Bound<'py, PyAny>,
+    reported: &Py<PySet>,
     run: impl FnOnce(&str, &Subject) -> T,
 ) -> PyResult<T> {
     if let (Some(flag), Some(subject)) = (text(flag), plain_subject(key, attributes)) {
         return Ok(run(flag, &subject));
     }
     let module = flag.py().import("pennon._subject")?;
-    let plain = module.call_method1("normalize", (flag, key, attributes))?;
+    let plain = module.call_method1("normalize", (flag, key, attributes, reported))?;
     let [flag, key, attributes]: [Bound<'py, PyAny>; 3] = plain.extract()?;
     match (text(&flag), plain_subject(&key, &attributes)) {
         (Some(flag), Some(subject)) => Ok(run(flag, &subject)),
@@ -36,7 +37,8 @@ fn plain_subject(key: &Bound<'_, PyAny>, attributes: &Bound<'_, PyAny>) -> Optio
     }
     let mut is_plain = true;
     let values = items.iter().map_while(|(name, value)| {
-        let found = text(name).zip(attribute(value));
+        let name = text(name).filter(|name| *name != "subject_key");
+        let found = name.zip(attribute(value));
         is_plain = found.is_some();
         found
     });

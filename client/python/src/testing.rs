@@ -21,8 +21,8 @@ impl TestFlags {
         Ok(TestFlags(TestClient::with_policy(policy)))
     }
 
-    fn flags(&self) -> Flags {
-        Flags::new(Source::Test(self.0.clone()))
+    fn flags(&self, py: Python<'_>) -> PyResult<Flags> {
+        Flags::new(py, Source::Test(self.0.clone()))
     }
 
     /// Replaces a flag by the JSON `[value, {subject: value}, track]`, or removes it. Returns the change.

@@ -1,0 +1,104 @@
+//! Collects the Rust client's warnings for Python's `logging`, which its threads must not wait for.
+
+use std::cell::RefCell;
+use std::fmt::Debug;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio::sync::Notify;
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Metadata, span};
+
+/// How many warnings can wait while a callback blocks.
+const WARNINGS_MAX: usize = 256;
+
+thread_local! {
+    static CURRENT: RefCell<Option<Arc<Log>>> = const { RefCell::new(None) };
+}
+
+/// The warnings of one task.
+#[derive(Default)]
+pub(crate) struct Log {
+    warnings: Mutex<Vec<String>>,
+    pub(crate) added: Notify,
+}
+
+impl Log {
+    /// Collects the warnings that `run` gives on this thread.
+    pub(crate) fn collect<T>(self: &Arc<Log>, run: impl FnOnce() -> T) -> T {
+        let outer = CURRENT.replace(Some(Arc::clone(self)));
+        let result = run();
+        CURRENT.set(outer);
+        result
+    }
+
+    pub(crate) fn take(&self) -> Vec<String> {
+        std::mem::take(&mut self.warnings.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(crate) fn add(&self, warning: String) {
+        let mut warnings = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        if warnings.len() == WARNINGS_MAX {
+            warnings.remove(0);
+            warnings[0] = "earlier warnings were dropped, because a callback blocked".to_owned();
+        }
+        warnings.push(warning);
+        self.added.notify_one();
+    }
+}
+
+/// The subscriber is global to this library only, which has its own copy of `tracing`.
+pub(crate) fn install() {
+    // It is set already if the module was imported before.
+    let _ = tracing::subscriber::set_global_default(Collector);
+}
+
+struct Collector;
+
+impl tracing::Subscriber for Collector {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        *metadata.level() <= Level::WARN && metadata.target().starts_with("pennon")
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let mut warning = Warning::default();
+        event.record(&mut warning);
+        // Processes that share a cache file leave the writing to one of them.
+        if warning.is_repeated || warning.message.contains("in-use:") {
+            return;
+        }
+        if let Some(log) = CURRENT.with_borrow(Clone::clone) {
+            log.add(warning.message);
+        }
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+
+    fn enter(&self, _: &span::Id) {}
+
+    fn exit(&self, _: &span::Id) {}
+}
+
+#[derive(Default)]
+struct Warning {
+    message: String,
+    /// A connection error is logged once per outage.
+    is_repeated: bool,
+}
+
+impl Visit for Warning {
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.is_repeated |= field.name() == "times" && value > 1;
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        if field.name() == "message" {
+            self.message = format!("{value:?}");
+        }
+    }
+}

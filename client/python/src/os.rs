@@ -1,0 +1,57 @@
+//! The two system interfaces that have no safe wrapper. No other module has unsafe code.
+
+#![allow(unsafe_code)]
+
+use pyo3::prelude::*;
+
+/// Gives the calling thread, and the threads that it starts, an empty descriptor table of their own.
+///
+/// Returns false before Linux 5.9, under a seccomp filter that denies the call, and on other systems. The thread must
+/// own no descriptor yet. Its later descriptors must never be used or closed by a thread outside the table.
+#[cfg(unix)]
+pub(crate) fn unshare_descriptors() -> bool {
+    #[cfg(target_os = "linux")]
+    {
+        let (first, last) = (0_u32, u32::MAX);
+        // SAFETY: the call takes no pointer, and closes descriptors only in the new table.
+        unsafe {
+            libc::syscall(
+                libc::SYS_close_range,
+                first,
+                last,
+                libc::CLOSE_RANGE_UNSHARE,
+            ) == 0
+        }
+    }
+    #[cfg(not(target_os = "linux"))]
+    false
+}
+
+/// Makes SIGTERM also set an alarm that ends the process, unless Python's handler cancels it.
+///
+/// A Python handler runs only between bytecodes. Without the alarm it would keep a worker alive for as long as that
+/// is busy in a C extension. `signal.signal` removes this.
+#[pyfunction]
+pub(crate) fn limit_sigterm_delay() {
+    #[cfg(unix)]
+    {
+        const DELAY_MAX_SECONDS: u32 = 2;
+
+        extern "C" fn handle(signal: libc::c_int) {
+            // SAFETY: POSIX and CPython document all three as safe in a signal handler.
+            unsafe {
+                libc::signal(libc::SIGALRM, libc::SIG_DFL);
+                libc::alarm(DELAY_MAX_SECONDS);
+                pyo3::ffi::PyErr_SetInterruptEx(signal);
+            }
+        }
+
+        // SAFETY: a zeroed `sigaction` is valid, and CPython never unloads an extension module.
+        // It lacks SA_RESTART, so that a blocked system call returns to the interpreter.
+        unsafe {
+            let mut action: libc::sigaction = std::mem::zeroed();
+            action.sa_sigaction = handle as *const () as libc::sighandler_t;
+            libc::sigaction(libc::SIGTERM, &action, std::ptr::null_mut());
+        }
+    }
+}
