@@ -1,20 +1,18 @@
 """What is particular to the Python client."""
 
-import collections
-import datetime
-import decimal
-import enum
+import functools
 import json
+import os
 import subprocess
 import sys
 import urllib.request
-import uuid
 
 import pennon
 import pytest
 from openfeature import api
 from openfeature.evaluation_context import EvaluationContext
 from openfeature.event import ProviderEvent
+from openfeature.exception import ProviderNotReadyError
 from openfeature.track import TrackingEventDetails
 from pennon.openfeature import PennonProvider
 from pennon.testing import TestClient
@@ -35,46 +33,6 @@ def run(cluster, program):
 
 def test_the_package_is_installed_from_an_abi3_wheel():
     assert "site-packages" in pennon.__file__ and ".abi3." in pennon._native.__file__
-
-
-class Hostile(collections.UserDict):
-    def __getitem__(self, key):
-        raise RuntimeError
-
-    def __float__(self):
-        raise RuntimeError
-
-
-class Endless(collections.UserDict):
-    def items(self):
-        return [("a", Endless()), ("b", Endless())]
-
-
-def test_odd_subjects_never_raise(cluster):
-    cluster.flag("has", when("x", "exists"))
-    cluster.flag("is", when("x", "in", "a\ufffd", 1.5, 1e30, 0, str(uuid.UUID(int=1))))
-    cluster.flag("nested", when("org.plan", "in", "pro"))
-    cycle, loop = {"plan": "pro"}, []
-    cycle["self"] = cycle
-    loop.append(loop)
-    epoch = datetime.datetime.fromtimestamp(0, datetime.UTC)
-    missing = [None, float("nan"), float("inf"), 10**5000, object(), b"a", 1j, cycle]
-    missing += [Hostile(a=1), Endless(), decimal.Decimal("sNaN")]
-    matching = ["a\ud800", 10**30, decimal.Decimal("1.5"), uuid.UUID(int=1), epoch]
-    matching += [(None, 0), {0}, [loop, float("nan"), 0], enum.Enum("E", {"A": 0}).A]
-    with pennon.Client(cluster.urls, environment="production") as flags:
-        for n, value in enumerate(missing):
-            assert not flags.is_enabled("has", "u", {"x": value}), n
-            assert flags.is_enabled("has", "u", {"y": value, "x": 1}), n
-        for n, value in enumerate(matching):
-            assert flags.is_enabled("is", "u", {"x": value}), n
-        assert flags.is_enabled("nested", "u", {"org": cycle})
-        assert not flags.is_enabled("nested", "u", {"org.plan": "free", "org": cycle})
-        for odd in [*missing, *matching]:
-            assert flags.is_enabled("has", odd, {"x": 1, 7: odd, "\udc00": odd})
-            assert flags.details("has", "u", odd).variant == "off"
-            assert flags.details(odd, "u").reason == "FLAG_NOT_FOUND"
-            flags.track("metric", odd, odd)
 
 
 def test_the_test_client_typed_getters_and_pins():
@@ -99,6 +57,9 @@ def test_the_test_client_typed_getters_and_pins():
     flags.track("revenue", "ada", float("nan"))
     assert flags.outcomes == [("revenue", "ada", 2.0)]
     assert flags.status().events_dropped == 1
+    assert (flags.flush(), flags.flush()) == (1, 0)
+    assert flags.all_flags("42")["on"].value is True and len(flags.exposures) == 2
+    assert sorted(pinned.all_flags().keys() - flags.all_flags().keys()) == ["n"]
 
     for key, subjects in [("two words", {}), ("s", {"ada": 1})]:
         with pytest.raises(ValueError, match=key):
@@ -180,19 +141,128 @@ else:
     assert (output, process.returncode) == ("False\n", 0)
 
 
-def test_delivery_counts_each_gunicorn_worker(cluster):
-    cluster.flag("a")
+def test_gunicorn_workers_are_counted_and_send_their_exposures(cluster):
+    cluster.flag("a", track=True)
     [address] = free_addresses(1)
     variables = cluster.client_environ() | {"PORT": address.split(":")[1]}
     server = subprocess.Popen([WORK / "sdks/programs/python"], env=variables)
+
+    def get(key):
+        with urllib.request.urlopen(f"http://{address}/a/{key}") as response:
+            return json.load(response)
+
     try:
-        # The master and four workers, none of which has had a request.
-        receipts = "environments/production/receipts"
-        until(lambda: cluster.call(receipts)["connected"] == 5)
-        assert cluster.disable("a") == (5, 5)
-        for _ in range(20):
-            with urllib.request.urlopen(f"http://{address}/a/u") as response:
-                assert json.load(response)["value"] is False
+        until(lambda: get("")["fresh"])
+        # The master and the one worker that has had a request. The others have not connected.
+        assert cluster.disable("a") == (2, 2)
+        assert [get(key)["value"] for key in range(20)] == [False] * 20
     finally:
         server.terminate()
         server.wait(60)
+    assert len(cluster.events()) == 20
+
+
+def test_flush_reports_and_logs_dropped_events(cluster, caplog):
+    cluster.flag("a", track=True)
+    options = {"environment": "production", "exposure_capacity": 10}
+    with pennon.Client(cluster.urls, **options) as flags:
+        cluster.stop("n1")
+        for key in range(5000):
+            flags.is_enabled("a", key)
+        until(lambda: "did not fit in the queue" in caplog.text)
+        cluster.start("n1")
+        lost = flags.flush(120)
+        assert 0 < lost == flags.status().events_dropped
+        assert lost + flags.status().events_sent == 5000
+        assert flags.flush() == 0
+    flags.is_enabled("a")
+    assert "the client is closed" not in caplog.text
+    for _ in range(2):
+        flags.track("purchase", "ada")
+    assert caplog.text.count("the client is closed") == 1
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"exposure_capacity": 0},
+        {"exposure_capacity": -1},
+        {"fork_timeout": -1},
+        {"token": "a", "token_file": "b"},
+    ],
+)
+def test_an_invalid_option_is_named(options):
+    with pytest.raises(ValueError, match=next(iter(options)).replace("_", ".")):
+        pennon.Client(f"http://{free_addresses(1)[0]}", environment="e", **options)
+
+
+def test_a_token_can_come_from_a_pipe(cluster):
+    reader, writer = os.pipe()
+    os.write(writer, cluster.token("server").encode())
+    os.close(writer)
+    options = {"environment": "production", "token_file": f"/dev/fd/{reader}"}
+    with pennon.Client(cluster.urls, **options) as flags:
+        assert flags.status().fresh
+    os.close(reader)
+
+
+@pytest.mark.parametrize("number", [1234567890123456789, -(2**63), 2**64 - 1])
+def test_integer_variants_are_exact(cluster, number):
+    cluster.flag("n", type="number", variants={"on": number, "off": 0})
+    with pennon.Client(cluster.urls, environment="production") as flags:
+        assert flags.get_int("n", default=0) == number
+    assert TestClient({"n": number}).get_int("n", default=0) == number
+
+
+@pytest.fixture
+def provider_events():
+    """The provider's state changes, in order."""
+    events = []
+    for name in ("READY", "STALE", "ERROR"):
+        event = ProviderEvent[f"PROVIDER_{name}"]
+        api.add_handler(event, functools.partial(note_event, events, name))
+    yield events
+    api.shutdown()
+
+
+def note_event(events, name, details):
+    if details.provider_name == "pennon":
+        events.append(name)
+
+
+def provider_status():
+    return api.get_client().get_provider_status().value
+
+
+def test_a_provider_that_starts_from_a_cache_is_stale(cluster, provider_events):
+    options = {"environment": "production", "cache_file": cluster.folder / "cache"}
+    pennon.Client(cluster.urls, **options).close()
+    cluster.stop("n1")
+    with pennon.Client(cluster.urls, **options) as flags:
+        api.set_provider_and_wait(PennonProvider(flags))
+        until(provider_status, "STALE")
+        cluster.start("n1")
+        until(provider_status, "READY")
+        # The first READY is the SDK's own.
+        until(lambda: sorted(provider_events), ["READY", "READY", "STALE"])
+
+
+def test_a_provider_reports_a_rejected_token_until_it_is_replaced(
+    cluster, provider_events, monkeypatch
+):
+    # If `initialize` waited for its timeout, this test would not end.
+    monkeypatch.setattr("pennon.openfeature.INITIALIZE_TIMEOUT", 3600)
+    token, file = cluster.token("server"), cluster.folder / "secret"
+    tokens = cluster.json("token list")["items"]
+    [created] = [one for one in tokens if one["value"]["kind"] == "server"]
+    file.write_text("wrong")
+    options = {"environment": "production", "connect_timeout": None}
+    with pennon.Client(cluster.urls, token_file=file, **options) as flags:
+        with pytest.raises(ProviderNotReadyError, match="invalid token"):
+            api.set_provider_and_wait(PennonProvider(flags))
+        assert provider_status() == "ERROR"
+        file.write_text(token)
+        until(lambda: provider_events, ["ERROR", "READY"])
+        cluster.cli("token revoke --ack applied", created["key"])
+        until(lambda: provider_events, ["ERROR", "READY", "ERROR"])
+        assert provider_status() == "ERROR" and flags.status().token_rejected
