@@ -1,4 +1,5 @@
 import { BaseClient, subscribe } from './base.js';
+import { Clock, StoppedClock } from './clock.js';
 import { Connection } from './connection.js';
 import { Core, type Reply } from './core.js';
 import { crypto, os, perfHooks, timers } from './node.js';
@@ -47,7 +48,7 @@ export class Client extends BaseClient {
   /** @internal A test client. */
   constructor(urls: null, options: Partial<Options>);
   constructor(urls: string | readonly string[] | null, options: Partial<Options> = {}) {
-    const core = new Core(options, perfHooks.performance);
+    const core = new Core(options, urls === null ? new StoppedClock(perfHooks.performance) : new Clock(perfHooks.performance));
     super(core);
     this.#core = core;
     reportUnknown(options, OPTIONS, core.log);

@@ -45,3 +45,15 @@ export class Clock {
     this.#offset = offset;
   }
 }
+
+/** For a test client, whose freshness is set by the test. Only the time of day advances. */
+export class StoppedClock extends Clock {
+  override now(): number {
+    super.now();
+    return 0;
+  }
+
+  override atLatest(): number {
+    return this.now();
+  }
+}

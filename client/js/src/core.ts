@@ -1,7 +1,7 @@
 // One instance of the WebAssembly module. wasm/lib.rs and wasm/messages.rs are the other side.
 
 import { load } from '#wasm';
-import { Clock } from './clock.js';
+import type { Clock } from './clock.js';
 import { Input } from './input.js';
 import { Log } from './log.js';
 import { integerOf, isRounded } from './numbers.js';
@@ -98,11 +98,11 @@ export class Core {
   #untilCheck = 0;
 
   /** Throws a TypeError for invalid options. */
-  constructor({ logger, stalePolicy, exposures, exposureCapacity }: Partial<CommonOptions>, performance: { now(): number }, wasm?: object) {
+  constructor({ logger, stalePolicy, exposures, exposureCapacity }: Partial<CommonOptions>, clock: Clock, wasm?: object) {
     if (exposureCapacity !== undefined && !(Number.isInteger(exposureCapacity) && exposureCapacity > 0)) {
       throw new TypeError('exposureCapacity must be a positive integer');
     }
-    this.clock = new Clock(performance);
+    this.clock = clock;
     this.log = new Log(logger ?? console);
     this.#wasm = new WebAssembly.Instance(wasm ?? (compiled ??= load())).exports as unknown as Exports;
     this.#input = new Input(this.#wasm.memory, this.#wasm.input);

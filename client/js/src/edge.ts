@@ -1,4 +1,5 @@
 import { BaseClient } from './base.js';
+import { Clock } from './clock.js';
 import { Core, type Reply } from './core.js';
 import { Fetcher } from './fetch.js';
 import { COMMON_OPTIONS, bytesOf, connectionOptions, reportUnknown } from './options.js';
@@ -42,7 +43,7 @@ export class EdgeClient extends BaseClient {
 
   /** Does no IO. Invalid options throw a TypeError. */
   constructor(urls: string | readonly string[], options: EdgeOptions) {
-    const core = new Core(options, performance, options.wasm);
+    const core = new Core(options, new Clock(performance), options.wasm);
     super(core);
     reportUnknown(options, OPTIONS, core.log);
     const { bootstrap, pollTimeoutMs = POLL_TIMEOUT_MS } = options;

@@ -209,3 +209,13 @@ test('an event after close is logged as lost', async () => {
   assert.match(warnings.join(), /dropped 1 .* stopped/);
   assert.deepEqual(await flags.flush(), { lost: 1 });
 });
+
+test('the test client stays fresh however long the tests run', (t) => {
+  let jump = 0;
+  const now = Date.now;
+  t.mock.method(Date, 'now', () => now() + jump);
+  const flags = new TestClient({ on: true }, { stalePolicy: 'return-default' });
+  jump = 3_600_000;
+  assert.deepEqual([flags.isEnabled('on', 'u'), flags.details('on', 'u').fresh, flags.status().fresh], [true, true, true]);
+  assert.ok(!flags.setStale(true).isEnabled('on', 'u'));
+});
