@@ -199,3 +199,38 @@ async fn a_snapshot_is_whole_and_a_client_begins_with_it() {
     assert_eq!(flags.status().source, Some(Source::Bootstrap));
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_bundled_snapshot_has_the_flags_of_later_state_formats() {
+    let (node, api) = furnished().await;
+    let admin = admin_of(&api);
+    let upgraded = async {
+        while api.get("/v1/cluster").await.json["feature_level"].as_u64() < Some(5) {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, upgraded).await.unwrap();
+    let clause =
+        json!({"attribute": "$now", "op": "after", "values": ["2020-01-01"], "lenient": true});
+    let rules = json!([{"when": [clause], "serve": {"variant": "on"}}]);
+    let policy = json!({"enabled": true, "rules": rules, "default": {"variant": "off"}});
+    api.replace("/v1/environments/prod/policies/a", policy)
+        .await
+        .ok();
+
+    let newest = admin.snapshot("prod", None).await.unwrap();
+    let pinned = admin.snapshot_at("prod", None, newest.version()).await;
+    let oldest = admin.snapshot_in_format("prod", None, 1).await;
+    for (snapshot, is_on) in [(Ok(newest), true), (pinned, true), (oldest, false)] {
+        let flags = Client::builder(["http://n9"])
+            .connector(Arc::new(Wires(MemoryNetwork::new())))
+            .environment("prod");
+        let flags = flags
+            .bootstrap(snapshot.unwrap().into_bytes())
+            .start()
+            .unwrap();
+        flags.ready(PATIENCE).await.unwrap();
+        assert_eq!(flags.is_enabled("a", &Subject::new("u")), is_on);
+    }
+    node.shutdown().await;
+}
