@@ -27,8 +27,8 @@ use crate::http::handlers::write;
 use crate::http::routes::ROUTES;
 use pennon_evaluator::Setting;
 use pennon_evaluator::wire::{
-    HEADER_CLUSTER, HEADER_STALENESS_BOUND_MS, MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES,
-    PROTOCOL_FRAMES,
+    HEADER_CLUSTER, HEADER_NEEDS_UPGRADE, HEADER_STALENESS_BOUND_MS, MEDIA_TYPE_EVENTS,
+    MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
 };
 
 pub(crate) use self::schemas::json_schema;
@@ -202,6 +202,15 @@ fn parameters(route: &Route) -> Vec<Value> {
                 .into(),
         );
     }
+    if matches!(route.gives, Gives::Stream | Gives::Snapshot { .. }) {
+        let about = "The optional encodings that the client reads: `tables` and `edits` for JSON, \
+                     `patch` and `deflate` for frames.";
+        header("Pennon-Encodings", false, about.into());
+    }
+    if matches!(route.operation, "postReceipt" | "getSnapshot") {
+        let about = "A version that the client has applied, but cannot evaluate completely.";
+        header(HEADER_NEEDS_UPGRADE, false, about.into());
+    }
     if route.permission == Permission::Report {
         let about = "The time since the first attempt that may have arrived. Events older than \
                      the deduplication window are rejected.";
@@ -360,6 +369,11 @@ fn responses(route: &Route) -> Value {
             .collect()
     };
     let mut good_headers = stamps();
+    if matches!(route.gives, Gives::Stream | Gives::Snapshot { .. }) {
+        let about = "The requested JSON encodings that the node applies.";
+        let encodings = json!({ "description": about, "schema": { "type": "string" } });
+        good_headers.insert("Pennon-Encodings".into(), encodings);
+    }
     let mut named = Map::new();
     let content = match route.gives {
         Gives::Json { schema, etag } => {
