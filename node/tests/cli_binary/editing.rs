@@ -263,3 +263,24 @@ fn the_schema_for_editors_has_server_only() {
     let schema = crate::support::run(&["schema", "flag"], &[]).exits(0);
     schema.prints("\"server_only\"");
 }
+
+#[test]
+fn eval_points_out_attributes_that_do_not_work_as_given() {
+    let node = node();
+    rule(&node, "f -e a --serve on", r#"zip in "10115""#);
+    node.run("flag enable f -e a").exits(0);
+    node.run("eval f -e a -s u -a zip=10115")
+        .exits(0)
+        .complains("use --attr-str zip=10115");
+    assert_eq!(
+        node.run("eval f -e a -s u --attr-str zip=10115")
+            .exits(0)
+            .err,
+        ""
+    );
+    for command in ["eval f", "eval --all", "explain f"] {
+        node.run(&format!("{command} -e a -s u --attr-json zip=[[1]]"))
+            .exits(0)
+            .complains("the value of zip is unusable");
+    }
+}

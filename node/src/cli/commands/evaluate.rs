@@ -13,6 +13,7 @@ use crate::cli::input::values::{AttributeArgs, EnvArgs};
 use crate::cli::output::terminal::{Cell, Paint, brief, cut, shown};
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
+use crate::present::explanation::{Tree, tree};
 
 /// The longest value shown in the table of all flags, in characters.
 const VALUE_CHARS_MAX: usize = 20;
@@ -54,7 +55,19 @@ pub(crate) async fn run(command: EvalCommand, asking: Asking) -> Result<(), Fail
             .question(ops::EvaluateFlag::new(env, flag, &subject).trial())
             .await
         {
-            Ok(evaluation) => one(&asking, flag, env, &evaluation).await,
+            Ok(evaluation) => {
+                warn_of_ignored(&asking, &evaluation.ignored);
+                one(&asking, flag, env, &evaluation).await?;
+                if command.attributes.has_guessed_types() {
+                    // Only a hint, which a token that may not read rules does not get.
+                    let explained =
+                        asking.question(ops::ExplainFlag::new(env, flag, &subject).trial());
+                    if let Ok(explanation) = explained.await {
+                        suggest_text(&asking, &tree(&explanation.trace, None));
+                    }
+                }
+                Ok(())
+            }
             Err(failure) => Err(hints::with_environment(&asking, env, failure).await),
         };
     }
@@ -63,11 +76,32 @@ pub(crate) async fn run(command: EvalCommand, asking: Asking) -> Result<(), Fail
         .call_all(ops::EvaluateFlags::new(env, &subject).trial())
         .await
     {
-        Ok(list) if asking.terminal.is_table() => all(&asking, &list.items),
-        Ok(list) => asking.terminal.value(&list.json()),
+        Ok(list) => {
+            warn_of_ignored(&asking, &list.ignored);
+            match asking.terminal.is_table() {
+                true => all(&asking, &list.items),
+                false => asking.terminal.value(&list.json()),
+            }
+        }
         Err(error) => {
             Err(hints::with_environment(&asking, env, Failure::of_question(error, false)).await)
         }
+    }
+}
+
+pub(crate) fn warn_of_ignored(asking: &Asking, names: &Option<Vec<String>>) {
+    for name in names.iter().flatten() {
+        let text = format!("warning: the value of {name} is unusable, wholly or in part");
+        asking.terminal.note(shown(&text));
+    }
+}
+
+/// Names the attributes that a rule compared with text, but that were not given as text.
+pub(crate) fn suggest_text(asking: &Asking, tree: &Tree) {
+    for (name, value) in &tree.not_text {
+        asking.terminal.note(shown(&format!(
+            "note: {name} is not a string but was compared with one; use --attr-str {name}={value}"
+        )));
     }
 }
 

@@ -9,7 +9,7 @@
 use clap::Args;
 use pennon_client::api::{Evaluation, EvaluationRequest, Explanation, TraceLine, ops};
 
-use crate::cli::commands::evaluate::{detail, experiment, not_found, reason, served};
+use crate::cli::commands::evaluate::{self, detail, experiment, not_found, reason, served};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::{AttributeArgs, EnvArgs};
 use crate::cli::output::terminal::{Paint, Terminal, brief, cut, or_dash, shown};
@@ -55,6 +55,7 @@ pub(crate) async fn run(command: ExplainCommand, asking: Asking) -> Result<(), F
         Err(failure) => return Err(hints::with_environment(&asking, env, failure).await),
     };
     let evaluation = &explanation.evaluation;
+    evaluate::warn_of_ignored(&asking, &evaluation.ignored);
     let unknown = evaluation.reason == "FLAG_NOT_FOUND";
     if !asking.terminal.is_table() {
         asking.terminal.value(&explanation.json())?;
@@ -93,14 +94,7 @@ fn show(asking: &Asking, flag: &str, env: &str, explanation: &Explanation) -> Re
     if tree.lines.is_empty() {
         terminal.line(format!("  {}", without_steps(flag, env, evaluation)))?;
     }
-    for (attribute, value) in &tree.not_text {
-        terminal.note(format!(
-            "note: {} is not a string but was compared with one; use --attr-str {}={}",
-            shown(attribute),
-            shown(attribute),
-            shown(value)
-        ));
-    }
+    evaluate::suggest_text(asking, &tree);
     Ok(())
 }
 

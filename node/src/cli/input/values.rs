@@ -72,6 +72,12 @@ impl AttributeArgs {
         }
     }
 
+    /// Whether an `--attr` is read as something other than text.
+    pub(crate) fn has_guessed_types(&self) -> bool {
+        let mut values = self.plain.iter().filter_map(|pair| pair.split_once('='));
+        values.any(|(_, text)| guessed(text).is_ok_and(|value| !value.is_string()))
+    }
+
     /// Reads the attributes.
     pub(crate) fn read(&self) -> Result<Map<String, Value>, Failure> {
         let mut attributes = Map::new();
