@@ -20,6 +20,13 @@ pub(crate) enum Edit {
         serve: Choice,
         position: Option<usize>,
     },
+    /// Replaces the given parts of a rule.
+    ChangeRule {
+        rule: String,
+        id: Option<String>,
+        when: Option<Vec<Clause>>,
+        serve: Option<Choice>,
+    },
     MoveRule {
         rule: String,
         position: usize,
@@ -84,6 +91,30 @@ impl Targeting {
                 rule.id = id;
                 let last = insertion_point(&self.policy.rules, &self.owners) + 1;
                 self.insert(rule, position.unwrap_or(last))?;
+            }
+            Edit::ChangeRule {
+                rule,
+                id,
+                when,
+                serve,
+            } => {
+                let at = self.find(&rule)?;
+                refuse(
+                    format!("rule {}", at + 1),
+                    self.owners.of_rule(&self.policy.rules[at]),
+                )?;
+                match serve {
+                    Some(Choice::Variant(name)) => {
+                        self.policy.rules[at].serve = Serve::Variant(name)
+                    }
+                    Some(Choice::Split(split)) => self.split_rule(at, &split)?,
+                    None => {}
+                }
+                let rule = &mut self.policy.rules[at];
+                rule.id = id.or(rule.id.take());
+                if let Some(when) = when {
+                    rule.when = when;
+                }
             }
             Edit::MoveRule { rule, position } => {
                 let rule = self.policy.rules.remove(self.find(&rule)?);

@@ -284,3 +284,99 @@ fn eval_points_out_attributes_that_do_not_work_as_given() {
             .complains("the value of zip is unusable");
     }
 }
+
+fn stored(node: &Single, get: &str) -> Value {
+    node.run(&format!("{get} -o json")).exits(0).json()["value"].take()
+}
+
+#[test]
+fn flag_edit_changes_only_the_given_fields() {
+    let node = node();
+    node.run("flag create s --type string --variant a=x --variant b=y --tag old --tag kept")
+        .exits(0);
+    let mut expected = stored(&node, "flag get s");
+    node.run("flag edit s --add-tag new --remove-tag old --variant c=1 --remove-variant b")
+        .exits(0);
+    expected["tags"] = json!(["kept", "new"]);
+    expected["variants"] = json!({"a": "x", "c": "1"});
+    assert_eq!(stored(&node, "flag get s"), expected);
+    node.run("flag edit s --description d --off-variant c")
+        .exits(0);
+    expected["description"] = "d".into();
+    expected["off_variant"] = "c".into();
+
+    node.run("flag edit s").exits(2);
+    node.run("flag edit s --remove-tag old")
+        .exits(3)
+        .complains("no tag");
+    node.run("flag edit s --remove-variant c").exits(1);
+    assert_eq!(stored(&node, "flag get s"), expected);
+}
+
+#[test]
+fn env_edit_keeps_the_other_settings() {
+    let node = node();
+    node.run("env edit b --name B --staleness-bound 30s")
+        .exits(0);
+    let expected = json!({"protected": true, "name": "B", "staleness_bound_ms": 30_000});
+    assert_eq!(stored(&node, "env get b"), expected);
+    node.run("env edit b --protected false").exits(0);
+    assert_eq!(stored(&node, "env get b")["protected"], false);
+    node.run("env edit b").exits(2);
+    node.run("env edit b --staleness-bound 1d").exits(1);
+    node.run("env edit missing --name M").exits(3);
+}
+
+#[test]
+fn rule_edit_keeps_the_position_and_the_other_parts() {
+    let node = node();
+    rule(&node, "f -e a --serve on=30 --id first", "country in DE");
+    rule(&node, "f -e a --serve on", "country in FR");
+    let mut expected = stored(&node, "policy get f -e a");
+    node.run_with(
+        "rule edit f first -e a --id renamed --when",
+        &["country in AT"],
+    )
+    .exits(0);
+    node.run("rule edit f 2 -e a --serve off").exits(0);
+    expected["rules"][0]["id"] = "renamed".into();
+    expected["rules"][0]["when"][0]["values"] = json!(["AT"]);
+    expected["rules"][1]["serve"] = json!({"variant": "off"});
+    assert_eq!(stored(&node, "policy get f -e a"), expected);
+    node.run("rule edit f 1 -e a --serve on=40")
+        .exits(0)
+        .prints("10% move");
+    node.run("rule edit f 1 -e a").exits(2);
+    node.run("rule edit f 3 -e a --serve on").exits(3);
+    node.run("rule add f -e a --serve on").exits(2);
+}
+
+#[test]
+fn rule_edit_leaves_a_managed_rule_alone() {
+    let node = node();
+    node.run("rollout start f -e a --steps 10,100 --every 1h")
+        .exits(0);
+    node.run("rule edit f 1 -e a --serve on")
+        .exits(1)
+        .complains("managed by rollout");
+}
+
+#[test]
+fn a_flag_is_deleted_with_its_policies_or_not_at_all() {
+    let node = node();
+    for line in ["enable f -e a", "enable f -e b", "require g f -e a"] {
+        node.run(&format!("flag {line}")).exits(0);
+    }
+    node.run("flag delete f")
+        .exits(1)
+        .complains("--with-policies");
+    node.run("flag delete f --with-policies").exits(1);
+    node.run("policy get f -e b").exits(0);
+    node.run("flag require g f -e a --remove").exits(0);
+    node.run("flag delete f --with-policies --if-version 1")
+        .exits(4);
+    node.run("flag delete f --with-policies").exits(0);
+    for line in ["flag get f", "policy get f -e a", "policy get f -e b"] {
+        node.run(line).exits(3);
+    }
+}

@@ -1,5 +1,6 @@
 //! Everyday edits. The node previews each one; the CLI shows the review and posts the change set.
 
+pub(crate) mod fields;
 pub(crate) mod flag;
 pub(crate) mod rule;
 mod scheduled;

@@ -5,7 +5,7 @@
 pub(crate) mod args;
 mod autopilot;
 mod experiment;
-mod flag;
+pub(super) mod flag;
 pub(crate) mod lists;
 mod metric;
 mod past;
@@ -40,6 +40,12 @@ pub(crate) async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Fa
             let place = ObjectName::new(ObjectKind::Environment.as_str(), None, &key);
             write::create(&asking, &place, &json!({}), &why).await
         }
+        ObjectCommand::Environment(EnvironmentVerb::Edit {
+            key,
+            fields,
+            review,
+        }) => fields.save(&asking, &key, &review).await,
+        ObjectCommand::DeleteWithPolicies(command) => command.run_with_policies(&asking).await,
         ObjectCommand::Token(verb) => token::run(verb, asking).await,
     }
 }

@@ -14,6 +14,7 @@ use pennon_client::admin::{self, Response};
 use pennon_client::api::{
     Approval, Change, ChangesWritten, Expected, ObjectName, Operation, WriteOperation, Written, ops,
 };
+use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
 use crate::cli::commands::delivery;
@@ -171,6 +172,23 @@ impl DeleteCommand {
             (None, new) => format!("did not exist at version {new}"),
         })
     }
+
+    /// Deletes a flag and its policies in one change set.
+    pub(crate) async fn run_with_policies(&self, asking: &Asking) -> Result<(), Failure> {
+        let delete =
+            |object, version| Change::new(object, None, Some(version).filter(|_| !self.force));
+        let flag = ObjectName::new(ObjectKind::Flag.as_str(), None, &self.key);
+        let current = asking.get(&flag).await?.version;
+        let mut changes = Vec::new();
+        for environment in &asking.list(ObjectKind::Environment, None).await?.items {
+            let policy = ObjectName::policy(&environment.key, &self.key);
+            if let Some(found) = asking.find(&policy).await? {
+                changes.push(delete(policy, found.version));
+            }
+        }
+        changes.push(delete(flag, self.if_version.unwrap_or(current)));
+        post_and_report(asking, &json!(changes), &self.why).await
+    }
 }
 
 /// Creates an object that must not exist.
@@ -290,12 +308,19 @@ async fn serves(asking: &Asking, environment: &str, flag: &str) {
 
 /// `pennon change`.
 pub(crate) async fn change(command: ChangeCommand, asking: Asking) -> Result<(), Failure> {
-    let changes = read_file(&command.file)?;
-    let written = post(&asking, &changes, &command.why).await?;
+    post_and_report(&asking, &read_file(&command.file)?, &command.why).await
+}
+
+async fn post_and_report(
+    asking: &Asking,
+    changes: &Value,
+    why: &ReasonArgs,
+) -> Result<(), Failure> {
+    let written = post(asking, changes, why).await?;
     let terminal = &asking.terminal;
     if !terminal.is_table() {
         terminal.value(&written.json())?;
-        return delivery::report(&asking, written.into_inner().delivery);
+        return delivery::report(asking, written.into_inner().delivery);
     }
     for result in &written.results {
         let object = shown(&object_name(&result.object));
@@ -306,7 +331,7 @@ pub(crate) async fn change(command: ChangeCommand, asking: Asking) -> Result<(),
     }
     terminal.line(format!("all at version {}", written.version))?;
     warnings::report(terminal, &written.warnings);
-    delivery::report(&asking, written.into_inner().delivery)
+    delivery::report(asking, written.into_inner().delivery)
 }
 
 /// Sends a change set.
@@ -338,6 +363,9 @@ pub(crate) fn report(
 
 /// Adds to a conflict how to try again.
 fn again(failure: Failure, place: &ObjectName, verb: &str) -> Failure {
+    if place.kind == "flag" && verb == "delete" && failure.refusal().r#type.ends_with("in-use") {
+        return failure.hint("To delete its policies too, add --with-policies.");
+    }
     if failure.exit() != Exit::Conflict {
         return failure;
     }

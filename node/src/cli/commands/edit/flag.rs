@@ -6,6 +6,7 @@ use pennon_evaluator::document::{Document, Flag, Prerequisite};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::json;
 
+use super::fields::FlagFields;
 use super::rule::read_split;
 use super::{PolicyArgs, ReviewArgs, document, draft, print_diff, read_or_null};
 use crate::cli::failure::{Exit, Failure};
@@ -15,6 +16,15 @@ use crate::editing::targeting::Edit;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EditVerb {
+    /// Change the description, tags or variants of a flag
+    Edit {
+        /// Key of the flag
+        flag: String,
+        #[command(flatten)]
+        fields: FlagFields,
+        #[command(flatten)]
+        review: ReviewArgs,
+    },
     /// Serve variants to percentages of subjects, moving as few as possible
     #[command(after_help = "Examples:
   pennon flag rollout new-search --env production on=10
@@ -135,6 +145,14 @@ pub(crate) struct Between {
 impl EditVerb {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         match self {
+            Self::Edit {
+                flag,
+                fields,
+                review,
+            } => {
+                let request = definition_draft(asking, &flag, |one| fields.apply(one)).await?;
+                review.save(asking, request, "edit").await
+            }
             Self::Rollout {
                 policy,
                 shares,
@@ -219,8 +237,11 @@ impl EditVerb {
                 restore,
                 review,
             } => {
-                let request =
-                    definition_draft(asking, &flag, |one| one.archived = !restore).await?;
+                let archive = |one: &mut Flag| {
+                    one.archived = !restore;
+                    Ok(())
+                };
+                let request = definition_draft(asking, &flag, archive).await?;
                 let summary = if restore {
                     "restore from archive"
                 } else {
@@ -233,7 +254,10 @@ impl EditVerb {
                 visibility,
                 review,
             } => {
-                let hide = |one: &mut Flag| one.server_only = visibility == Visibility::ServerOnly;
+                let hide = |one: &mut Flag| {
+                    one.server_only = visibility == Visibility::ServerOnly;
+                    Ok(())
+                };
                 let request = definition_draft(asking, &flag, hide).await?;
                 review.save(asking, request, "change visibility").await
             }
@@ -245,12 +269,12 @@ impl EditVerb {
 async fn definition_draft(
     asking: &Asking,
     key: &str,
-    edit: impl FnOnce(&mut Flag),
+    edit: impl FnOnce(&mut Flag) -> Result<(), Failure>,
 ) -> Result<PreviewRequest, Failure> {
     let place = ObjectName::new(ObjectKind::Flag.as_str(), None, key);
     let base = asking.get(&place).await?.value;
     let mut flag: Flag = document(&base)?;
-    edit(&mut flag);
+    edit(&mut flag)?;
     let value = flag.to_json_like(&base);
     Ok(draft(&place, base, value))
 }

@@ -1,6 +1,6 @@
 //! `pennon rule`.
 
-use clap::{Args, Subcommand};
+use clap::{Arg, ArgGroup, Args, Subcommand};
 use pennon_evaluator::Op;
 use pennon_evaluator::document::{Clause, Policy};
 use pennon_evaluator::lint::Warning;
@@ -19,6 +19,7 @@ use crate::editing::values;
 #[derive(Debug, Subcommand)]
 pub(crate) enum RuleCommand {
     /// Add a targeting rule
+    #[command(mut_arg("when", required), mut_arg("serve", required))]
     #[command(after_help = "Examples:
   pennon rule add new-search --env production --when 'email ends_with @example.com' --serve on
   pennon rule add new-search --env production --when 'country not in DE, AT' \\
@@ -29,7 +30,22 @@ Values are separated by commas. Put one in double quotes to keep a comma or to m
         #[command(flatten)]
         policy: PolicyArgs,
         #[command(flatten)]
-        rule: NewRule,
+        rule: RuleFields,
+        /// Position, from 1 [default: last, but before any rollout, experiment or rule for all subjects]
+        #[arg(long)]
+        position: Option<usize>,
+        #[command(flatten)]
+        review: ReviewArgs,
+    },
+    /// Change the conditions, the result or the name of a rule
+    #[command(group = ArgGroup::new("change").args(["when", "serve", "id"]).required(true).multiple(true))]
+    Edit {
+        #[command(flatten)]
+        policy: PolicyArgs,
+        /// Position or id of the rule
+        rule: String,
+        #[command(flatten)]
+        fields: RuleFields,
         #[command(flatten)]
         review: ReviewArgs,
     },
@@ -59,28 +75,29 @@ Values are separated by commas. Put one in double quotes to keep a comma or to m
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct NewRule {
+pub(crate) struct RuleFields {
     /// Condition: attribute, optional "not", operator, values. If repeated, all must match
-    #[arg(long, required = true, value_name = "CONDITION")]
+    #[arg(long, value_name = "CONDITION")]
     when: Vec<String>,
     /// A variant, or percentages such as a=60,b=40
-    #[arg(long, required = true, value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     serve: Vec<String>,
     /// Name of the rule
     #[arg(long)]
     id: Option<String>,
-    /// Position, from 1 [default: last, but before any rollout, experiment or rule for all subjects]
-    #[arg(long)]
-    position: Option<usize>,
     /// Attribute to hash for percentages, instead of the subject key
-    #[arg(long, value_name = "ATTRIBUTE")]
+    #[arg(long, value_name = "ATTRIBUTE", requires = "serve")]
     bucket_by: Option<String>,
     /// Compare text without regard to case
-    #[arg(long)]
+    #[arg(long, requires = "when")]
     ignore_case: bool,
     /// Accept only RFC 3339 times and semantic versions, as clients of state format 1 do
-    #[arg(long)]
+    #[arg(long, requires = "when")]
     strict: bool,
+}
+
+fn required(option: Arg) -> Arg {
+    option.required(true)
 }
 
 impl RuleCommand {
@@ -90,12 +107,36 @@ impl RuleCommand {
             Self::Add {
                 policy,
                 rule,
+                position,
                 review,
             } => {
-                let mut notes = Vec::new();
-                let edit = rule.edit(&policy, &mut notes)?;
+                let (when, notes) = rule.clauses(&policy)?;
+                let serve = rule.choice()?;
+                let edit = Edit::AddRule {
+                    id: rule.id,
+                    when,
+                    serve,
+                    position,
+                };
                 review
                     .edit_noting(asking, &policy, edit, "add a rule", notes)
+                    .await
+            }
+            Self::Edit {
+                policy,
+                rule,
+                fields,
+                review,
+            } => {
+                let (when, notes) = fields.clauses(&policy)?;
+                let edit = Edit::ChangeRule {
+                    rule,
+                    when: Some(when).filter(|when| !when.is_empty()),
+                    serve: fields.serve.first().map(|_| fields.choice()).transpose()?,
+                    id: fields.id,
+                };
+                review
+                    .edit_noting(asking, &policy, edit, "change a rule", notes)
                     .await
             }
             Self::Move {
@@ -187,22 +228,22 @@ pub(super) fn read_split(shares: &[String], bucket_by: Option<String>) -> Result
     Ok(read)
 }
 
-impl NewRule {
-    fn edit(&self, policy: &PolicyArgs, notes: &mut Vec<Warning>) -> Result<Edit, Failure> {
+impl RuleFields {
+    fn clauses(&self, policy: &PolicyArgs) -> Result<(Vec<Clause>, Vec<Warning>), Failure> {
         let mut when = Vec::new();
+        let mut notes = Vec::new();
         for text in &self.when {
             let (mut clause, values) = self.clause(text)?;
             notes.extend(values::fill(&mut clause, values).map_err(|why| policy.failure(why))?);
             when.push(clause);
         }
-        Ok(Edit::AddRule {
-            id: self.id.clone(),
-            when,
-            serve: match &self.serve[..] {
-                [variant] if !variant.contains('=') => Choice::Variant(variant.clone()),
-                shares => Choice::Split(read_split(shares, self.bucket_by.clone())?),
-            },
-            position: self.position,
+        Ok((when, notes))
+    }
+
+    fn choice(&self) -> Result<Choice, Failure> {
+        Ok(match &self.serve[..] {
+            [variant] if !variant.contains('=') => Choice::Variant(variant.clone()),
+            shares => Choice::Split(read_split(shares, self.bucket_by.clone())?),
         })
     }
 

@@ -4,7 +4,7 @@
 //! have their own verbs, because the CLI generates their secret.
 
 use clap::error::ErrorKind;
-use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, Subcommand};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches, Subcommand};
 use pennon_raft_store::command::ObjectKind;
 
 use super::autopilot::AutopilotVerb;
@@ -13,6 +13,7 @@ use super::flag::FlagVerb;
 use super::metric::MetricVerb;
 use super::past::{DiffCommand, RevertCommand};
 use super::webhook::WebhookVerb;
+use crate::cli::commands::edit::{ReviewArgs, fields::EnvironmentFields};
 use crate::cli::commands::pending::PendingVerb;
 use crate::cli::commands::token::TokenCommand;
 use crate::cli::commands::write::{DeleteCommand, PutCommand, ReasonArgs};
@@ -65,6 +66,7 @@ pub(crate) enum ObjectCommand {
     Pending(PendingVerb),
     Webhook(WebhookVerb),
     Flag(FlagVerb),
+    DeleteWithPolicies(DeleteCommand),
     Segment(SegmentVerb),
     StaleFlags(StaleArgs, Option<String>),
     Experiment(ExperimentVerb),
@@ -107,6 +109,15 @@ pub(crate) enum EnvironmentVerb {
         #[command(flatten)]
         why: ReasonArgs,
     },
+    /// Change single settings of an environment, and keep the others
+    Edit {
+        /// Key of the environment
+        key: String,
+        #[command(flatten)]
+        fields: EnvironmentFields,
+        #[command(flatten)]
+        review: ReviewArgs,
+    },
 }
 
 fn kind_command(spec: &KindSpec) -> Command {
@@ -114,7 +125,7 @@ fn kind_command(spec: &KindSpec) -> Command {
     let generic = Verb::augment_subcommands(empty()).mut_subcommands(|verb| specialize(verb, spec));
     let command = match spec.kind {
         ObjectKind::Flag => {
-            FlagVerb::augment_subcommands(generic.mut_subcommands(with_optional_env))
+            FlagVerb::augment_subcommands(generic.mut_subcommands(with_flag_options))
         }
         ObjectKind::Environment => EnvironmentVerb::augment_subcommands(generic),
         ObjectKind::Policy => generic.mut_subcommand("put", |put| put.after_help(POLICY_HELP)),
@@ -157,12 +168,18 @@ fn specialize(verb: Command, spec: &KindSpec) -> Command {
     }
 }
 
-fn with_optional_env(verb: Command) -> Command {
+fn with_flag_options(verb: Command) -> Command {
     let env = Arg::new("env").short('e').long("env").value_name("ENV");
     match verb.get_name() {
         "list" => StaleArgs::augment_args(verb).arg(
             env.env("PENNON_ENV")
                 .help("Also show each flag's state in this environment"),
+        ),
+        "delete" => verb.arg(
+            Arg::new("with_policies")
+                .long("with-policies")
+                .action(ArgAction::SetTrue)
+                .help("Also delete its policies in all environments, atomically"),
         ),
         "history" | "diff" | "revert" => verb
             .arg(env.help("Use the flag's policy in this environment instead of its definition")),
@@ -204,6 +221,9 @@ impl FromArgMatches for ObjectCommand {
             }
             ObjectKind::Flag if FlagVerb::has_subcommand(verb) => {
                 Self::Flag(FlagVerb::from_arg_matches(matches)?)
+            }
+            ObjectKind::Flag if verb == "delete" && args.get_flag("with_policies") => {
+                Self::DeleteWithPolicies(DeleteCommand::from_arg_matches(args)?)
             }
             ObjectKind::Environment if EnvironmentVerb::has_subcommand(verb) => {
                 Self::Environment(EnvironmentVerb::from_arg_matches(matches)?)

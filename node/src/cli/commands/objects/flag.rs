@@ -93,20 +93,26 @@ impl FlagVerb {
     }
 }
 
+/// Reads `NAME=VALUE` for a flag of a type.
+pub(crate) fn read_variant(pair: &str, value_type: &str) -> Result<(String, Value), Failure> {
+    let (name, text) = split("--variant", pair)?;
+    let value = match value_type {
+        "string" => text.into(),
+        _ => document::json(text).map_err(|why| {
+            Failure::usage(format!("--variant {pair:?}: the value is not JSON: {why}"))
+                .hint("For string values, use --type string.")
+        })?,
+    };
+    Ok((name.to_owned(), value))
+}
+
 impl CreateCommand {
     /// Makes the FlagConfig that the options describe.
     fn value(&self) -> Result<Value, Failure> {
         let mut variants = Map::new();
         for pair in &self.variants {
-            let (name, text) = split("--variant", pair)?;
-            let value = match self.value_type.as_str() {
-                "string" => text.into(),
-                _ => document::json(text).map_err(|why| {
-                    Failure::usage(format!("--variant {pair:?}: the value is not JSON: {why}"))
-                        .hint("For string values, use --type string.")
-                })?,
-            };
-            variants.insert(name.to_owned(), value);
+            let (name, value) = read_variant(pair, &self.value_type)?;
+            variants.insert(name, value);
         }
         if variants.is_empty() && self.value_type == "boolean" {
             variants = Map::from_iter([

@@ -1,0 +1,113 @@
+//! `pennon flag edit` and `env edit`, which change single fields and keep the others.
+
+use clap::Args;
+use pennon_client::api::ObjectName;
+use pennon_evaluator::document::Flag;
+use pennon_raft_store::command::ObjectKind;
+use serde_json::json;
+
+use super::{ReviewArgs, draft};
+use crate::cli::commands::objects::flag::read_variant;
+use crate::cli::failure::{Exit, Failure};
+use crate::cli::output::terminal::json_name;
+use crate::cli::remote::connection::Asking;
+
+#[derive(Args, Debug)]
+#[group(required = true)]
+pub(crate) struct FlagFields {
+    /// New description
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// Add a tag; may be repeated
+    #[arg(long, value_name = "TAG")]
+    add_tag: Vec<String>,
+    /// Remove a tag; may be repeated
+    #[arg(long, value_name = "TAG")]
+    remove_tag: Vec<String>,
+    /// Add a variant, or change its value; may be repeated
+    #[arg(long, value_name = "NAME=VALUE")]
+    variant: Vec<String>,
+    /// Remove a variant that no policy uses; may be repeated
+    #[arg(long, value_name = "NAME")]
+    remove_variant: Vec<String>,
+    /// Variant served while the flag is off
+    #[arg(long, value_name = "NAME")]
+    off_variant: Option<String>,
+}
+
+impl FlagFields {
+    pub(super) fn apply(self, flag: &mut Flag) -> Result<(), Failure> {
+        let missing =
+            |what: String| Failure::new(Exit::NotFound, format!("the flag has no {what}"));
+        for tag in &self.remove_tag {
+            let at = flag.tags.iter().position(|one| one == tag);
+            flag.tags
+                .remove(at.ok_or_else(|| missing(format!("tag {tag:?}")))?);
+        }
+        for name in &self.remove_variant {
+            let removed = flag.variants.shift_remove(name);
+            removed.ok_or_else(|| missing(format!("variant {name:?}")))?;
+        }
+        for tag in self.add_tag {
+            if !flag.tags.contains(&tag) {
+                flag.tags.push(tag);
+            }
+        }
+        for pair in &self.variant {
+            let (name, value) = read_variant(pair, &json_name(&flag.value_type))?;
+            flag.variants.insert(name, value);
+        }
+        flag.description = self.description.unwrap_or(flag.description.clone());
+        flag.off_variant = self.off_variant.unwrap_or(flag.off_variant.clone());
+        Ok(())
+    }
+}
+
+#[derive(Args, Debug)]
+#[group(required = true)]
+pub(crate) struct EnvironmentFields {
+    /// Display name
+    #[arg(long)]
+    name: Option<String>,
+    /// New description
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// Ask for confirmation and a reason before an edit
+    #[arg(long, value_name = "BOOL")]
+    protected: Option<bool>,
+    /// Require another person's approval for changes
+    #[arg(long, value_name = "BOOL")]
+    require_approval: Option<bool>,
+    /// Maximum lag at which clients report FRESH, from 1s to 10m
+    #[arg(long, value_name = "TIME", value_parser = crate::duration::parse)]
+    staleness_bound: Option<std::time::Duration>,
+}
+
+impl EnvironmentFields {
+    pub(crate) async fn save(
+        self,
+        asking: &Asking,
+        key: &str,
+        review: &ReviewArgs,
+    ) -> Result<(), Failure> {
+        let object = ObjectName::new(ObjectKind::Environment.as_str(), None, key);
+        let base = asking.get(&object).await?.value;
+        let mut value = base.clone();
+        let bound_ms = self
+            .staleness_bound
+            .map(|bound| u64::try_from(bound.as_millis()).unwrap_or(u64::MAX));
+        let fields = [
+            ("name", json!(self.name)),
+            ("description", json!(self.description)),
+            ("protected", json!(self.protected)),
+            ("require_approval", json!(self.require_approval)),
+            ("staleness_bound_ms", json!(bound_ms)),
+        ];
+        for (name, given) in fields.into_iter().filter(|(_, given)| !given.is_null()) {
+            value[name] = given;
+        }
+        review
+            .save(asking, draft(&object, base, value), "edit")
+            .await
+    }
+}
