@@ -380,3 +380,67 @@ fn a_flag_is_deleted_with_its_policies_or_not_at_all() {
         node.run(line).exits(3);
     }
 }
+
+#[test]
+fn a_dry_run_reviews_a_write_and_changes_nothing() {
+    let node = node();
+    node.run("flag enable f -e a").exits(0);
+    let version = || node.run("flag list -o json").json()["version"].take();
+    let before = version();
+    for (line, shown) in [
+        ("flag create h", "flag h"),
+        ("flag delete g", "flag g"),
+        ("flag delete f --with-policies", "would delete policy"),
+        ("flag disable f -e a", "policy"),
+        ("flag enable g -e a", "policy"),
+        ("policy delete f -e a", "policy"),
+        (r#"env put a --force --value {"name":"Alpha"}"#, "Alpha"),
+        ("env create c", "environment c"),
+        ("metric create m --kind count", "metric m"),
+        ("autopilot set --voters 5", "autopilot"),
+        ("token create --kind admin", "token"),
+    ] {
+        let ran = node
+            .run(&format!("{line} --dry-run"))
+            .exits(0)
+            .prints(shown)
+            .prints("dry run");
+        assert!(
+            !ran.out.contains("pn_admin_") && !ran.err.contains("adjusts"),
+            "{line}"
+        );
+    }
+    assert_eq!(version(), before);
+}
+
+#[test]
+fn a_dry_run_fails_as_the_write_would() {
+    let node = node();
+    node.run("flag enable f -e a").exits(0);
+    for (line, code) in [
+        ("flag create f", 4),
+        ("flag delete g --if-version 1", 4),
+        ("flag delete f", 1),
+        ("flag delete missing", 3),
+        ("flag enable f -e missing", 3),
+        (r#"env put a --value {"protectd":true}"#, 1),
+    ] {
+        node.run(&format!("{line} --dry-run")).exits(code);
+        node.run(line).exits(code);
+    }
+}
+
+#[test]
+fn apply_has_a_dry_run() {
+    let node = node();
+    let directory = tempfile::tempdir().unwrap();
+    let files = directory.path().to_str().unwrap();
+    node.run_with("export -f", &[files]).exits(0);
+    let flags = directory.path().join("flags");
+    let flag = json!({"type": "boolean", "variants": {"on": true}, "off_variant": "on"});
+    std::fs::write(flags.join("new.json"), flag.to_string()).unwrap();
+    node.run_with("apply --yes --dry-run -f", &[files])
+        .exits(0)
+        .prints("1 to create");
+    node.run("flag get new").exits(3);
+}

@@ -27,7 +27,7 @@ use crate::cli::output::terminal::{
     Paint, Terminal, agree, ask_reason, is_interactive, object_name, shown,
 };
 use crate::cli::output::warnings;
-use crate::cli::remote::connection::Asking;
+use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::describe;
 use crate::editing::EditError;
 use crate::editing::ids::read_edit;
@@ -230,6 +230,55 @@ impl ReviewArgs {
         let request = draft(&policy.place(), base, value);
         self.save_noting(asking, request, summary, &notes).await
     }
+}
+
+/// Shows the node's review of a put or a delete, and ends the command.
+pub(super) async fn dry_run(
+    asking: &Asking,
+    object: &ObjectName,
+    base: Value,
+    value: Option<&Value>,
+) -> Result<(), Failure> {
+    let request = draft(object, base, value.cloned().unwrap_or_default());
+    let preview = asking.question(ops::PreviewChanges::new(&request)).await?;
+    // A preview also expands the console's shorthands, and changes FLAG/variant with its flag.
+    let is_as_given = |change: Change| change.object == *object && change.value.as_ref() == value;
+    if !preview
+        .changes
+        .iter()
+        .all(|one| decode(one).is_ok_and(is_as_given))
+    {
+        let text = "warning: the review adjusts this write; the command itself sends it as given";
+        asking.terminal.note(text);
+    }
+    if asking.terminal.is_table() {
+        print_review(&asking.terminal, &preview)?;
+        asking.terminal.line("dry run: nothing was changed")?;
+    } else {
+        asking.terminal.value(&preview.json())?;
+    }
+    Err(Failure::finished())
+}
+
+/// The same for enabling or disabling a flag.
+pub(super) async fn dry_run_switch(
+    asking: &Asking,
+    env: &str,
+    flag: &str,
+    on: bool,
+) -> Result<(), Failure> {
+    let object = ObjectName::policy(env, flag);
+    let base = read_or_null(asking, &object).await?;
+    let definition = asking
+        .get(&ObjectName::new(ObjectKind::Flag.as_str(), None, flag))
+        .await?;
+    let mut policy = match &base {
+        Value::Null => Policy::serving(document::<Flag>(&definition.value)?.on_variant(), on),
+        stored => document(stored)?,
+    };
+    policy.enabled = on;
+    let value = policy.to_json_like(&base);
+    dry_run(asking, &object, base, Some(&value)).await
 }
 
 /// The request to preview an object that was read as `base` and edited to `value`.

@@ -97,6 +97,10 @@ pub(crate) struct ApplyCommand {
     #[arg(long)]
     force: bool,
 
+    /// Show the plan without applying it
+    #[arg(long)]
+    dry_run: bool,
+
     /// Skip the confirmation prompt
     #[arg(short, long)]
     yes: bool,
@@ -144,7 +148,7 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
     }
     // Also what is not asked about is in the log of whoever did it.
     let is_table = asking.terminal.is_table();
-    if is_table || plan.is_empty() {
+    if is_table || plan.is_empty() || command.dry_run {
         plan.show(&asking)?;
     }
     if let (Some(conflict), false) = (plan.conflict(), command.force) {
@@ -155,6 +159,10 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
     }
     let sets = plan.change_sets();
     sets.announce(&asking);
+    if command.dry_run {
+        asking.terminal.note("dry run: nothing was changed");
+        return Ok(());
+    }
     if !command.yes {
         agree("Apply?", "use --yes to apply or pennon diff to preview")?;
     }

@@ -6,14 +6,14 @@
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use pennon_client::admin::NewToken;
-use pennon_client::api::{Expected, ObjectName, Operation, Token, ops};
+use pennon_client::api::{Expected, ObjectName, Token};
 use pennon_evaluator::{TokenId, TokenKind};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
 use crate::cli::commands::delivery;
 use crate::cli::commands::objects::lists;
-use crate::cli::commands::write::{ReasonArgs, send};
+use crate::cli::commands::write::WriteArgs;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::seconds;
 use crate::cli::output::terminal::shown;
@@ -84,7 +84,7 @@ pub(crate) struct CreateCommand {
     rate_limit: Option<u32>,
 
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 #[derive(Args, Debug)]
@@ -94,7 +94,7 @@ pub(crate) struct RevokeCommand {
     id: String, // `token` is what --token gives.
 
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 fn parse_kind(word: &str) -> Result<TokenKind, String> {
@@ -146,8 +146,10 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         value[name] = given;
     }
     let name = ObjectName::new(ObjectKind::Token.as_str(), None, token.id());
-    let put = ops::PutObject::new(&name, &value).expecting(Expected::Absent);
-    let created = send(asking, put, &command.why).await;
+    let created = command
+        .why
+        .send(asking, &name, Some(&value), Expected::Absent)
+        .await;
     let option = |pointer: &str| match pointer {
         "/name" => Some("--name".to_owned()),
         "/roles" => Some("--role".to_owned()),
@@ -217,8 +219,8 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     let id = id.unwrap_or(command.id);
     let name = ObjectName::new(ObjectKind::Token.as_str(), None, &id);
     let found = asking.get(&name).await?;
-    let delete = ops::DeleteObject::new(&name).expecting(Expected::At(found.version));
-    let written = send(asking, delete, &command.why).await?;
+    let expected = Expected::At(found.version);
+    let written = command.why.send(asking, &name, None, expected).await?;
     if !asking.terminal.is_table() {
         asking.terminal.value(&written.json())?;
         return delivery::report(asking, written.into_inner().delivery);

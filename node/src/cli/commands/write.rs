@@ -17,7 +17,7 @@ use pennon_client::api::{
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
-use crate::cli::commands::delivery;
+use crate::cli::commands::{delivery, edit};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::document::read_file;
 use crate::cli::input::values::InputArgs;
@@ -38,7 +38,7 @@ pub(crate) struct PutCommand {
     precondition: PutPrecondition,
 
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -71,7 +71,7 @@ pub(crate) struct DeleteCommand {
     force: bool,
 
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 #[derive(Args, Clone, Debug, Default)]
@@ -102,6 +102,78 @@ pub(crate) struct ReasonArgs {
     /// As an admin, skip a required approval; audited
     #[arg(long = "override", requires = "reason")]
     is_override: bool,
+}
+
+/// The options of a write to one object.
+#[derive(Args, Clone, Debug, Default)]
+pub(crate) struct WriteArgs {
+    /// Show the review without saving
+    #[arg(long)]
+    dry_run: bool,
+
+    #[command(flatten)]
+    pub(crate) options: ReasonArgs,
+}
+
+impl WriteArgs {
+    /// With `--dry-run`, reviews a put or, without a value, a delete, and ends the command.
+    async fn stop_if_dry(
+        &self,
+        asking: &Asking,
+        object: &ObjectName,
+        value: Option<&Value>,
+        expected: Option<Expected>,
+    ) -> Result<(), Failure> {
+        if !self.dry_run {
+            return Ok(());
+        }
+        let found = asking.find(object).await?;
+        let version = found.as_ref().map_or(Version::ZERO, |found| found.version);
+        let conflict = match expected {
+            Some(Expected::Absent) if found.is_some() => "already exists".into(),
+            Some(Expected::Exists) if found.is_none() => "does not exist".into(),
+            Some(Expected::At(wanted)) if wanted != version => {
+                format!("is not at version {wanted}")
+            }
+            _ => {
+                let base = found.map(|found| found.value).unwrap_or_default();
+                return edit::dry_run(asking, object, base, value).await;
+            }
+        };
+        let text = format!("{} {conflict}", object_name(object));
+        Err(Failure::new(Exit::Conflict, text))
+    }
+
+    /// Sends a conditional put, or without a value a delete.
+    pub(crate) async fn send(
+        &self,
+        asking: &Asking,
+        object: &ObjectName,
+        value: Option<&Value>,
+        expected: Expected,
+    ) -> Result<Response<Written>, Failure> {
+        self.stop_if_dry(asking, object, value, Some(expected))
+            .await?;
+        let why = &self.options;
+        match value {
+            Some(value) => {
+                send(
+                    asking,
+                    ops::PutObject::new(object, value).expecting(expected),
+                    why,
+                )
+                .await
+            }
+            None => {
+                send(
+                    asking,
+                    ops::DeleteObject::new(object).expecting(expected),
+                    why,
+                )
+                .await
+            }
+        }
+    }
 }
 
 fn time(text: &str) -> Result<String, &'static str> {
@@ -164,8 +236,7 @@ impl DeleteCommand {
             (false, Some(version)) => Expected::At(version),
             (false, None) => Expected::At(asking.get(place).await?.version),
         };
-        let delete = ops::DeleteObject::new(place).expecting(precondition);
-        let answer = send(asking, delete, &self.why).await;
+        let answer = self.why.send(asking, place, None, precondition).await;
         let answer = answer.map_err(|failure| again(failure, place, "delete"))?;
         report(asking, &place.key, &answer, |versions| match versions {
             (Some(previous), new) => format!("deleted, version {previous} -> {new}"),
@@ -187,7 +258,18 @@ impl DeleteCommand {
             }
         }
         changes.push(delete(flag, self.if_version.unwrap_or(current)));
-        post_and_report(asking, &json!(changes), &self.why).await
+        if self.why.dry_run {
+            let names = Vec::from_iter(changes.iter().map(|one| object_name(&one.object)));
+            let text = format!(
+                "dry run: would delete {}, unless something else refers to them",
+                names.join(", ")
+            );
+            return match asking.terminal.is_table() {
+                true => asking.terminal.line(shown(&text)),
+                false => asking.terminal.value(&json!({"changes": changes})),
+            };
+        }
+        post_and_report(asking, &json!(changes), &self.why.options).await
     }
 }
 
@@ -196,7 +278,7 @@ pub(crate) async fn create(
     asking: &Asking,
     place: &ObjectName,
     value: &Value,
-    why: &ReasonArgs,
+    why: &WriteArgs,
 ) -> Result<(), Failure> {
     put(asking, place, value, Some(Expected::Absent), why)
         .await
@@ -209,21 +291,17 @@ pub(crate) async fn put(
     place: &ObjectName,
     value: &Value,
     precondition: Option<Expected>,
-    why: &ReasonArgs,
+    why: &WriteArgs,
 ) -> Result<(), Failure> {
     let answer = match precondition {
-        Some(expected) => {
-            send(
-                asking,
-                ops::PutObject::new(place, value).expecting(expected),
-                why,
-            )
-            .await?
-        }
+        Some(expected) => why.send(asking, place, Some(value), expected).await?,
         // A PUT always has a precondition; a change set need not.
         None => {
+            why.stop_if_dry(asking, place, Some(value), None).await?;
             let change = Change::new(place.clone(), Some(value.clone()), None);
-            post(asking, &json!([change]), why).await?.map(only_write)
+            post(asking, &json!([change]), &why.options)
+                .await?
+                .map(only_write)
         }
     };
     report(asking, &place.key, &answer, |versions| match versions {
@@ -255,8 +333,12 @@ pub(crate) async fn switch(
     environment: &str,
     flag: &str,
     on: bool,
-    why: &ReasonArgs,
+    why: &WriteArgs,
 ) -> Result<(), Failure> {
+    if why.dry_run {
+        return edit::dry_run_switch(asking, environment, flag, on).await;
+    }
+    let why = &why.options;
     let sent = match on {
         true => send(asking, ops::EnableFlag::new(environment, flag), why).await,
         false => send(asking, ops::DisableFlag::new(environment, flag), why).await,

@@ -16,7 +16,7 @@ use super::webhook::WebhookVerb;
 use crate::cli::commands::edit::{ReviewArgs, fields::EnvironmentFields};
 use crate::cli::commands::pending::PendingVerb;
 use crate::cli::commands::token::TokenCommand;
-use crate::cli::commands::write::{DeleteCommand, PutCommand, ReasonArgs};
+use crate::cli::commands::write::{DeleteCommand, PutCommand, WriteArgs};
 use crate::cli::commands::{edit::segment::SegmentVerb, usage::StaleArgs};
 use crate::cli::input::values::EnvArgs;
 use crate::kinds::{KINDS, KindSpec};
@@ -107,7 +107,7 @@ pub(crate) enum EnvironmentVerb {
         key: String,
 
         #[command(flatten)]
-        why: ReasonArgs,
+        why: WriteArgs,
     },
     /// Change single settings of an environment, and keep the others
     Edit {

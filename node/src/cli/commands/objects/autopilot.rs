@@ -1,12 +1,12 @@
 //! `pennon autopilot set`.
 
 use clap::Subcommand;
-use pennon_client::api::{Expected, ObjectName, Operation, ops};
+use pennon_client::api::{Expected, ObjectName};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::AutopilotConfig;
 use serde_json::json;
 
-use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::commands::write::{self, WriteArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::seconds;
 use crate::cli::remote::connection::Asking;
@@ -34,7 +34,7 @@ These apply while the leader runs with pennon serve --autopilot."
         #[arg(long, value_name = "TIME", value_parser = seconds)]
         remove_after: Option<u32>,
         #[command(flatten)]
-        why: ReasonArgs,
+        why: WriteArgs,
     },
 }
 
@@ -59,8 +59,7 @@ impl AutopilotVerb {
                     value[name] = given.into();
                 }
             }
-            let put = ops::PutObject::new(&place, &value).expecting(precondition);
-            match write::send(asking, put, &why).await {
+            match why.send(asking, &place, Some(&value), precondition).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {}
                 answer => {
                     let option = |pointer: &str| {

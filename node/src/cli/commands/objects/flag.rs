@@ -8,7 +8,7 @@ use pennon_raft_store::command::ObjectKind;
 use serde_json::{Map, Value, json};
 
 use crate::cli::commands::edit::flag::EditVerb;
-use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::commands::write::{self, WriteArgs};
 use crate::cli::failure::Failure;
 use crate::cli::input::document;
 use crate::cli::input::values::{EnvArgs, split};
@@ -35,7 +35,7 @@ pub(crate) struct SwitchCommand {
     scope: EnvArgs,
 
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 #[derive(Args, Debug)]
@@ -74,7 +74,7 @@ pub(crate) struct CreateCommand {
     server_only: bool,
 
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 impl FlagVerb {
@@ -159,7 +159,7 @@ mod tests {
             description: None,
             tags: vec!["t".into()],
             server_only: false,
-            why: ReasonArgs::default(),
+            why: WriteArgs::default(),
         };
         let key = "f".parse().unwrap();
         for (value_type, variants, off) in [

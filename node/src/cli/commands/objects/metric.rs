@@ -5,7 +5,7 @@ use pennon_client::api::ObjectName;
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
-use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::commands::write::{self, WriteArgs};
 use crate::cli::failure::Failure;
 use crate::cli::input::values::seconds;
 use crate::cli::remote::connection::Asking;
@@ -53,7 +53,7 @@ pub(crate) enum MetricVerb {
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
         #[command(flatten)]
-        why: ReasonArgs,
+        why: WriteArgs,
     },
 }
 

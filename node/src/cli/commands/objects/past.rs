@@ -12,7 +12,7 @@ use pennon_client::Version;
 use pennon_client::api::{Expected, Object, ObjectName, Replaced, ops};
 use serde_json::{Value, json};
 
-use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::commands::write::{self, WriteArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::differ::{self, print_lines};
 use crate::cli::output::terminal::{Paint, shown};
@@ -50,7 +50,7 @@ pub(crate) struct RevertCommand {
     if_version: Option<Version>,
 
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 /// One side of a comparison; both are missing where the object was not there.
@@ -118,7 +118,8 @@ impl RevertCommand {
             None => write::current(asking, place).await?,
         };
         let value = then.value.unwrap_or_default();
-        let why = self.why.or(format!("revert to version {}", self.to));
+        let mut why = self.why.clone();
+        why.options = why.options.or(format!("revert to version {}", self.to));
         let retry = format!("{} --to {}", hints::command(place, "revert"), self.to);
         write::put(asking, place, &value, Some(precondition), &why)
             .await

@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use serde_json::{Value, json};
 
 use crate::cli::commands::pending::now_ms;
-use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::commands::write::WriteArgs;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{counted, shown};
 use crate::cli::output::warnings;
@@ -40,7 +40,7 @@ pub(crate) enum WebhookVerb {
         #[arg(short, long, value_name = "ENV,…", value_delimiter = ',')]
         env: Vec<String>,
         #[command(flatten)]
-        why: ReasonArgs,
+        why: WriteArgs,
     },
     /// Show how far delivery has come
     Status {
@@ -84,7 +84,7 @@ pub(crate) enum WebhookVerb {
         #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = crate::duration::parse)]
         overlap: Duration,
         #[command(flatten)]
-        why: ReasonArgs,
+        why: WriteArgs,
     },
 }
 
@@ -215,13 +215,14 @@ async fn put_with_new_secret(
     key: &str,
     mut value: Value,
     precondition: Expected,
-    why: &ReasonArgs,
+    why: &WriteArgs,
 ) -> Result<Output, Failure> {
     let bytes = rand::make_rng::<StdRng>().random::<[u8; 32]>();
     let secret = format!("whsec_{}", BASE64_STANDARD.encode(bytes));
     value["secret"] = secret.as_str().into();
-    let put = ops::PutObject::new(&name(key), &value).expecting(precondition);
-    let written = write::send(asking, put, why).await?;
+    let written = why
+        .send(asking, &name(key), Some(&value), precondition)
+        .await?;
     warnings::report(&asking.terminal, &written.warnings);
     let mut body = written.json();
     body["secret"] = secret.as_str().into();
@@ -232,7 +233,7 @@ async fn rotate_secret(
     asking: &Asking,
     key: &str,
     overlap: Duration,
-    why: &ReasonArgs,
+    why: &WriteArgs,
 ) -> Result<Output, Failure> {
     let object = asking.get(&name(key)).await?;
     let mut webhook: Webhook = decode(&object.value)?;
