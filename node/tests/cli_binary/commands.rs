@@ -125,7 +125,7 @@ fn limits_are_shown_whether_set_or_not() {
     node.run("setting list").exits(0).prints(r#"{"rules":9}"#);
     node.run("setting history limits")
         .exits(0)
-        .prints(r#"{"rules":8}"#);
+        .prints("+ rules: 8");
     node.run("setting delete limits").exits(0).prints("deleted");
     node.run("setting get limits").exits(0).prints("not set");
     node.run("setting get limts")

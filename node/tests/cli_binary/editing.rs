@@ -444,3 +444,17 @@ fn apply_has_a_dry_run() {
         .prints("1 to create");
     node.run("flag get new").exits(3);
 }
+
+#[test]
+fn the_history_shows_each_change_in_words() {
+    let node = node();
+    rule(&node, "f -e a --serve on", "country in DE");
+    node.run("flag enable f -e a").exits(0);
+    let table = node.run("policy history f -e a").exits(0).out;
+    let rows = Vec::from_iter(table.lines());
+    assert!(!table.contains('{'), "{table}");
+    assert!(
+        !rows[1].contains("country") && rows[2].contains("country"),
+        "{table}"
+    );
+}

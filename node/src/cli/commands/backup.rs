@@ -318,7 +318,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     delivery::report(&asking, restored.delivery)
 }
 
-fn id_of(name: &ObjectName) -> Result<ObjectId, Failure> {
+pub(crate) fn id_of(name: &ObjectName) -> Result<ObjectId, Failure> {
     let id = || {
         ObjectId::new(
             name.kind.parse().ok()?,

@@ -12,10 +12,12 @@ use pennon_raft_store::command::ObjectKind;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
+use crate::cli::commands::backup::id_of;
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, cut, or_dash};
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::describe;
+use crate::present::diff;
 
 /// The longest description or value shown in a table, in characters.
 const TEXT_CHARS_MAX: usize = 60;
@@ -308,11 +310,17 @@ pub(crate) async fn history(asking: &Asking, place: &ObjectName) -> Result<(), F
     if !asking.terminal.is_table() {
         return asking.terminal.value(&history.json());
     }
+    let id = id_of(place)?;
     let rows = history.into_inner().items.into_iter().map(|line| {
         let value = match line.value {
             None if line.op == "put" => Cell::painted("(large value)", Paint::Dim),
             None => Cell::painted("deleted", Paint::Warn),
-            Some(value) => cut(&value.to_string(), TEXT_CHARS_MAX).into(),
+            Some(value) => {
+                let mut lines =
+                    diff::of(&id, line.before.value().unwrap_or(&json!(null)), &value).lines;
+                lines.retain(|line| !line.starts_with(' '));
+                cut(&lines.join("; "), 2 * TEXT_CHARS_MAX).into()
+            }
         };
         vec![
             line.version.to_string().into(),
@@ -325,7 +333,7 @@ pub(crate) async fn history(asking: &Asking, place: &ObjectName) -> Result<(), F
     });
     print_rows(
         asking,
-        &["VERSION", "BEFORE", "WHEN", "WHO", "WHY", "VALUE"],
+        &["VERSION", "BEFORE", "WHEN", "WHO", "WHY", "CHANGE"],
         rows,
     )
 }
