@@ -7,6 +7,7 @@
 
 mod commands;
 mod failure;
+mod help;
 mod input;
 mod log_targets;
 mod output;
@@ -142,7 +143,7 @@ enum Command {
 
 /// The table of commands, without the options of a connection in the help of those that have none.
 fn command() -> clap::Command {
-    let command = Cli::command();
+    let command = help::grouped(help::with_examples(Cli::command()));
     let global = command
         .get_arguments()
         .filter(|argument| argument.is_global_set());

@@ -76,3 +76,46 @@ fn schemas_accept_valid_documents_and_reject_invalid_ones() {
     }
     run(&["schema", "polcy"], &[]).exits(2).complains("policy");
 }
+
+/// The sections of the generated reference: a command and its text.
+fn reference() -> Vec<(String, String)> {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md");
+    let page = std::fs::read_to_string(file).unwrap();
+    let (commands, _) = page.split_once("\n## Write options").unwrap();
+    let page = commands.replace("\n### ", "\n## ");
+    let sections = page
+        .split("\n## pennon ")
+        .filter_map(|text| text.split_once('\n'));
+    sections
+        .skip(1)
+        .map(|(name, text)| (name.to_owned(), text.to_owned()))
+        .collect()
+}
+
+#[test]
+fn the_help_lists_each_command_once_with_everyday_work_first() {
+    let help = run(&["--help"], &[]).exits(0).out;
+    let (commands, _) = help.split_once("\nOptions:\n").unwrap();
+    assert!(commands.contains("\n\nFlags:\n  flag "), "{help}");
+    assert!(commands.find("\nFlags:") < commands.find("\nRunning a cluster:"));
+    let mut names = reference();
+    names.retain(|(name, _)| !name.contains(' '));
+    assert!(names.len() > 40);
+    for (name, _) in names {
+        assert_eq!(
+            commands.matches(&format!("\n  {name} ")).count(),
+            1,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn every_writing_command_has_an_example() {
+    let mut writing = reference();
+    writing.retain(|(_, text)| text.contains("[Write options]") || text.contains("`--reason "));
+    assert!(writing.len() > 70);
+    for (name, text) in writing {
+        assert!(text.contains(&format!("  pennon {name} ")), "{name}");
+    }
+}

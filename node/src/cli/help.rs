@@ -1,0 +1,93 @@
+//! The headings of `pennon --help`, and the one-line examples of `examples.txt`.
+
+use clap::Command;
+
+/// Everyday work comes first. The remaining commands follow under "Other".
+const GROUPS: [(&str, &str); 7] = [
+    ("Flags", "flag rule segment policy env undo"),
+    (
+        "Releases and experiments",
+        "rollout schedule approval pending experiment metric events",
+    ),
+    ("Checking", "eval explain status watch clients audit"),
+    (
+        "Files and migration",
+        "export diff apply change import replay schema",
+    ),
+    ("Access", "login logout whoami token"),
+    ("Settings", "app webhook setting retention autopilot"),
+    (
+        "Running a cluster",
+        "dev serve cluster doctor backup restore recover tls",
+    ),
+];
+
+/// clap has no headings for commands, so the list is a part of the template.
+pub(super) fn grouped(command: Command) -> Command {
+    let bold = *command.get_styles().get_header();
+    let mut rest = Vec::from_iter(command.get_subcommands());
+    let mut list = String::new();
+    let line = |one: &Command| {
+        let about = one.get_about().cloned().unwrap_or_default();
+        format!("  {:<12} {about}\n", one.get_name())
+    };
+    for (heading, names) in GROUPS {
+        list += &format!("\n{bold}{heading}:{bold:#}\n");
+        for name in names.split(' ') {
+            list.extend(rest.extract_if(.., |one| one.get_name() == name).map(line));
+        }
+    }
+    list += &format!("\n{bold}Other:{bold:#}\n");
+    list.extend(rest.into_iter().map(line));
+    let head = "{about}\n\n{usage-heading} {usage}";
+    let options = "{options}{after-help}";
+    command.help_template(format!("{head}\n{list}\n{bold}Options:{bold:#}\n{options}"))
+}
+
+/// Each line of the file, and for a `put` also the `delete` and `revert` of its object.
+fn examples() -> impl Iterator<Item = String> {
+    include_str!("examples.txt").lines().flat_map(|line| {
+        let object = line.split_once(" -f ").or(line.split_once(" --value "));
+        let put = object.and_then(|(start, _)| start.split_once(" put "));
+        let others = put.map(|(kind, key)| {
+            [
+                format!("{kind} delete {key}"),
+                format!("{kind} revert {key} --to 1200"),
+            ]
+        });
+        others.into_iter().flatten().chain([line.to_owned()])
+    })
+}
+
+pub(super) fn with_examples(command: Command) -> Command {
+    examples().fold(command, |command, line| with_example(command, &line, &line))
+}
+
+/// Adds the example to the subcommand that `rest` begins with, unless that has a longer one.
+fn with_example(command: Command, line: &str, rest: &str) -> Command {
+    let (word, rest) = rest.split_once(' ').unwrap_or((rest, ""));
+    if command.find_subcommand(word).is_some() {
+        return command.mut_subcommand(word, |inner| with_example(inner, line, rest));
+    }
+    match command.get_after_help().map(ToString::to_string) {
+        Some(text) if text.contains("Example") => command,
+        Some(text) => command.after_help(format!("Example:\n  pennon {line}\n\n{text}")),
+        None => command.after_help(format!("Example:\n  pennon {line}")),
+    }
+}
+
+#[test]
+fn every_example_is_a_valid_command_line() {
+    for line in examples() {
+        // Every second part is inside quotes.
+        let words = line
+            .split('\'')
+            .enumerate()
+            .flat_map(|(at, part)| match at % 2 {
+                0 => part.split_whitespace().collect(),
+                _ => vec![part],
+            });
+        let parsed = super::command().try_get_matches_from(["pennon"].into_iter().chain(words));
+        assert!(parsed.is_ok(), "{line}: {}", parsed.unwrap_err());
+    }
+}
