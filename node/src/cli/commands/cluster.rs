@@ -121,18 +121,14 @@ async fn change(
     operation: impl Operation<Response = MemberChanged>,
 ) -> Result<(), Failure> {
     let changed = asking.call(operation).await?;
-    if !asking.terminal.is_table() {
-        return asking.terminal.value(&changed.json());
-    }
+
     let became = match changed.role.as_str() {
         "voter" => "is now a voter",
         "leader" => "is now the leader",
         "learner" => "is now a learner",
         _ => "was removed and will shut down; delete its data directory before it rejoins",
     };
-    asking
-        .terminal
-        .line(format!("{} {became}", shown(&changed.name)))
+    asking.print(&changed, format!("{} {became}", shown(&changed.name)))
 }
 
 /// A vote for the new one, then the old one goes: at no time are there fewer voters than before.

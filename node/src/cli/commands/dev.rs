@@ -343,12 +343,9 @@ async fn show(
         authority: None,
         timeout: READY_MAX,
     };
-    let is_new = asking
-        .list(ObjectKind::Environment, None)
-        .await?
-        .items
-        .is_empty()
-        && asking.list(ObjectKind::Flag, None).await?.items.is_empty();
+    let environments = asking.list(ObjectKind::Environment, None).await?;
+    let flags = asking.list(ObjectKind::Flag, None).await?;
+    let is_new = environments.items.is_empty() && flags.items.is_empty();
     let sampled = is_new && !command.no_sample;
     if sampled {
         let sample: Value = serde_json::from_str(SAMPLE)

@@ -199,11 +199,7 @@ impl ReviewArgs {
             let shares = RuleShare::find(&policy.flag, &targeting.policy, read);
             let edited = targeting.edit_share(&shares, &edit);
             if let Some(edited) = edited.map_err(|why| policy.failure(why))? {
-                let place = ObjectName::new(
-                    ObjectKind::Segment.as_str(),
-                    Some(&policy.scope.env),
-                    &edited.key,
-                );
+                let place = policy.segment(&edited.key);
                 let base = segments.remove(&edited.key).unwrap_or_default();
                 let value = edited.segment.to_json_like(&base);
                 let request = draft(&place, base, value);
@@ -211,11 +207,7 @@ impl ReviewArgs {
                     .save_noting(asking, request, summary, &edited.notes)
                     .await;
             }
-            let namesake = ObjectName::new(
-                ObjectKind::Segment.as_str(),
-                Some(&policy.scope.env),
-                &policy.flag,
-            );
+            let namesake = policy.segment(&policy.flag);
             targeting.shares_salt = !read_or_null(asking, &namesake).await?.is_null();
         }
         if !base.is_null() && !targeting.policy.enabled && targeting.serves_on_by_default_only() {
@@ -263,22 +255,22 @@ pub(super) async fn dry_run(
 /// The same for enabling or disabling a flag.
 pub(super) async fn dry_run_switch(
     asking: &Asking,
-    env: &str,
-    flag: &str,
+    object: &ObjectName,
     on: bool,
 ) -> Result<(), Failure> {
-    let object = ObjectName::policy(env, flag);
-    let base = read_or_null(asking, &object).await?;
-    let definition = asking
-        .get(&ObjectName::new(ObjectKind::Flag.as_str(), None, flag))
-        .await?;
+    let base = read_or_null(asking, object).await?;
     let mut policy = match &base {
-        Value::Null => Policy::serving(document::<Flag>(&definition.value)?.on_variant(), on),
+        Value::Null => Policy::serving(read_flag(asking, &object.key).await?.on_variant(), on),
         stored => document(stored)?,
     };
     policy.enabled = on;
     let value = policy.to_json_like(&base);
-    dry_run(asking, &object, base, Some(&value)).await
+    dry_run(asking, object, base, Some(&value)).await
+}
+
+async fn read_flag(asking: &Asking, key: &str) -> Result<Flag, Failure> {
+    let name = ObjectName::new(ObjectKind::Flag.as_str(), None, key);
+    document(&asking.get(&name).await?.value)
 }
 
 /// The request to preview an object that was read as `base` and edited to `value`.
@@ -317,18 +309,15 @@ impl PolicyArgs {
         ObjectName::policy(&self.scope.env, &self.flag)
     }
 
+    fn segment(&self, key: &str) -> ObjectName {
+        ObjectName::new(ObjectKind::Segment.as_str(), Some(&self.scope.env), key)
+    }
+
     /// The stored value, or null, and the policy to edit.
     async fn read(&self, asking: &Asking) -> Result<(Value, Targeting), Failure> {
         let base = read_or_null(asking, &self.place()).await?;
         let described = describe::rules(asking, &self.scope.env, &self.flag).await?;
-        let flag = asking
-            .get(&ObjectName::new(
-                ObjectKind::Flag.as_str(),
-                None,
-                &self.flag,
-            ))
-            .await?;
-        let flag: Flag = document(&flag.value)?;
+        let flag = read_flag(asking, &self.flag).await?;
         let policy = match &base {
             Value::Null => initial_policy(&flag),
             stored => document(stored)?,
@@ -354,7 +343,7 @@ impl PolicyArgs {
         keys.retain(|key| RuleShare::is_generated(&self.flag, key));
         let mut found = BTreeMap::new();
         for key in keys {
-            let place = ObjectName::new(ObjectKind::Segment.as_str(), Some(&self.scope.env), key);
+            let place = self.segment(key);
             found.insert(key.to_owned(), read_or_null(asking, &place).await?);
         }
         Ok(found)
@@ -452,12 +441,8 @@ impl UndoCommand {
             key: self.key,
             environment: self.env
         });
-        self.review
-            .save(
-                asking,
-                build!(PreviewRequest { undo: Some(undo) }),
-                &format!("undo version {}", self.version),
-            )
-            .await
+        let request = build!(PreviewRequest { undo: Some(undo) });
+        let summary = format!("undo version {}", self.version);
+        self.review.save(asking, request, &summary).await
     }
 }

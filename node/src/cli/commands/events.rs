@@ -6,7 +6,7 @@ mod import;
 mod writer;
 
 use clap::{Subcommand, ValueEnum};
-use pennon_client::api::{EventStatus, ops};
+use pennon_client::api::ops;
 
 use self::export::Export;
 use self::import::Import;
@@ -54,30 +54,21 @@ impl EventsCommand {
             Self::Import(import) => import.run(asking).await,
             Self::Status(EnvArgs { env }) => {
                 let status = asking.call(ops::GetEventStatus::new(&env)).await?;
-                if !asking.terminal.is_table() {
-                    return asking.terminal.value(&status.json());
-                }
-                let EventStatus {
-                    retained,
-                    evicted,
-                    max_events,
-                    days,
-                    sinks,
-                    warnings,
-                    ..
-                } = status.into_inner();
+
                 let mut lines = vec![format!(
-                    "{retained} of at most {max_events} events, kept for {days} days; {evicted} evicted"
+                    "{} of at most {} events, kept for {} days; {} evicted",
+                    status.retained, status.max_events, status.days, status.evicted
                 )];
-                lines.extend(sinks.iter().map(|sink| {
+                lines.extend(status.sinks.iter().map(|sink| {
                     format!(
                         "sink {}: {} behind",
                         sink.name,
                         counted(sink.lag as usize, "event")
                     )
                 }));
-                lines.extend(warnings.iter().map(|text| format!("warning: {text}")));
-                asking.terminal.line(shown(&lines.join("\n")))
+                let warnings = status.warnings.iter();
+                lines.extend(warnings.map(|text| format!("warning: {text}")));
+                asking.print(&status, shown(&lines.join("\n")))
             }
         }
     }

@@ -67,7 +67,7 @@ pub(crate) enum PendingVerb {
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:
-  pennon env put production --value '{\"protected\": true, \"require_approval\": true}'
+  pennon env edit production --require-approval true
   pennon flag enable new-search --env production --request-approval
   pennon approval approve production-42      (as another person)")]
 pub(crate) enum ApprovalCommand {

@@ -37,14 +37,10 @@ impl StaleArgs {
     ) -> Result<(), Failure> {
         let environments = match environment {
             Some(key) => vec![key],
-            None => asking
-                .list(ObjectKind::Environment, None)
-                .await?
-                .into_inner()
-                .items
-                .into_iter()
-                .map(|one| one.key)
-                .collect(),
+            None => {
+                let all = asking.list(ObjectKind::Environment, None).await?;
+                all.items.iter().map(|one| one.key.clone()).collect()
+            }
         };
         let (mut flags, mut unknown_because) = (BTreeMap::<_, FlagUsage>::new(), Vec::new());
         for key in environments {

@@ -7,12 +7,12 @@
 //!
 //! What must hold: no change is left out or shown twice, also across reconnects (I8).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
 use jiff::Zoned;
-use pennon_client::api::{SnapshotOutline, ops};
+use pennon_client::api::{SnapshotOutline, StateOutline, ops};
 use pennon_client::{Client, Status, Version};
 use serde_json::json;
 
@@ -224,14 +224,7 @@ impl Change {
 #[derive(Debug, Default)]
 struct Seen {
     version: Version,
-    states: BTreeMap<(String, String), State>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct State {
-    enabled: bool,
-    hash: String,
-    changed_at: Version,
+    states: BTreeMap<(String, String), StateOutline>,
 }
 
 impl Seen {
@@ -247,35 +240,30 @@ impl Seen {
         let version = body.version;
         let whole = body.states.as_ref();
         let mut changes = Vec::new();
-        let mut named = Vec::new();
-        for one in whole.unwrap_or(&body.upserts) {
-            let key = (one.kind.clone(), one.key.clone());
-            let state = State {
-                enabled: one.enabled.unwrap_or(true),
-                hash: one.hash.clone(),
-                changed_at: one.changed_at,
-            };
+        let mut named = BTreeSet::new();
+        for state in whole.unwrap_or(&body.upserts) {
+            let key = (state.kind.clone(), state.key.clone());
+
             let what = match self.states.get(&key) {
                 Some(have) if have.hash == state.hash => None,
-                Some(have) if have.enabled != state.enabled => {
-                    Some(if state.enabled { "enabled" } else { "disabled" })
-                }
+                Some(have) if have.enabled != state.enabled => match state.enabled {
+                    Some(false) => Some("disabled"),
+                    _ => Some("enabled"),
+                },
                 Some(_) => Some("changed"),
                 None => Some("added"),
             };
             changes.extend(what.map(|what| change(&key, state.changed_at, what)));
-            named.push(key.clone());
-            self.states.insert(key, state);
+            named.insert(key.clone());
+            self.states.insert(key, state.clone());
         }
         let gone: Vec<(String, String)> = match whole {
-            Some(_) => {
-                let named: std::collections::BTreeSet<_> = named.into_iter().collect();
+            Some(_) => Vec::from_iter(
                 self.states
                     .keys()
                     .filter(|key| !named.contains(*key))
-                    .cloned()
-                    .collect()
-            }
+                    .cloned(),
+            ),
             None => body
                 .removals
                 .iter()

@@ -154,25 +154,12 @@ impl WriteArgs {
     ) -> Result<Response<Written>, Failure> {
         self.stop_if_dry(asking, object, value, Some(expected))
             .await?;
-        let why = &self.options;
-        match value {
-            Some(value) => {
-                send(
-                    asking,
-                    ops::PutObject::new(object, value).expecting(expected),
-                    why,
-                )
-                .await
-            }
-            None => {
-                send(
-                    asking,
-                    ops::DeleteObject::new(object).expecting(expected),
-                    why,
-                )
-                .await
-            }
-        }
+        let Some(value) = value else {
+            let delete = ops::DeleteObject::new(object).expecting(expected);
+            return send(asking, delete, &self.options).await;
+        };
+        let put = ops::PutObject::new(object, value).expecting(expected);
+        send(asking, put, &self.options).await
     }
 }
 
@@ -213,14 +200,12 @@ impl PutCommand {
     /// Creates or replaces the object.
     pub(crate) async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
         let value = self.input.read()?;
-        let precondition = match &self.precondition {
-            PutPrecondition { create: true, .. } => Some(Expected::Absent),
-            PutPrecondition { force: true, .. } => None,
-            PutPrecondition {
-                if_version: Some(version),
-                ..
-            } => Some(Expected::At(*version)),
-            _ => Some(current(asking, place).await?),
+        let given = &self.precondition;
+        let precondition = match given.if_version {
+            Some(version) => Some(Expected::At(version)),
+            None if given.create => Some(Expected::Absent),
+            None if given.force => None,
+            None => Some(current(asking, place).await?),
         };
         put(asking, place, &value, precondition, &self.why)
             .await
@@ -299,9 +284,8 @@ pub(crate) async fn put(
         None => {
             why.stop_if_dry(asking, place, Some(value), None).await?;
             let change = Change::new(place.clone(), Some(value.clone()), None);
-            post(asking, &json!([change]), &why.options)
-                .await?
-                .map(only_write)
+            let set = post(asking, &json!([change]), &why.options).await?;
+            set.map(only_write)
         }
     };
     report(asking, &place.key, &answer, |versions| match versions {
@@ -335,8 +319,9 @@ pub(crate) async fn switch(
     on: bool,
     why: &WriteArgs,
 ) -> Result<(), Failure> {
+    let policy = ObjectName::policy(environment, flag);
     if why.dry_run {
-        return edit::dry_run_switch(asking, environment, flag, on).await;
+        return edit::dry_run_switch(asking, &policy, on).await;
     }
     let why = &why.options;
     let sent = match on {
@@ -345,10 +330,7 @@ pub(crate) async fn switch(
     };
     let answer = match sent {
         Ok(answer) => answer,
-        Err(failure) => {
-            let place = ObjectName::policy(environment, flag);
-            return Err(hints::with_place(asking, &place, failure).await);
-        }
+        Err(failure) => return Err(hints::with_place(asking, &policy, failure).await),
     };
     let state = match on {
         true => asking.terminal.paint("enabled", Paint::Good),
@@ -504,14 +486,12 @@ impl ReasonArgs {
 
     /// The same, with a reason that begins with a text.
     pub(crate) fn beginning(&self, text: &str) -> Self {
-        let reason = match &self.reason {
+        let mut why = self.clone();
+        why.reason = Some(match &self.reason {
             Some(reason) => format!("{text}: {reason}"),
             None => text.to_owned(),
-        };
-        ReasonArgs {
-            reason: Some(reason),
-            ..self.clone()
-        }
+        });
+        why
     }
 
     pub(crate) fn is_scheduled(&self) -> bool {

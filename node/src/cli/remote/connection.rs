@@ -163,6 +163,14 @@ impl Asking {
         Ok(self.admin.call_all(list).await?)
     }
 
+    /// Prints the text, or with `-o json` or `-o yaml` the response.
+    pub(crate) fn print<T>(&self, response: &Response<T>, text: String) -> Result<(), Failure> {
+        match self.terminal.is_table() {
+            true => self.terminal.line(text),
+            false => self.terminal.value(&response.json()),
+        }
+    }
+
     /// The `values` parameter of histories. A table does not show large values, so it does not fetch them.
     pub(crate) fn values(&self) -> Option<&'static str> {
         self.terminal.is_table().then_some("small")

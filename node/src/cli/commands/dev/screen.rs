@@ -6,7 +6,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use pennon_client::api::{List, Object};
+use pennon_client::api::Object;
 use pennon_raft_store::command::ObjectKind;
 
 use crate::cli::commands::objects::lists::{describe, state, summary};
@@ -44,11 +44,8 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
     let members = cluster.members.len();
     let dim = |text: &str| terminal.paint(text, Paint::Dim);
     let id = shown(&cluster.cluster_id);
-    let List {
-        items: flags,
-        version,
-        ..
-    } = asking.list(ObjectKind::Flag, None).await?.into_inner();
+    let list = asking.list(ObjectKind::Flag, None).await?;
+    let flags = &list.items;
     let mut lines = vec![
         String::new(),
         format!(
@@ -68,19 +65,12 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
     let first = asking.urls.first().map_or(URL_DEFAULT, String::as_str);
     lines.extend([
         format!("  console  {first}/ in a browser"),
-        format!("  cluster  {id}, version {version}"),
+        format!("  cluster  {id}, version {}", list.version),
         format!("  data     {}, kept between runs", data.display()),
         String::new(),
     ]);
-    let environments = asking
-        .list(ObjectKind::Environment, None)
-        .await?
-        .into_inner()
-        .items;
-    let environments: Vec<&str> = environments
-        .iter()
-        .map(|environment| environment.key.as_str())
-        .collect();
+    let environments = asking.list(ObjectKind::Environment, None).await?;
+    let environments = Vec::from_iter(environments.items.iter().map(|one| one.key.as_str()));
     if flags.is_empty() {
         lines.push("  No flags yet.".into());
         lines.push(String::new());
@@ -90,7 +80,7 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
     if sampled {
         lines.push(dim("  Loaded sample flags for an online shop."));
     }
-    lines.push(table(asking, &flags, &environments).await?);
+    lines.push(table(asking, flags, &environments).await?);
     lines.push(String::new());
     let has = |key: &str| flags.iter().any(|flag| flag.key == key);
     let has_sample = environments.contains(&ENVIRONMENT) && has(FLAG) && has(EXPERIMENT);

@@ -23,12 +23,9 @@ pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Fin
 
 async fn findings(asking: &Asking, environment: Option<&str>) -> Result<Vec<Finding>, Failure> {
     let (mut found, mut retained, mut evicted) = (Vec::new(), 0, 0);
-    let all = asking
-        .list(ObjectKind::Environment, None)
-        .await?
-        .into_inner()
-        .items;
+    let all = asking.list(ObjectKind::Environment, None).await?;
     for key in all
+        .items
         .iter()
         .map(|one| one.key.as_str())
         .filter(|key| environment.is_none_or(|wanted| wanted == *key))

@@ -24,11 +24,8 @@ pub(super) async fn check(asking: &Asking) -> Vec<Finding> {
 }
 
 async fn findings(asking: &Asking) -> Result<Vec<Finding>, Failure> {
-    let all = asking
-        .list(ObjectKind::Webhook, None)
-        .await?
-        .into_inner()
-        .items;
+    let list = asking.list(ObjectKind::Webhook, None).await?;
+    let all = &list.items;
     let statuses = all
         .iter()
         .map(|webhook| asking.call(ops::GetWebhookStatus::new(&webhook.key)));

@@ -191,10 +191,8 @@ impl EditVerb {
                     _ if remove => Edit::RemovePrerequisite(prerequisite),
                     Ok(flag) => Edit::Require(Prerequisite::new(flag, variant, negate)),
                     Err(why) => {
-                        return Err(Failure::new(
-                            Exit::Failure,
-                            format!("invalid prerequisite: {why}"),
-                        ));
+                        let text = format!("invalid prerequisite: {why}");
+                        return Err(Failure::new(Exit::Failure, text));
                     }
                 };
                 review
@@ -208,29 +206,22 @@ impl EditVerb {
                 segments,
                 review,
             } => {
-                let edit = build!(PromoteEdit {
+                let summary = format!("promote from {from}");
+                let promote = Some(build!(PromoteEdit {
                     flag,
-                    from: from.clone(),
+                    from,
                     to,
                     keep_state: Some(keep_state),
                     segments
-                });
-                let saved = review
-                    .save(
-                        asking,
-                        build!(PreviewRequest {
-                            promote: Some(edit)
-                        }),
-                        &format!("promote from {from}"),
-                    )
-                    .await;
-                saved.map_err(|failure| {
-                    if failure.text().contains("keep or overwrite") {
-                        failure.hint("Use --segments keep or --segments overwrite.")
-                    } else {
-                        failure
-                    }
-                })
+                }));
+                let request = build!(PreviewRequest { promote });
+                let saved = review.save(asking, request, &summary).await;
+                saved.map_err(
+                    |failure| match failure.text().contains("keep or overwrite") {
+                        true => failure.hint("Use --segments keep or --segments overwrite."),
+                        false => failure,
+                    },
+                )
             }
             Self::Archive {
                 flag,

@@ -53,89 +53,58 @@ pub(crate) struct Members {
 
 impl SegmentVerb {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        let (
-            action,
-            Members {
-                named,
-                ids,
-                from_file,
-                column,
-                review,
-            },
-        ) = match self {
+        let (action, args) = match self {
             Self::Add(members) => ("add", members),
             Self::Remove(members) => ("remove", members),
             Self::Exclude(members) => ("exclude", members),
             Self::Usage(named) => return usage(asking, &named.scope.env, &named.segment).await,
         };
-        let text = from_file
-            .as_deref()
-            .map(read_text)
-            .transpose()?
-            .map(|(_, text)| text);
-        let edit = build!(MembersEdit {
-            environment: named.scope.env,
-            segment: named.segment,
+        let file = args.from_file.as_deref().map(read_text).transpose()?;
+        let members = Some(build!(MembersEdit {
+            environment: args.named.scope.env,
+            segment: args.named.segment,
             action: action.into(),
-            ids: Some(ids),
-            text,
-            column
-        });
-        let saved = review
-            .save(
-                asking,
-                build!(PreviewRequest {
-                    members: Some(edit)
-                }),
-                &format!("{action} subjects"),
-            )
-            .await;
-        saved.map_err(|failure| {
-            if failure.text().contains("name the one column") {
-                failure.hint("Use --column NAME.")
-            } else {
-                failure
-            }
-        })
+            ids: Some(args.ids),
+            text: file.map(|(_, text)| text),
+            column: args.column
+        }));
+        let request = build!(PreviewRequest { members });
+        let summary = format!("{action} subjects");
+        let saved = args.review.save(asking, request, &summary).await;
+        saved.map_err(
+            |failure| match failure.text().contains("name the one column") {
+                true => failure.hint("Use --column NAME."),
+                false => failure,
+            },
+        )
     }
 }
 
 async fn usage(asking: &Asking, environment: &str, segment: &str) -> Result<(), Failure> {
-    asking
-        .get(&ObjectName::new(
-            ObjectKind::Segment.as_str(),
-            Some(environment),
-            segment,
-        ))
-        .await?;
+    let name = ObjectName::new(ObjectKind::Segment.as_str(), Some(environment), segment);
+    asking.get(&name).await?;
     let mut users = Vec::new();
     for (kind, name) in [
         (ObjectKind::Policy, "flag"),
         (ObjectKind::Segment, "segment"),
     ] {
-        let all = asking
+        for one in asking
             .list(kind, Some(environment))
             .await?
             .into_inner()
             .items
-            .into_iter();
-        users.extend(
-            all.filter(|one| {
-                segments_named(kind, &one.value.to_string())
-                    .iter()
-                    .any(|key| key == segment)
-            })
-            .map(|one| (name, one.key)),
-        );
+        {
+            let used = segments_named(kind, &one.value.to_string());
+            if used.iter().any(|key| key == segment) {
+                users.push((name, one.key));
+            }
+        }
     }
     if asking.terminal.is_table() {
-        return print_rows(
-            asking,
-            &["KIND", "KEY"],
-            users
-                .into_iter()
-                .map(|(kind, key)| vec![kind.into(), key.into()]),
-        );
+        let rows = users
+            .into_iter()
+            .map(|(kind, key)| vec![kind.into(), key.into()]);
+        return print_rows(asking, &["KIND", "KEY"], rows);
     }
     let items: Vec<_> = users
         .iter()

@@ -45,10 +45,8 @@ impl AutopilotVerb {
             remove_after,
             why,
         } = self;
-        let (place, mut retries) = (
-            ObjectName::new(ObjectKind::Autopilot.as_str(), None, AutopilotConfig::KEY),
-            0..RETRIES_MAX,
-        );
+        let place = ObjectName::new(ObjectKind::Autopilot.as_str(), None, AutopilotConfig::KEY);
+        let mut retries = 0..RETRIES_MAX;
         loop {
             let (mut value, precondition) = match asking.find(&place).await? {
                 Some(found) => (found.value, Expected::At(found.version)),
@@ -62,22 +60,13 @@ impl AutopilotVerb {
             match why.send(asking, &place, Some(&value), precondition).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {}
                 answer => {
-                    let option = |pointer: &str| {
-                        Some(
-                            if pointer == "/voters" {
-                                "--voters"
-                            } else {
-                                "--remove-after"
-                            }
-                            .to_owned(),
-                        )
+                    let option = |pointer: &str| match pointer {
+                        "/voters" => Some("--voters".into()),
+                        _ => Some("--remove-after".into()),
                     };
-                    return write::report(
-                        asking,
-                        "autopilot",
-                        &answer.map_err(|failure| failure.with_places(option))?,
-                        |(_, version)| format!("{value} as version {version}"),
-                    );
+                    let written = answer.map_err(|failure| failure.with_places(option))?;
+                    let say = |(_, version)| format!("{value} as version {version}");
+                    return write::report(asking, "autopilot", &written, say);
                 }
             }
         }

@@ -4,17 +4,16 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use pennon_client::api::{
-    ExperimentShip, ExperimentStart, Object, ObjectName, Weight, WriteOperation, Written, ops,
+    ExperimentShip, ExperimentStart, ObjectName, Weight, WriteOperation, Written, ops,
 };
 use pennon_raft_store::command::ObjectKind;
-use pennon_raft_store::values::ExperimentConfig;
 
 use crate::cli::commands::write::{self, ReasonArgs};
 use crate::cli::failure::Failure;
 use crate::cli::input::values::{EnvArgs, seconds};
 use crate::cli::output::results;
-use crate::cli::output::terminal::{Cell, or_dash, shown};
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::output::terminal::shown;
+use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
 
 #[derive(Debug, Subcommand)]
@@ -155,11 +154,8 @@ fn percentage(text: &str) -> Result<f64, &'static str> {
 
 impl Target {
     fn place(&self) -> ObjectName {
-        ObjectName::new(
-            ObjectKind::Experiment.as_str(),
-            Some(&self.env.env),
-            &self.key,
-        )
+        let kind = ObjectKind::Experiment.as_str();
+        ObjectName::new(kind, Some(&self.env.env), &self.key)
     }
 
     async fn act(
@@ -169,7 +165,6 @@ impl Target {
         why: &ReasonArgs,
         done: &str,
     ) -> Result<(), Failure> {
-        let place = self.place();
         let answer = write::send(asking, operation, why).await;
         let option = |pointer: &str| match pointer.strip_prefix('/')? {
             "metrics" => Some("--metric".into()),
@@ -179,17 +174,14 @@ impl Target {
             name if name.contains("/bucket_by") => Some("--bucket-by".into()),
             name => (!name.contains('/')).then(|| format!("--{}", name.replace('_', "-"))),
         };
-        write::report(
-            asking,
-            &self.key,
-            &answer.map_err(|failure| failure.with_places(option))?,
-            |(_, version)| format!("{} at version {version}", shown(done)),
-        )?;
+        let written = answer.map_err(|failure| failure.with_places(option))?;
+        let say = |(_, version)| format!("{} at version {version}", shown(done));
+        write::report(asking, &self.key, &written, say)?;
         if asking.terminal.is_table() {
-            asking.terminal.note(format!(
-                "To see the results:  {}",
-                shown(&hints::command(&place, "results"))
-            ));
+            let command = shown(&hints::command(&self.place(), "results"));
+            asking
+                .terminal
+                .note(format!("To see the results:  {command}"));
         }
         Ok(())
     }
@@ -199,42 +191,25 @@ impl ExperimentVerb {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         match self {
             Self::Start(start) => {
-                let Start {
-                    target,
-                    flag,
-                    control,
-                    metric: metrics,
-                    weights,
-                    traffic,
-                    layer,
-                    holdout,
-                    salt,
-                    min_subjects,
-                    description,
-                    bucket_by,
-                    breakdown: breakdowns,
-                    cuped: cuped_seconds,
-                    target_effect,
-                    why,
-                } = *start;
                 let body = build!(ExperimentStart {
-                    flag,
-                    control,
-                    metrics,
-                    weights,
-                    traffic,
-                    layer,
-                    holdout,
-                    salt,
-                    min_subjects,
-                    description,
-                    bucket_by,
-                    breakdowns,
-                    cuped_seconds,
-                    target_effect: target_effect.map(|percent| percent / 100.0)
+                    flag: start.flag,
+                    control: start.control,
+                    metrics: start.metric,
+                    weights: start.weights,
+                    traffic: start.traffic,
+                    layer: start.layer,
+                    holdout: start.holdout,
+                    salt: start.salt,
+                    min_subjects: start.min_subjects,
+                    description: start.description,
+                    bucket_by: start.bucket_by,
+                    breakdowns: start.breakdown,
+                    cuped_seconds: start.cuped,
+                    target_effect: start.target_effect.map(|percent| percent / 100.0)
                 });
-                let start = ops::StartExperiment::new(&target.env.env, &target.key, &body);
-                target.act(asking, start, &why, "started").await
+                let target = &start.target;
+                let operation = ops::StartExperiment::new(&target.env.env, &target.key, &body);
+                target.act(asking, operation, &start.why, "started").await
             }
             Self::Stop {
                 target,
@@ -265,39 +240,15 @@ impl ExperimentVerb {
                 target_effect,
                 backend,
             } => {
-                let place = target.place();
                 let get = ops::GetExperimentResults::new(&target.env.env, &target.key)
                     .backend(backend.backend.as_deref())
                     .phase(phase)
                     .effect(target_effect.map(|percent| percent / 100.0));
                 match asking.call(get).await {
-                    Ok(body) if asking.terminal.is_table() => asking
-                        .terminal
-                        .line(results::render(&asking.terminal, &body)),
-                    Ok(body) => asking.terminal.value(&body.json()),
-                    Err(failure) => Err(hints::with_place(asking, &place, failure).await),
+                    Ok(body) => asking.print(&body, results::render(&asking.terminal, &body)),
+                    Err(failure) => Err(hints::with_place(asking, &target.place(), failure).await),
                 }
             }
         }
     }
-}
-
-/// The key, state, phase, flag and metrics of an experiment.
-pub(super) fn row(key: &str, item: &Object) -> Vec<Cell> {
-    let config: ExperimentConfig = decode(&item.value).unwrap_or_default();
-    let state = config
-        .shipped
-        .as_ref()
-        .map_or(config.state().into(), |variant| {
-            format!("shipped {variant}")
-        });
-    [
-        key.into(),
-        state,
-        or_dash(config.phases.last().map(|phase| phase.number)),
-        config.flag,
-        config.metrics.join(", "),
-    ]
-    .map(Cell::from)
-    .into()
 }

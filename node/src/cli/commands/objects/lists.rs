@@ -9,6 +9,7 @@ use pennon_client::api::{
 use pennon_evaluator::Setting;
 use pennon_evaluator::document::{Document, Segment};
 use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::values::ExperimentConfig;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -21,6 +22,15 @@ use crate::present::diff;
 
 /// The longest description or value shown in a table, in characters.
 const TEXT_CHARS_MAX: usize = 60;
+
+/// A heading, and the cell of an object.
+type Column = (&'static str, fn(&Object) -> Cell);
+
+const VERSION: Column = ("VERSION", number);
+const UPDATED: Column = ("UPDATED", updated);
+const DESCRIPTION: Column = ("DESCRIPTION", |item| {
+    brief(item.value["description"].as_str().unwrap_or_default())
+});
 
 /// Lists a kind. One without its own columns shows its values.
 pub(crate) async fn run(
@@ -36,64 +46,57 @@ pub(crate) async fn run(
         return asking.terminal.value(&all.json());
     }
     let items = &all.items[..];
-    match kind {
-        ObjectKind::Flag => {
-            let header = ["FLAG", "TYPE", "VERSION", "DESCRIPTION"];
-            list(asking, items, &header, |item, key| {
-                vec![key.into(), flag_type(item), number(item), description(item)]
-            })
-        }
-        ObjectKind::Policy => list_policies(asking, items, env.unwrap_or_default()).await,
-        ObjectKind::Segment => list_segments(asking, items),
-        ObjectKind::Environment => list_environments(asking, items),
-        ObjectKind::Application => list_applications(asking, items),
-        ObjectKind::Token => list_tokens(asking, items),
+    let columns: &[Column] = match kind {
+        ObjectKind::Flag => &[("FLAG", key), ("TYPE", flag_type), VERSION, DESCRIPTION],
+        ObjectKind::Environment => &[
+            ("ENVIRONMENT", key),
+            ("NAME", |item| text(value::<Environment>(item).name)),
+            ("PROTECTED", protected),
+            VERSION,
+            UPDATED,
+        ],
+        ObjectKind::Application => &[
+            ("APPLICATION", key),
+            ("TAGS", |item| {
+                brief(&value::<Application>(item).tags.join(", "))
+            }),
+            VERSION,
+            UPDATED,
+            DESCRIPTION,
+        ],
         // Without the secret.
-        ObjectKind::Webhook => list(
-            asking,
-            items,
-            &["WEBHOOK", "URL", "UPDATED"],
-            |item, key| {
-                vec![
-                    key.into(),
-                    item.value["url"].as_str().unwrap_or_default().into(),
-                    updated(item),
-                ]
-            },
-        ),
-        ObjectKind::Experiment => list(
-            asking,
-            items,
-            &[
-                "EXPERIMENT",
-                "STATE",
-                "PHASE",
-                "FLAG",
-                "METRICS",
-                "DESCRIPTION",
-            ],
-            |item, key| {
-                [super::experiment::row(key, item), vec![description(item)]]
-                    .into_iter()
-                    .flatten()
-                    .collect()
-            },
-        ),
-        _ => list_values(asking, items, kind),
-    }
-}
-
-fn list(
-    asking: &Asking,
-    items: &[Object],
-    header: &[&str],
-    row: impl Fn(&Object, &str) -> Vec<Cell>,
-) -> Result<(), Failure> {
-    print_rows(
-        asking,
-        header,
-        items.iter().map(|item| row(item, &item.key)),
-    )
+        ObjectKind::Webhook => &[
+            ("WEBHOOK", key),
+            ("URL", |item| text(item.value["url"].as_str())),
+            UPDATED,
+        ],
+        ObjectKind::Experiment => &[
+            ("EXPERIMENT", key),
+            ("STATE", experiment_state),
+            ("PHASE", phase),
+            ("FLAG", |item| value::<ExperimentConfig>(item).flag.into()),
+            ("METRICS", |item| {
+                value::<ExperimentConfig>(item).metrics.join(", ").into()
+            }),
+            DESCRIPTION,
+        ],
+        ObjectKind::Token => &[
+            ("TOKEN", key),
+            ("NAME", holder),
+            ("KIND", |item| value::<Token>(item).kind.into()),
+            ("ENVIRONMENTS", token_environments),
+            ("RESTRICTIONS", restrictions),
+            UPDATED,
+            ("BY", |item| text(item.updated_by.as_deref())),
+            DESCRIPTION,
+        ],
+        ObjectKind::Segment => return list_segments(asking, items),
+        ObjectKind::Policy => return list_policies(asking, items, env.unwrap_or_default()).await,
+        _ => return list_values(asking, items, kind),
+    };
+    let header = Vec::from_iter(columns.iter().map(|(heading, _)| *heading));
+    let row = |item| columns.iter().map(|(_, cell)| cell(item)).collect();
+    print_rows(asking, &header, items.iter().map(row))
 }
 
 /// The value of an object. One that this release cannot read leaves its cells empty.
@@ -134,19 +137,17 @@ async fn list_flags_in(asking: &Asking, all: &Response<List>, env: &str) -> Resu
     }
     let rows = items.iter().filter_map(|item| {
         let one = described.get(&item.key)?;
+
         Some(vec![
-            item.key.as_str().into(),
+            key(item),
             state(one),
             flag_type(item),
             number(item),
             summary(one).into(),
         ])
     });
-    print_rows(
-        asking,
-        &["FLAG", "STATE", "TYPE", "VERSION", "SERVES"],
-        rows,
-    )
+    let header = ["FLAG", "STATE", "TYPE", "VERSION", "SERVES"];
+    print_rows(asking, &header, rows)
 }
 
 /// Lists what the flags do in an environment.
@@ -155,18 +156,15 @@ async fn list_policies(asking: &Asking, items: &[Object], env: &str) -> Result<(
     let rows = items.iter().filter_map(|item| {
         let one = described.get(&item.key)?;
         Some(vec![
-            item.key.as_str().into(),
+            key(item),
             state(one),
             number(item),
             updated(item),
             summary(one).into(),
         ])
     });
-    print_rows(
-        asking,
-        &["FLAG", "STATE", "VERSION", "UPDATED", "SERVES"],
-        rows,
-    )
+    let header = ["FLAG", "STATE", "VERSION", "UPDATED", "SERVES"];
+    print_rows(asking, &header, rows)
 }
 
 /// The flags with the keys of these objects, in words.
@@ -185,69 +183,30 @@ fn list_segments(asking: &Asking, items: &[Object]) -> Result<(), Failure> {
     let header = [
         "SEGMENT", "INCLUDED", "EXCLUDED", "RULES", "VERSION", "UPDATED",
     ];
-    list(asking, items, &header, |item, key| {
+    let rows = items.iter().map(|item| {
         let counts = Segment::from_json(&item.value).map(|one| {
             [one.included.len(), one.excluded.len(), one.rules.len()].map(|n| n.to_string())
         });
-        let [included, excluded, rules] =
-            counts.unwrap_or(["?"; 3].map(String::from)).map(Cell::from);
-        vec![
-            key.into(),
-            included,
-            excluded,
-            rules,
-            number(item),
-            updated(item),
-        ]
-    })
-}
-
-/// Lists the environments.
-fn list_environments(asking: &Asking, items: &[Object]) -> Result<(), Failure> {
-    list(
-        asking,
-        items,
-        &["ENVIRONMENT", "NAME", "PROTECTED", "VERSION", "UPDATED"],
-        |item, key| {
-            let environment: Environment = value(item);
-            let protected = match environment.protected {
-                Some(true) => Cell::painted("yes", Paint::Warn),
-                _ => Cell::painted("no", Paint::Dim),
-            };
-
-            vec![
-                key.into(),
-                environment.name.unwrap_or_default().into(),
-                protected,
-                number(item),
-                updated(item),
-            ]
-        },
-    )
-}
-
-/// Lists the applications.
-fn list_applications(asking: &Asking, items: &[Object]) -> Result<(), Failure> {
-    let header = ["APPLICATION", "TAGS", "VERSION", "UPDATED", "DESCRIPTION"];
-    list(asking, items, &header, |item, key| {
-        let Application { tags, .. } = value(item);
-        vec![
-            key.into(),
-            cut(&tags.join(", "), TEXT_CHARS_MAX).into(),
-            number(item),
-            updated(item),
-            description(item),
-        ]
-    })
+        let mut row = vec![key(item), number(item), updated(item)];
+        row.splice(
+            1..1,
+            counts.unwrap_or(["?"; 3].map(String::from)).map(Cell::from),
+        );
+        row
+    });
+    print_rows(asking, &header, rows)
 }
 
 /// Lists keys and values. Settings that are not stored are listed too.
 fn list_values(asking: &Asking, items: &[Object], kind: ObjectKind) -> Result<(), Failure> {
-    let stored = items.iter().map(|item| {
-        let key = item.key.as_str();
-        let value = cut(&item.value.to_string(), TEXT_CHARS_MAX);
-        vec![key.into(), number(item), updated(item), value.into()]
-    });
+    let row = |one| {
+        vec![
+            key(one),
+            number(one),
+            updated(one),
+            brief(&one.value.to_string()),
+        ]
+    };
     let unset = Setting::ALL
         .into_iter()
         .filter(|_| kind == ObjectKind::Setting)
@@ -259,48 +218,7 @@ fn list_values(asking: &Asking, items: &[Object], kind: ObjectKind) -> Result<()
     });
     let name = kind.as_str().to_uppercase();
     let header = [name.as_str(), "VERSION", "UPDATED", "VALUE"];
-    print_rows(asking, &header, stored.chain(unset))
-}
-
-/// Lists the tokens.
-fn list_tokens(asking: &Asking, items: &[Object]) -> Result<(), Failure> {
-    let header = [
-        "TOKEN",
-        "NAME",
-        "KIND",
-        "ENVIRONMENTS",
-        "RESTRICTIONS",
-        "UPDATED",
-        "BY",
-        "DESCRIPTION",
-    ];
-    list(asking, items, &header, |item, key| {
-        let token: Token = value(item);
-        let roles = token.roles.map(|roles| {
-            let each = roles.iter().map(|(name, role)| format!("{role} in {name}"));
-            Vec::from_iter(each).join(", ")
-        });
-        let restrictions = [
-            token.application.map(|app| format!("app {app}")),
-            token.expires_at.map(|time| format!("until {time}")),
-            token.rate_limit.map(|rate| format!("{rate}/s")),
-            roles,
-        ];
-        let name = token.person.map(|person| person.name).or(token.name);
-        let environments = token.environments.unwrap_or_default();
-        vec![
-            key.into(),
-            name.unwrap_or_default().into(),
-            token.kind.into(),
-            cut(&environments.join(", "), TEXT_CHARS_MAX).into(),
-            Vec::from_iter(restrictions.into_iter().flatten())
-                .join(", ")
-                .into(),
-            updated(item),
-            item.updated_by.as_deref().unwrap_or_default().into(),
-            description(item),
-        ]
-    })
+    print_rows(asking, &header, items.iter().map(row).chain(unset))
 }
 
 /// Shows the history of one object, from the newest.
@@ -331,11 +249,8 @@ pub(crate) async fn history(asking: &Asking, place: &ObjectName) -> Result<(), F
             value,
         ]
     });
-    print_rows(
-        asking,
-        &["VERSION", "BEFORE", "WHEN", "WHO", "WHY", "CHANGE"],
-        rows,
-    )
+    let header = ["VERSION", "BEFORE", "WHEN", "WHO", "WHY", "CHANGE"];
+    print_rows(asking, &header, rows)
 }
 
 fn flag_type(item: &Object) -> Cell {
@@ -350,19 +265,61 @@ fn number(item: &Object) -> Cell {
     item.version.to_string().into()
 }
 
-fn description(item: &Object) -> Cell {
-    cut(
-        item.value["description"].as_str().unwrap_or_default(),
-        TEXT_CHARS_MAX,
-    )
-    .into()
+fn key(item: &Object) -> Cell {
+    item.key.as_str().into()
+}
+
+fn text(text: Option<impl Into<Cell>>) -> Cell {
+    text.map_or_else(|| "".into(), Into::into)
+}
+
+fn brief(text: &str) -> Cell {
+    cut(text, TEXT_CHARS_MAX).into()
+}
+
+fn protected(item: &Object) -> Cell {
+    match value::<Environment>(item).protected {
+        Some(true) => Cell::painted("yes", Paint::Warn),
+        _ => Cell::painted("no", Paint::Dim),
+    }
+}
+
+fn experiment_state(item: &Object) -> Cell {
+    let config: ExperimentConfig = value(item);
+    match &config.shipped {
+        Some(variant) => format!("shipped {variant}").into(),
+        None => config.state().into(),
+    }
+}
+
+fn phase(item: &Object) -> Cell {
+    let config: ExperimentConfig = value(item);
+    or_dash(config.phases.last().map(|phase| phase.number)).into()
+}
+
+fn holder(item: &Object) -> Cell {
+    let token: Token = value(item);
+    text(token.person.map(|person| person.name).or(token.name))
+}
+
+fn token_environments(item: &Object) -> Cell {
+    let token: Token = value(item);
+    brief(&token.environments.unwrap_or_default().join(", "))
+}
+
+fn restrictions(item: &Object) -> Cell {
+    let token: Token = value(item);
+    let mut all = Vec::from_iter(token.application.map(|app| format!("app {app}")));
+    all.extend(token.expires_at.map(|time| format!("until {time}")));
+    all.extend(token.rate_limit.map(|rate| format!("{rate}/s")));
+    let roles = token.roles.iter().flatten();
+    all.extend(roles.map(|(name, role)| format!("{role} in {name}")));
+    all.join(", ").into()
 }
 
 fn updated(item: &Object) -> Cell {
-    Cell::painted(
-        moment(item.updated_at.as_deref().unwrap_or_default()),
-        Paint::Dim,
-    )
+    let time = item.updated_at.as_deref().unwrap_or_default();
+    Cell::painted(moment(time), Paint::Dim)
 }
 
 /// Shows a time to the minute.

@@ -88,12 +88,7 @@ impl MetricVerb {
         if let Value::Object(fields) = &mut value {
             fields.retain(|_, field| !field.is_null());
         }
-        write::create(
-            asking,
-            &ObjectName::new(ObjectKind::Metric.as_str(), None, &key),
-            &value,
-            &why,
-        )
-        .await
+        let metric = ObjectName::new(ObjectKind::Metric.as_str(), None, &key);
+        write::create(asking, &metric, &value, &why).await
     }
 }

@@ -149,12 +149,9 @@ pub(crate) fn problems(key: &str, status: &WebhookStatus) -> Vec<WebhookProblem>
     found
 }
 
-/// The response for `-o json`, and the text for people.
-type Output = (Value, String);
-
 impl WebhookVerb {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        let (body, text) = match self {
+        match self {
             Self::Create {
                 key,
                 destination,
@@ -169,14 +166,14 @@ impl WebhookVerb {
                     events,
                     environments: env
                 }));
-                put_with_new_secret(asking, &key, value, Expected::Absent, &why).await?
+                put_with_new_secret(asking, &key, value, Expected::Absent, &why).await
             }
-            Self::Status { key } => status(asking, &key).await?,
-            Self::Test { key } => test(asking, &key).await?,
-            Self::Deliveries { key } => deliveries(asking, &key).await?,
+            Self::Status { key } => status(asking, &key).await,
+            Self::Test { key } => test(asking, &key).await,
+            Self::Deliveries { key } => deliveries(asking, &key).await,
             Self::Redeliver { key, id } => {
                 let redeliver = ops::RedeliverWebhook::new(&key).id(id.as_deref());
-                let queued = change_queue(asking, redeliver, "queued").await?;
+                change_queue(asking, redeliver, "queued").await?;
                 if asking
                     .call(ops::GetWebhookStatus::new(&key))
                     .await?
@@ -186,22 +183,18 @@ impl WebhookVerb {
                         "warning: nothing is sent until you run: pennon webhook enable {key}"
                     ));
                 }
-                queued
+                Ok(())
             }
             Self::Discard { key, id } => {
                 let discard = ops::DiscardWebhookEvents::new(&key).id(id.as_deref());
-                change_queue(asking, discard, "discarded").await?
+                change_queue(asking, discard, "discarded").await
             }
             Self::Enable { key } => {
-                change_queue(asking, ops::EnableWebhook::new(&key), "enabled; sending").await?
+                change_queue(asking, ops::EnableWebhook::new(&key), "enabled; sending").await
             }
             Self::RotateSecret { key, overlap, why } => {
-                rotate_secret(asking, &key, overlap, &why).await?
+                rotate_secret(asking, &key, overlap, &why).await
             }
-        };
-        match asking.terminal.is_table() {
-            true => asking.terminal.line(text),
-            false => asking.terminal.value(&body),
         }
     }
 }
@@ -216,7 +209,7 @@ async fn put_with_new_secret(
     mut value: Value,
     precondition: Expected,
     why: &WriteArgs,
-) -> Result<Output, Failure> {
+) -> Result<(), Failure> {
     let bytes = rand::make_rng::<StdRng>().random::<[u8; 32]>();
     let secret = format!("whsec_{}", BASE64_STANDARD.encode(bytes));
     value["secret"] = secret.as_str().into();
@@ -224,9 +217,12 @@ async fn put_with_new_secret(
         .send(asking, &name(key), Some(&value), precondition)
         .await?;
     warnings::report(&asking.terminal, &written.warnings);
+    if asking.terminal.is_table() {
+        return asking.terminal.line(secret);
+    }
     let mut body = written.json();
-    body["secret"] = secret.as_str().into();
-    Ok((body, secret))
+    body["secret"] = secret.into();
+    asking.terminal.value(&body)
 }
 
 async fn rotate_secret(
@@ -234,7 +230,7 @@ async fn rotate_secret(
     key: &str,
     overlap: Duration,
     why: &WriteArgs,
-) -> Result<Output, Failure> {
+) -> Result<(), Failure> {
     let object = asking.get(&name(key)).await?;
     let mut webhook: Webhook = decode(&object.value)?;
     let now_ms = now_ms();
@@ -250,7 +246,7 @@ async fn rotate_secret(
     put_with_new_secret(asking, key, json!(webhook), precondition, why).await
 }
 
-async fn status(asking: &Asking, key: &str) -> Result<Output, Failure> {
+async fn status(asking: &Asking, key: &str) -> Result<(), Failure> {
     let status = asking.call(ops::GetWebhookStatus::new(key)).await?;
     let mut text = format!(
         "delivered up to version {} of {}",
@@ -259,15 +255,14 @@ async fn status(asking: &Asking, key: &str) -> Result<Output, Failure> {
     for problem in problems(key, &status) {
         text += &format!("; {}", problem.text);
     }
-    Ok((status.json(), shown(&text)))
+    asking.print(&status, shown(&text))
 }
 
-async fn test(asking: &Asking, key: &str) -> Result<Output, Failure> {
+async fn test(asking: &Asking, key: &str) -> Result<(), Failure> {
     let response = asking.call(ops::TestWebhook::new(key)).await?;
-    let body = response.json();
-    let WebhookTest { node, error, .. } = response.into_inner();
+    let WebhookTest { node, error, .. } = &*response;
     match error {
-        None => Ok((body, shown(&format!("{node} delivered a test event")))),
+        None => asking.print(&response, shown(&format!("{node} delivered a test event"))),
         Some(why) => Err(Failure::new(
             Exit::CheckFailed,
             format!("{node} could not deliver a test event: {why}"),
@@ -275,12 +270,11 @@ async fn test(asking: &Asking, key: &str) -> Result<Output, Failure> {
     }
 }
 
-async fn deliveries(asking: &Asking, key: &str) -> Result<Output, Failure> {
+async fn deliveries(asking: &Asking, key: &str) -> Result<(), Failure> {
     let response = asking.call(ops::ListWebhookDeliveries::new(key)).await?;
-    let body = response.json();
-    let items = response.into_inner().items;
+    let items = response.items.clone();
     if items.is_empty() {
-        return Ok((body, "no undelivered events".into()));
+        return asking.print(&response, "no undelivered events".into());
     }
     let rows = items.into_iter().map(|item| {
         vec![
@@ -292,15 +286,15 @@ async fn deliveries(asking: &Asking, key: &str) -> Result<Output, Failure> {
         ]
     });
     let header = ["ID", "EVENT", "STATE", "ATTEMPTS", "ERROR"];
-    Ok((body, asking.terminal.table(&header, rows)))
+    asking.print(&response, asking.terminal.table(&header, rows))
 }
 
 async fn change_queue(
     asking: &Asking,
     operation: impl Operation<Response = WebhookQueueChanged>,
     done: &str,
-) -> Result<Output, Failure> {
+) -> Result<(), Failure> {
     let changed = asking.call(operation).await?;
     let events = counted(changed.events as usize, "event");
-    Ok((changed.json(), format!("{done} {events}")))
+    asking.print(&changed, format!("{done} {events}"))
 }
