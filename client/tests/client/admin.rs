@@ -7,7 +7,7 @@ use crate::common::net::{Door, Net, Request, Requests};
 use crate::common::states::{environment, snapshot, version};
 use http::{HeaderMap, Method};
 use pennon_client::admin::{Ack, Admin, AuditFilter, Change, Collection, Expected, Resource};
-use pennon_client::api::{PreviewRequest, ops};
+use pennon_client::api::{Approval, ObjectName, PreviewRequest, WriteOperation, ops};
 use pennon_client::{Error, Freshness, Subject};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -770,6 +770,26 @@ async fn an_operation_keeps_the_fields_and_values_that_its_type_does_not_know() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_carries_its_options_and_reports_a_pending_change() {
+    let (net, mut requests) = Net::new();
+    let admin = admin(&net, &["n1:1"]).with_actor("ana").unwrap();
+    let enable = ops::EnableFlag::new("prod", "dark")
+        .reason("a&b")
+        .at(None)
+        .approval(Approval::Request);
+    let response = during(admin.call(enable), async || {
+        let request = next(&mut requests).await;
+        assert_eq!(request.query["reason"], "a%26b");
+        assert_eq!(request.query["approval"], "request");
+        assert_eq!(request.query.len(), 2);
+        assert_eq!(request.headers["pennon-actor"], "ana");
+        request.json(202, &[], r#"{"version":12,"pending":"prod-12"}"#);
+    });
+    let pending = response.await.unwrap().pending().unwrap();
+    assert_eq!(pending.unwrap().pending, "prod-12");
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_an_operation_that_changes_something_has_an_unknown_outcome() {
     let (net, _requests) = Net::new();
     net.door("n1:1", Door::Swallows);
@@ -806,4 +826,38 @@ async fn a_rate_limit_is_waited_out_on_request_but_not_after_a_lost_attempt() {
     });
     assert!(doubtful.await.unwrap_err().outcome_unknown());
     assert!(requests.try_recv().is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_are_joined_up_to_a_count_with_their_items_unchanged() {
+    let (net, mut requests) = Net::new();
+    let admin = admin(&net, &["n1:1"]);
+    let item = |key: &str| json!({"key": key, "version": 1, "value": {}, "later": key});
+    let list = admin.call_first(ops::ListObjects::new("metric", None), 2);
+    let list = during(list, async || {
+        for (key, query) in [("a", "limit=2"), ("b", "after=a&limit=1&min_version=7")] {
+            let page = json!({"items": [item(key)], "version": 7, "next": key});
+            assert_eq!(page_of(&mut requests, &page.to_string()).await, query);
+        }
+    });
+    let list = list.await.unwrap();
+    assert_eq!(list.items.len(), 2);
+    let expected = json!({"items": [item("a"), item("b")], "version": 7, "next": "b"});
+    assert_eq!(list.json(), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_node_is_asked_for_a_history_with_all_values() {
+    let (net, mut requests) = Net::new();
+    let admin = admin(&net, &["n1:1"]);
+    let list = ops::ListHistory::new(&ObjectName::new("flag", None, "dark")).values("small");
+    let history = during(admin.call_all(list), async || {
+        let request = next(&mut requests).await;
+        assert_eq!(request.query["values"], "small");
+        request.json(400, &[], r#"{"faults":[{"parameter":"values"}]}"#);
+        let request = next(&mut requests).await;
+        assert!(request.query.is_empty());
+        request.json(200, &[], r#"{"items":[],"version":7}"#);
+    });
+    assert_eq!(history.await.unwrap().version, version(7));
 }
