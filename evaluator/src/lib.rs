@@ -126,6 +126,7 @@ pub use model::policy::{
     SUBJECT_KEY, SegmentPolicy, SegmentRule, Serve, Share, TARGETING_KEY, Target, TargetingPolicy,
     WEIGHT_SUM_MAX, Weight,
 };
+pub use model::project::{LimitedRole, ProjectError, check_project_name};
 pub use model::retention::Retention;
 pub use model::text::{EncodingError, decode_text};
 pub use model::token::{SecretHash, Token, TokenId, TokenIdError, TokenKind, TokenRole};

@@ -22,6 +22,16 @@ api_types! {
     struct FlagDescription {
         /// The flag.
         key: String,
+        /// Its project.
+        project?: String,
+        /// Its owner.
+        owner?: String,
+        /// Its removal date.
+        remove_by?: String,
+        /// When it was added to the cluster. Unknown for a flag from before feature level 10.
+        created_at?: String,
+        /// By whom, as in the history.
+        created_by?: String,
         /// `unconfigured` if it has no policy here.
         state: String [extend("enum" = ["on", "off", "archived", "unconfigured"])],
         /// Whether its policy is enabled; null without one.

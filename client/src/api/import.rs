@@ -24,6 +24,8 @@ api_types! {
         source?: String,
         /// Put before the key of every flag and segment.
         prefix?: String,
+        /// The project of the flags and segments that it creates. Existing ones keep theirs.
+        project?: String,
         /// Overwrites local edits, kill switches and the objects of other sources.
         force?: bool,
         /// Removes what the vendor dropped.

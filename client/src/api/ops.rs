@@ -34,6 +34,9 @@ operations! {
     /// Lists the objects of a kind, ordered by key.
     ListObjects "list{Kinds}": Read Get "{collection}"
         -> List { limit: u32, after: &'a str };
+    /// Lists flag definitions, ordered by key.
+    ListFlags "listFlags": Read Get "/v1/flags"
+        new() -> List { limit: u32, after: &'a str, project: &'a str, owner: &'a str };
     /// Gets an object.
     GetObject "get{Kind}": Read Get "{object}"
         new(object: &ObjectName) -> Object;
@@ -71,6 +74,9 @@ operations! {
     /// Turns an edit into a change set and shows its effects.
     PreviewChanges "previewChanges": Read Post "/v1/changes:preview"
         new(; edit: PreviewRequest) -> Preview;
+    /// Checks the caller's roles for a change set, and names the other projects that it affects.
+    CheckChanges "checkChanges": Read Post "/v1/changes:check"
+        new(; changes: Value as "ChangeSet") -> ChangesChecked;
     /// Merges another vendor's flags into an environment, or previews that.
     ImportFlags "importFlags": Write Post "/v1/import"
         new(; import: ImportRequest) -> ImportReport;
@@ -114,6 +120,9 @@ operations! {
     /// Finds unused flags, and flags that serve one variant.
     ListUsage "listUsage": Read Get "/v1/environments/{environment}/usage"
         new(environment: &str) -> UsageList { period: Duration };
+    /// Finds the flags that are overdue, unused or fully rolled out, across all environments.
+    ListCleanup "listCleanup": Read Get "/v1/cleanup"
+        new() -> CleanupList { period: Duration, project: &'a str, owner: &'a str };
     /// Lists clients with their version and lag.
     ListClients "listClients": Read Get "/v1/environments/{environment}/clients"
         new(environment: &str) -> ClientList;
@@ -278,7 +287,7 @@ macro_rules! paged {
     )*};
 }
 
-paged!(ListObjects: "after", ListStates: "after", EvaluateFlags: "after", ListHistory: "before", ListAudit: "before");
+paged!(ListObjects: "after", ListFlags: "after", ListStates: "after", EvaluateFlags: "after", ListHistory: "before", ListAudit: "before");
 
 macro_rules! with_trial {
     ($($name:ident),*) => {$(

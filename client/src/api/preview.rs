@@ -48,6 +48,8 @@ api_types! {
         text?: String,
         /// The CSV column of the keys.
         column?: String,
+        /// Creates the segment in this project, or moves it there.
+        project?: String,
     }
 
     /// A policy to copy, with the segments that it needs.
@@ -90,6 +92,12 @@ api_types! {
         effects: Vec<FlagEffect>,
         /// The number of affected flags.
         effects_total: usize,
+    }
+
+    /// The caller has the roles for a change set. Its values and preconditions were not checked.
+    struct ChangesChecked {
+        /// The other projects that it affects, and those that objects leave.
+        warnings: Vec<Warning> as "Vec<schema::Warning>",
     }
 
     /// A readable diff.

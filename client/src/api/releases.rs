@@ -171,6 +171,8 @@ api_types! {
         is_sign_in: bool,
         /// Their role in each environment, and under `*` in what all share.
         roles: std::collections::BTreeMap<String, String>,
+        /// Their further roles in each environment: `editor:PROJECT`, `approver:PROJECT` or `on-call`.
+        limited_roles?: std::collections::BTreeMap<String, Vec<String>>,
         /// The new token, after a sign-in.
         token?: String,
     }

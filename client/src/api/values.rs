@@ -28,6 +28,12 @@ api_types! {
         tags?: Vec<String>,
         /// Hides the flag from browser tokens.
         server_only?: bool,
+        /// The project whose editors may change it.
+        project?: String [pattern("^[A-Za-z0-9._-]{1,64}$")],
+        /// Whom to ask about it. It gives no rights.
+        owner?: String,
+        /// The last day on which it should exist, in UTC.
+        remove_by?: String [pattern("^[0-9]{4}-[0-9]{2}-[0-9]{2}$")],
         /// The bucketing salt. Defaults to the key and cannot change.
         salt?: String,
         /// Whether a stale client serves the last known value or the default in the code.
@@ -88,6 +94,9 @@ api_types! {
         person?: Person,
         /// Of a writer token: viewer, editor, approver or admin, by environment or "*". Default: editor.
         roles?: std::collections::BTreeMap<String, String>,
+        /// Of a writer token: editor:PROJECT, approver:PROJECT or on-call, by environment or "*". With this field, the
+        /// default of `roles` is viewer.
+        limited_roles?: std::collections::BTreeMap<String, Vec<String>>,
     }
 
     /// A person, as the identity provider names them.

@@ -75,6 +75,15 @@ pub struct Flag {
     /// Browser tokens get it as not found. Nodes enforce this, so it is in no compiled state.
     #[serde(skip_serializing_if = "is_default")]
     pub server_only: bool,
+    /// The project whose editors may change it. Like the next two, it is in no compiled state.
+    #[serde(skip_serializing_if = "is_default")]
+    pub project: Option<String>,
+    /// Whom to ask about it. It gives no rights.
+    #[serde(skip_serializing_if = "is_default")]
+    pub owner: Option<String>,
+    /// The last day on which it should exist, as `YYYY-MM-DD` in UTC.
+    #[serde(skip_serializing_if = "is_default")]
+    pub remove_by: Option<String>,
 }
 
 /// The type of a flag's variants.
@@ -231,6 +240,9 @@ pub struct Segment {
     /// A subject belongs to it if any of these includes it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<SegmentRule>,
+    /// The project whose editors may change it. It is in no compiled state.
+    #[serde(skip_serializing_if = "is_default")]
+    pub project: Option<String>,
 }
 
 /// Includes the subjects that match all clauses, or a share of them.

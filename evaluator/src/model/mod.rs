@@ -8,6 +8,7 @@ pub(crate) mod ids;
 pub(crate) mod json;
 pub(crate) mod limits;
 pub(crate) mod policy;
+pub(crate) mod project;
 pub(crate) mod retention;
 pub(crate) mod text;
 pub(crate) mod token;

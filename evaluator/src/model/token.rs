@@ -18,6 +18,7 @@ use serde_json::Value;
 use crate::model::config::check_same_key;
 use crate::model::fault::{self, At, Fault, Faults, Fields};
 use crate::model::ids::{ApplicationKey, EnvironmentKey};
+use crate::model::project::LimitedRole;
 use crate::operators::instant::Instant;
 
 /// What a token begins with.
@@ -246,6 +247,8 @@ pub struct Token {
     person: Option<Person>,
     /// By environment, or `*`.
     roles: BTreeMap<String, TokenRole>,
+    /// The same. Even if it is empty, the token is no editor by default.
+    limited_roles: Option<BTreeMap<String, Vec<LimitedRole>>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -255,7 +258,7 @@ enum Environments {
 }
 
 impl Token {
-    const FIELDS: [&'static str; 11] = [
+    const FIELDS: [&'static str; 12] = [
         "key",
         "kind",
         "environments",
@@ -267,6 +270,7 @@ impl Token {
         "rate_limit",
         "person",
         "roles",
+        "limited_roles",
     ];
     /// The most environments that a token names.
     pub const ENVIRONMENTS_MAX: usize = 100;
@@ -326,6 +330,7 @@ impl Token {
     }
 
     /// Its role in an environment or, for `*`, in what all environments share. A writer token without roles is an editor.
+    /// [Limited roles](Self::role_for) do not count.
     pub fn role(&self, environment: &str) -> Option<TokenRole> {
         let given = self
             .roles
@@ -335,9 +340,80 @@ impl Token {
         match self.kind {
             TokenKind::Admin => Some(TokenRole::Admin),
             TokenKind::Writer if !self.covers(environment) => None,
-            TokenKind::Writer if self.roles.is_empty() => Some(TokenRole::Editor),
+            TokenKind::Writer if !self.has_roles() => Some(TokenRole::Editor),
             TokenKind::Writer => Some(given.unwrap_or(TokenRole::Viewer)),
             TokenKind::Server | TokenKind::Browser => None,
+        }
+    }
+
+    /// Whether it has roles that are limited to projects or to disabling flags.
+    pub fn has_limited_roles(&self) -> bool {
+        self.limited_roles.is_some()
+    }
+
+    /// Those roles in an environment. The environment's own list replaces that of `*`.
+    pub fn limited_roles(&self, environment: &str) -> &[LimitedRole] {
+        let all = self.limited_roles.as_ref();
+        let all = all.filter(|_| self.covers(environment));
+        let here = all.and_then(|all| all.get(environment).or(all.get(EVERYWHERE)));
+        here.map_or(&[], Vec::as_slice)
+    }
+
+    /// Its limited roles in all environments, possibly repeated.
+    fn all_limited_roles(&self) -> impl Iterator<Item = &LimitedRole> {
+        let named = self.limited_roles.iter().flat_map(BTreeMap::keys);
+        let covered = self.environments().iter().map(EnvironmentKey::as_str);
+        let names = named.map(String::as_str).chain(covered);
+        names.flat_map(|name| self.limited_roles(name))
+    }
+
+    /// Its role in an environment for the objects of a project, or for those without one.
+    pub fn role_for(&self, environment: &str, project: Option<&str>) -> Option<TokenRole> {
+        let limited = self.limited_roles(environment).iter();
+        let limited = highest(limited, |name| Some(name) == project);
+        self.role(environment).max(limited)
+    }
+
+    /// Its role for the flag definitions of a project. A role for the project in any environment counts.
+    pub fn shared_role_for(&self, project: Option<&str>) -> Option<TokenRole> {
+        let limited = highest(self.all_limited_roles(), |name| Some(name) == project);
+        self.role(EVERYWHERE).max(limited)
+    }
+
+    /// Its highest role for any project, in an environment or else for flag definitions.
+    pub fn best_role(&self, environment: Option<&str>) -> Option<TokenRole> {
+        let limited = match environment {
+            Some(name) => highest(self.limited_roles(name).iter(), |_| true),
+            None => highest(self.all_limited_roles(), |_| true),
+        };
+        self.role(environment.unwrap_or(EVERYWHERE)).max(limited)
+    }
+
+    /// Whether it may disable any flag in an environment, without being an editor.
+    pub fn is_on_call(&self, environment: &str) -> bool {
+        self.limited_roles(environment)
+            .contains(&LimitedRole::OnCall)
+    }
+
+    /// Its holder and limited roles, for a refusal: `token ID is limited to editor:checkout in production`.
+    pub fn describe_roles(&self) -> String {
+        let holder = match (&self.person, &self.name) {
+            (Some(person), _) => person.name.clone(),
+            (None, Some(name)) => format!("token {} ({name})", self.id),
+            (None, None) => format!("token {}", self.id),
+        };
+        let all = self.limited_roles.iter().flatten();
+        let listed = all.filter(|(_, roles)| !roles.is_empty());
+        let listed = Vec::from_iter(listed.map(|(name, roles)| {
+            let roles = Vec::from_iter(roles.iter().map(ToString::to_string)).join(", ");
+            match name.as_str() {
+                EVERYWHERE => roles,
+                name => format!("{roles} in {name}"),
+            }
+        }));
+        match listed.is_empty() {
+            true => format!("{holder} has no role for any project"),
+            false => format!("{holder} is limited to {}", listed.join(" and ")),
         }
     }
 
@@ -354,7 +430,7 @@ impl Token {
 
     /// Whether it has roles of its own.
     pub fn has_roles(&self) -> bool {
-        !self.roles.is_empty()
+        !self.roles.is_empty() || self.has_limited_roles()
     }
 
     /// Whether it is the sign-in `before`, with an earlier end.
@@ -397,6 +473,7 @@ impl Token {
             && self.application == other.application
             && self.environments == other.environments
             && (&self.person, &self.roles) == (&other.person, &other.roles)
+            && self.limited_roles == other.limited_roles
     }
 
     fn read(id: &TokenId, value: &Value, faults: &mut Faults) -> Option<Token> {
@@ -478,7 +555,18 @@ impl Token {
             }
             roles
         });
+        let limited_roles = fields.optional("limited_roles").and_then(|value| {
+            let read = match kind {
+                Some(TokenKind::Writer) => {
+                    BTreeMap::deserialize(value).map_err(|why| why.to_string())
+                }
+                _ => Err("is allowed only on a writer token".into()),
+            };
+            read.map_err(|why| faults.push(&root.key("limited_roles"), why))
+                .ok()
+        });
         Some(Token {
+            limited_roles,
             person,
             roles: roles.unwrap_or_default(),
             name,
@@ -492,6 +580,19 @@ impl Token {
             environments: environments?,
         })
     }
+}
+
+/// The highest of these roles in the projects that `counts` accepts.
+fn highest<'a>(
+    roles: impl Iterator<Item = &'a LimitedRole>,
+    counts: impl Fn(&str) -> bool,
+) -> Option<TokenRole> {
+    let roles = roles.filter_map(|role| match role {
+        LimitedRole::Editor(project) if counts(project) => Some(TokenRole::Editor),
+        LimitedRole::Approver(project) if counts(project) => Some(TokenRole::Approver),
+        _ => None,
+    });
+    roles.max()
 }
 
 fn read_environments(

@@ -106,10 +106,10 @@ pub(super) struct FullDelivery {
     delivery: super::Delivery,
 }
 
-/// For compiled states, which have every field of their source except its import record.
+/// For compiled states, which have every field of their source except its import record and project.
 fn all_required(schema: &mut Schema) {
     if let Some(Value::Object(fields)) = schema.get_mut("properties") {
-        fields.retain(|name, _| name != "imported");
+        fields.retain(|name, _| name != "imported" && name != "project");
         let names = fields.keys().cloned().collect();
         schema.insert("required".into(), names);
     }

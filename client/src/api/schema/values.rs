@@ -133,6 +133,8 @@ schema_types! {
         included?: Vec<String>,
         excluded?: Vec<String>,
         rules?: Vec<SegmentRule>,
+        /// The project whose editors may change it.
+        project?: String [pattern("^[A-Za-z0-9._-]{1,64}$")],
         /// Written by imports: the source, and hashes of what was last imported. Keep it when you edit the object.
         imported?: Value,
     }

@@ -13,10 +13,13 @@ use crate::model::ids::KeyError;
 use crate::model::policy::{
     Experiment, LAYER_SLOTS, Layer, Op, SUBJECT_KEY, Target, WEIGHT_SUM_MAX, Weight,
 };
+use crate::model::project::check_project_name;
+use crate::operators::instant::Instant;
 use crate::operators::scheme::Scheme;
 
 const BUCKET_BY_MAX: usize = 8;
-const FLAG_FIELDS: [&str; 12] = [
+const OWNER_LEN_MAX: usize = 255;
+const FLAG_FIELDS: [&str; 15] = [
     "key",
     "type",
     "variants",
@@ -28,6 +31,9 @@ const FLAG_FIELDS: [&str; 12] = [
     "archived",
     "track",
     "server_only",
+    "project",
+    "owner",
+    "remove_by",
     IMPORTED,
 ];
 const CLAUSE_FIELDS: [&str; 9] = [
@@ -84,10 +90,31 @@ impl Format {
             archived: fields.boolean_or("archived", false, faults),
             track: fields.boolean_or("track", false, faults),
             server_only: self == Self::Two && fields.boolean_or("server_only", false, faults),
+            project: self.label(&fields, "project", project_error, faults),
+            owner: self.label(&fields, "owner", owner_error, faults),
+            remove_by: self.label(&fields, "remove_by", date_error, faults),
             value_type: value_type?,
             variants: variants?,
             off_variant: off_variant?,
         })
+    }
+
+    /// An optional text that format 1 does not know. `error` says what is wrong with a value.
+    fn label(
+        self,
+        fields: &Fields<'_>,
+        name: &str,
+        error: fn(&str) -> Option<String>,
+        faults: &mut Faults,
+    ) -> Option<String> {
+        if self == Self::One {
+            return None;
+        }
+        let text = fields.string(name, faults)?;
+        if let Some(message) = error(&text) {
+            faults.push(&fields.at.key(name), message);
+        }
+        Some(text)
     }
 
     fn flag_type(self, fields: &Fields<'_>, faults: &mut Faults) -> Option<FlagType> {
@@ -135,7 +162,7 @@ impl Format {
     }
 
     pub(in crate::model) fn segment(self, value: &Value, faults: &mut Faults) -> Option<Segment> {
-        let known = ["included", "excluded", "rules", IMPORTED];
+        let known = ["included", "excluded", "rules", "project", IMPORTED];
         let fields = Fields::open(value, &At::ROOT, self.known(&known, 3), faults)?;
         Some(Segment {
             included: fields.strings("included", faults),
@@ -143,6 +170,7 @@ impl Format {
             rules: fields.list("rules", faults, |value, at, faults| {
                 self.segment_rule(value, at, faults)
             }),
+            project: self.label(&fields, "project", project_error, faults),
         })
     }
 
@@ -458,6 +486,20 @@ fn read_op(fields: &Fields<'_>, faults: &mut Faults) -> Option<Op> {
         });
     }
     found
+}
+
+fn project_error(name: &str) -> Option<String> {
+    check_project_name(name).err().map(|why| why.to_string())
+}
+
+fn owner_error(owner: &str) -> Option<String> {
+    let is_valid = (1..=OWNER_LEN_MAX).contains(&owner.len()) && !owner.contains(char::is_control);
+    (!is_valid).then(|| format!("must have 1 to {OWNER_LEN_MAX} bytes and no control characters"))
+}
+
+fn date_error(date: &str) -> Option<String> {
+    let is_valid = date.len() == 10 && Instant::parse(&format!("{date}T00:00:00Z")).is_some();
+    (!is_valid).then(|| "must be a date such as 2027-03-31".into())
 }
 
 fn read_variants(fields: &Fields<'_>, faults: &mut Faults) -> Option<Map<String, Value>> {
