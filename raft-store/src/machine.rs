@@ -18,6 +18,7 @@ mod derived;
 mod downgrade;
 mod large;
 mod packed;
+mod projects;
 mod records;
 mod releases;
 
@@ -43,6 +44,7 @@ use crate::storage::log::LogId;
 pub use self::downgrade::Downgrade;
 pub(crate) use self::large::is_large;
 pub(crate) use self::packed::UNPACKED_LEN_MAX;
+pub use self::projects::{Creation, project_in};
 pub use self::records::SnapshotRecord;
 
 /// Format of an encoded [`Command`].
@@ -176,6 +178,8 @@ pub struct Machine {
     releases: releases::Releases,
     /// How often each environment was deleted, from feature level 8.
     pub(crate) deletions: OrdMap<EnvironmentKey, u32>,
+    /// By flag key, from feature level 10.
+    pub(crate) creations: OrdMap<Arc<str>, Creation>,
 }
 
 /// The replicated scalars of a machine, as a snapshot stores them.
@@ -224,6 +228,7 @@ impl Machine {
             large: OrdMap::new(),
             releases: releases::Releases::default(),
             deletions: OrdMap::new(),
+            creations: OrdMap::new(),
         }
     }
 
@@ -426,6 +431,7 @@ impl Machine {
         if id.kind() == ObjectKind::Flag {
             self.flags =
                 self.flags + usize::from(write.value.is_some()) - usize::from(old.is_some());
+            self.note_creation(write, origin, old.is_none());
         }
         if id.kind() == ObjectKind::Environment
             && let Ok(environment) = EnvironmentKey::try_from(id.key())

@@ -24,6 +24,7 @@ mod members;
 mod metrics;
 mod pending;
 mod phases;
+mod projects;
 mod roles;
 mod rule_shares;
 mod tokens;
@@ -55,6 +56,7 @@ use self::derive::{
 };
 pub use self::derive::{compile_extended, compile_one};
 pub use self::forecast::{Clash, clashes, expected_effect};
+pub use self::projects::check_projects;
 pub use self::rule_shares::RuleShare;
 pub use crate::model::compat::{Approval, Ask, AskedWrite, ChangeRequest};
 pub use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
@@ -155,6 +157,12 @@ impl Draft {
                 self.touched.insert(tokens::any());
             }
             return self.refused(refusal); // Not remembered: another token may do it.
+        }
+        // I12
+        if let Err(rejection) = check_projects(&self.machine, request) {
+            let refused = Refused::from(rejection);
+            self.touch_refused(request, &refused);
+            return self.refused(refused.rejection.into()); // Not remembered either.
         }
         if request
             .onto
@@ -301,9 +309,9 @@ impl Draft {
         let asked = written(request);
         self.touched.extend(asked.chain(&refused.about).cloned());
         let about = match &refused.rejection {
-            Rejection::ApprovalRequired(object, _) | Rejection::WrongState(object, _) => {
-                object.clone()
-            }
+            Rejection::ApprovalRequired(object, _)
+            | Rejection::WrongState(object, _)
+            | Rejection::Forbidden(object, _) => object.clone(),
             Rejection::Other(refusal) => match refusal {
                 Refusal::Conflict { object, .. }
                 | Refusal::NotFound { object }

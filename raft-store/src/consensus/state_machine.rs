@@ -494,6 +494,10 @@ pub(crate) fn write_records<W: io::Write>(
             .concat(),
         )?;
     }
+    for creation in &machine.creations {
+        let body = codec::encode(1, &creation).map_err(io::Error::other)?;
+        out.push(&[CREATION_TAG, &body].concat())?;
+    }
     history.for_each_up_to(machine.version().get(), &mut |line: HistoryRecord| {
         let line = SnapshotRecord::History(line.object, line.version, line.body);
         out.push(&record_bytes(&line)?)
@@ -562,6 +566,9 @@ pub(crate) fn load_machine(
             Record::Deletions(environment, count) => {
                 machine.deletions.insert(environment, count);
             }
+            Record::Creation(flag, creation) => {
+                machine.creations.insert(flag, creation);
+            }
         }
         check_level(&machine)?; // Before what a release of that level may have put behind it.
     }
@@ -603,15 +610,22 @@ enum Record {
     Released(SnapshotRecord),
     /// How often an environment was deleted; from feature level 8.
     Deletions(pennon_evaluator::EnvironmentKey, u32),
+    /// Who created a flag; from feature level 10.
+    Creation(Arc<str>, crate::machine::Creation),
 }
 
 /// Stands in place of the variant of a [`SnapshotRecord`].
 const DELETIONS_TAG: &[u8] = &[0xff; 4];
+const CREATION_TAG: &[u8] = &[0xfe; 4];
 
 fn parse_record(bytes: &Bytes) -> io::Result<Record> {
     if let Some(body) = bytes.strip_prefix(DELETIONS_TAG) {
         let (environment, count) = codec::decode(1, body).map_err(io::Error::other)?;
         return Ok(Record::Deletions(environment, count));
+    }
+    if let Some(body) = bytes.strip_prefix(CREATION_TAG) {
+        let (flag, creation) = codec::decode(1, body).map_err(io::Error::other)?;
+        return Ok(Record::Creation(flag, creation));
     }
     codec::bincode_options(bytes.len())
         .deserialize(bytes)

@@ -18,6 +18,9 @@ const MEMBER_EDIT: char = '\0';
 const ACTION: char = '\u{1}';
 const STOP: char = '\u{2}';
 
+/// The code of [`Rejection::Forbidden`].
+const FORBIDDEN: &str = "\0forbidden";
+
 /// Separates a reason from the approval after it. Nodes accept no control characters in a reason.
 const APPROVAL: char = '\u{3}';
 
@@ -173,6 +176,7 @@ impl From<Rejection> for Refusal {
         let (code, object, why) = match rejection {
             Rejection::ApprovalRequired(object, why) => (Self::APPROVAL_REQUIRED, object, why),
             Rejection::WrongState(object, why) => (Self::WRONG_STATE, object, why),
+            Rejection::Forbidden(object, why) => (FORBIDDEN, object, why),
             Rejection::Other(refusal) => return refusal,
         };
         let users = vec![code.into(), why];
@@ -185,6 +189,9 @@ impl From<&Refusal> for Rejection {
         match (refusal, refusal.as_blocked()) {
             (Refusal::InUse { object, .. }, Some((Refusal::APPROVAL_REQUIRED, why))) => {
                 Self::ApprovalRequired(object.clone(), why.into())
+            }
+            (Refusal::InUse { object, .. }, Some((FORBIDDEN, why))) => {
+                Self::Forbidden(object.clone(), why.into())
             }
             (Refusal::InUse { object, .. }, Some((_, why))) => {
                 Self::WrongState(object.clone(), why.into())

@@ -24,6 +24,7 @@
 //! | 7 | sign-ins and roles; approvals, pending changes and webhooks |
 //! | 8 | several guards, a watched last step, continued splits; browser events apart; approvers in the history; event epochs; a time that can fall |
 //! | 9 | units and attributes of exposures; derived metrics; CUPED; breakdowns and states of format 3; sums that become final later; a webhook's previous secret and token events; server-only flags; import records and the off variant of a policy |
+//! | 10 | projects and limited roles; the owner, removal date and creation of a flag |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -39,7 +40,7 @@ pub const FIRST_LEVEL: u32 = 1;
 /// The level of this release: the highest that any of its features needs. Anything that an older
 /// release cannot read needs a new level.
 pub const FEATURE_LEVEL: u32 = {
-    let (mut highest, mut row) = (ANALYSIS, 0);
+    let (mut highest, mut row) = (PROJECTS, 0);
     while row < BROUGHT.len() {
         if BROUGHT[row].1 > highest {
             highest = BROUGHT[row].1;
@@ -83,6 +84,9 @@ pub const SERVER_ONLY: u32 = 9;
 
 /// The level from which objects can have an import record, and a policy its own off variant.
 pub const IMPORT_RECORDS: u32 = 9;
+
+/// The level from which flags and segments have projects, tokens limited roles, and flags a lifecycle.
+pub const PROJECTS: u32 = 10;
 
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{
@@ -325,7 +329,7 @@ mod tests {
             assert!(brought != FIRST.contains(&part), "{part:?} needs a level");
         }
         let levels = BROUGHT.iter().map(|(_, level)| *level);
-        assert_eq!(levels.fold(ANALYSIS, u32::max), FEATURE_LEVEL);
+        assert_eq!(levels.fold(PROJECTS, u32::max), FEATURE_LEVEL);
         // Levels up to 3 are released, so a new kind cannot join one of them.
         for kind in ObjectKind::ALL
             .into_iter()

@@ -107,6 +107,8 @@ pub enum Rejection {
     ApprovalRequired(ObjectId, String),
     /// The state of this object does not allow the action, and a sentence that says why.
     WrongState(ObjectId, String),
+    /// The token lacks a role for the project that this object names, and a sentence that says which. Never stored.
+    Forbidden(ObjectId, String),
     /// A case that has its own variant in [`Refusal`].
     Other(Refusal),
 }

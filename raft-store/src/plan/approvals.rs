@@ -75,7 +75,7 @@ pub(super) fn is_kill_switch(machine: &Machine, policy: &ObjectId) -> bool {
     machine.object(policy).is_some() || super::flag_of(machine, policy).is_ok_and(serves_false)
 }
 
-/// Whether a new value at most disables a flag, or changes a description or an import record.
+/// Whether a new value at most disables a flag, or changes a description, an owner, a removal date or an import record.
 pub(super) fn is_harmless(machine: &Machine, object: &ObjectId, value: Option<&str>) -> bool {
     let (Some(found), Some(value)) = (machine.object(object), value) else {
         return false;
@@ -88,8 +88,9 @@ pub(super) fn is_harmless(machine: &Machine, object: &ObjectId, value: Option<&s
         sides[0] = parsed(Some(&document::with_enabled(&found.value, false)));
     }
     for fields in sides.iter_mut().filter_map(Value::as_object_mut) {
-        fields.shift_remove("description");
-        fields.shift_remove(IMPORTED);
+        for name in ["description", "owner", "remove_by", IMPORTED] {
+            fields.shift_remove(name);
+        }
     }
     sides[0] == sides[1]
 }

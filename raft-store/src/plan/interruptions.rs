@@ -14,7 +14,8 @@ use serde_json::json;
 use super::approvals::parsed;
 use super::forecast::{Changes, Expecting, Forecast, is_earlier};
 use super::pending::Transition;
-use super::{Authority, Decided, Draft, RuleShare};
+use super::{Authority, Decided, Draft, RuleShare, roles};
+use crate::machine::project_in;
 use crate::model::command::{Expected, ObjectId, ObjectKind, Origin, Refusal, Write};
 use crate::model::level::Planted;
 use crate::model::request::{Operation, Request};
@@ -51,6 +52,9 @@ pub(super) fn update(
     let values = BTreeMap::from_iter(values);
     for (object, value) in &values {
         others.lapse_conflicting(object, *value);
+        if object.kind() == ObjectKind::Flag {
+            others.leave_project(object, *value);
+        }
     }
     let own = authority.pending.map(|(_, change)| change);
     let own_objects = Vec::from_iter(own.into_iter().flat_map(PendingChange::objects));
@@ -230,6 +234,43 @@ impl<'a> Others<'a> {
             for segment in RuleShare::segments(&self.draft.machine, policy) {
                 self.each_on(&segment, |other| other.interrupt(&why));
             }
+        }
+    }
+
+    /// Stops the changes of a flag's former editors when it leaves their project or is deleted.
+    ///
+    /// A disable runs whatever its author's roles are by then, so it must end here. Otherwise it could turn off the
+    /// flag of another project, or a later one with the same key.
+    fn leave_project(&mut self, flag: &ObjectId, value: Option<&str>) {
+        let machine = &self.draft.machine;
+        let Some(former) = machine.project_of(flag) else {
+            return;
+        };
+        let project = value.and_then(project_in);
+        if project.as_ref() == Some(&former) {
+            return;
+        }
+        let why = format!(
+            "{} left project {former}, and its author may no longer change it",
+            flag.key()
+        );
+        for environment in machine.environments() {
+            let policy = ObjectId::policy(environment.clone(), flag.key_arc());
+            self.each_on(&policy, |other| {
+                let change = &mut other.change;
+                if roles::author_keeps(machine, change, environment.as_str(), project.as_deref()) {
+                    return;
+                }
+                if !change.only_disables() {
+                    other.interrupt(&why);
+                } else if change.writes.len() == 1 {
+                    other.lapse(why.clone());
+                } else {
+                    // Its other flags are still disabled.
+                    change.writes.retain(|write| !write.is_of(&policy));
+                    other.record("changed", why.as_str());
+                }
+            });
         }
     }
 

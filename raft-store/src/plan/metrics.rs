@@ -7,11 +7,15 @@ use super::approvals::parsed;
 use super::{Decided, Draft, Refused};
 use crate::machine::Machine;
 use crate::model::command::{ObjectId, ObjectKind, Refusal, Write};
-use crate::model::level::{ANALYSIS, GUARDS, IMPORT_RECORDS, SERVER_ONLY};
+use crate::model::level::{ANALYSIS, GUARDS, IMPORT_RECORDS, PROJECTS, SERVER_ONLY};
 use crate::model::values::{Metric, StoredValue};
 
 /// The feature level of each field that is not in the first form of its object. An older node cannot read it even as null.
-const FIELDS: [(ObjectKind, &str, u32); 15] = [
+const FIELDS: [(ObjectKind, &str, u32); 19] = [
+    (ObjectKind::Flag, "project", PROJECTS),
+    (ObjectKind::Flag, "owner", PROJECTS),
+    (ObjectKind::Flag, "remove_by", PROJECTS),
+    (ObjectKind::Segment, "project", PROJECTS),
     (ObjectKind::Flag, IMPORTED, IMPORT_RECORDS),
     (ObjectKind::Policy, IMPORTED, IMPORT_RECORDS),
     (ObjectKind::Policy, "off_variant", IMPORT_RECORDS),
@@ -33,11 +37,11 @@ pub(super) fn check(draft: &Draft, decided: &Decided) -> Result<(), Refused> {
     for Write { object, value, .. } in &decided.writes {
         let is_checked = match object.kind() {
             ObjectKind::Metric | ObjectKind::Experiment => true,
-            ObjectKind::Flag => draft.machine.level() < SERVER_ONLY,
+            ObjectKind::Flag => draft.machine.level() < PROJECTS,
             // Segments can be large, so only one that may name a new field is parsed.
             ObjectKind::Policy | ObjectKind::Segment => {
-                let hints = [IMPORTED, "off_variant", "\\u"];
-                draft.machine.level() < IMPORT_RECORDS
+                let hints = [IMPORTED, "off_variant", "project", "\\u"];
+                draft.machine.level() < PROJECTS
                     && value
                         .as_ref()
                         .is_some_and(|text| hints.iter().any(|hint| text.contains(hint)))

@@ -2,6 +2,7 @@
 
 use pennon_evaluator::{Token, TokenRole};
 
+use super::projects;
 use crate::machine::Machine;
 use crate::model::command::ObjectId;
 use crate::model::values::{PendingChange, PendingOp};
@@ -16,9 +17,13 @@ fn token_of<'a>(machine: &'a Machine, holder: &str) -> Option<&'a Token> {
     theirs.map(|token| &**token).max_by_key(version)
 }
 
-/// An environment in which its author may not make it.
+/// A role that its author needs and does not have, in words.
 pub(super) fn author_lacks(machine: &Machine, change: &PendingChange) -> Option<String> {
     let token = token_of(machine, &change.authors.last()?.id).filter(|token| token.has_roles())?;
+    if token.has_limited_roles() {
+        let missing = projects::check_author(machine, token, change).err()?;
+        return Some(missing.role_words());
+    }
     let lacks = |name: &String| token.role(name) < Some(TokenRole::Editor);
     change.writes.iter().find_map(|write| {
         let object = write.object()?;
@@ -26,8 +31,25 @@ pub(super) fn author_lacks(machine: &Machine, change: &PendingChange) -> Option<
         let reached = machine.reached_by(&object, value.as_deref());
         let own = write.environment.clone().unwrap_or_else(|| "*".into());
         let mut needed = reached.iter().map(ToString::to_string).chain([own]);
-        needed.find(lacks)
+        Some(format!("the editor role in {}", needed.find(lacks)?))
     })
+}
+
+/// Whether its author may still write a policy once the flag is in this project.
+pub(super) fn author_keeps(
+    machine: &Machine,
+    change: &PendingChange,
+    environment: &str,
+    project: Option<&str>,
+) -> bool {
+    let Some(author) = change.authors.last() else {
+        return true;
+    };
+    match token_of(machine, &author.id) {
+        Some(token) => token.role_for(environment, project) >= Some(TokenRole::Editor),
+        // The roles of a revoked author are unknown.
+        None => !author.id.starts_with("token/") && !author.id.starts_with("person/"),
+    }
 }
 
 /// Whether its approver may no longer approve it.
@@ -35,6 +57,9 @@ pub(super) fn approver_lacks(machine: &Machine, change: &PendingChange) -> bool 
     let approver = change.approver.as_ref();
     let token = approver.and_then(|approver| token_of(machine, &approver.id));
     token.is_some_and(|token| {
+        if token.has_limited_roles() {
+            return projects::check_approver(machine, token, change).is_err();
+        }
         let mut environments = change.environments.iter();
         environments.any(|name| token.role(name) < Some(TokenRole::Approver))
     })

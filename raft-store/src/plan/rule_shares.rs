@@ -23,6 +23,8 @@ pub struct RuleShare {
     pub variant: String,
     /// The key of the segment.
     pub segment: String,
+    /// The project of the segment.
+    pub project: Option<String>,
     /// All that the segment consists of.
     pub share: Share,
     /// Whether the rule has no other condition, so that it is a share of all subjects.
@@ -45,16 +47,18 @@ impl RuleShare {
                     && !clause.negate
                     && Self::is_generated(flag, key) =>
             {
-                Some((key.clone(), only_share(read(key)?)?))
+                let segment = read(key)?;
+                Some((key.clone(), segment.project.clone(), only_share(segment)?))
             }
             _ => None,
         };
         let found = policy.rules.iter().enumerate().filter_map(|(at, rule)| {
-            let (segment, share) = rule.when.iter().find_map(of_clause)?;
+            let (segment, project, share) = rule.when.iter().find_map(of_clause)?;
             Some(Self {
                 rule: at,
                 variant: rule.serve.variant()?.into(),
                 segment,
+                project,
                 share,
                 is_general: rule.when.len() == 1,
             })
@@ -71,7 +75,7 @@ impl RuleShare {
     }
 
     /// The generated segments that a stored policy uses. They are part of its targeting.
-    pub(super) fn segments(machine: &Machine, object: &ObjectId) -> Vec<ObjectId> {
+    pub fn segments(machine: &Machine, object: &ObjectId) -> Vec<ObjectId> {
         let stored = machine.object(object).map(|found| &*found.value);
         let stored = stored.filter(|text| text.contains("/rollout-"));
         let policy = stored.and_then(|text| Policy::parse(text).ok());

@@ -20,6 +20,7 @@ mod large;
 mod levels;
 mod markers;
 mod pending;
+mod projects;
 mod property;
 mod restore;
 mod scripts;

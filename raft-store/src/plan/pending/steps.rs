@@ -134,8 +134,8 @@ impl Transition<'_> {
         }
         if let Some(key) = self.closing_disable() {
             self.close_window(&key);
-        } else if let Some(environment) = roles::author_lacks(machine, &self.change) {
-            self.suspend(format!("its author lacks the editor role in {environment}"));
+        } else if let Some(role) = roles::author_lacks(machine, &self.change) {
+            self.suspend(format!("its author lacks {role}"));
         } else if self.change.needs_approval && roles::approver_lacks(machine, &self.change) {
             self.void_approval("its approver no longer has the approver role");
         } else if let Some(object) = self.unreviewed(effects) {
@@ -289,7 +289,9 @@ pub(in crate::plan) fn why_inapplicable(draft: &Draft, key: &str) -> Option<Stri
 
 fn explained(rejection: Rejection) -> String {
     let refusal = match rejection {
-        Rejection::ApprovalRequired(_, why) | Rejection::WrongState(_, why) => return why,
+        Rejection::ApprovalRequired(_, why)
+        | Rejection::WrongState(_, why)
+        | Rejection::Forbidden(_, why) => return why,
         Rejection::Other(refusal) => refusal,
     };
     match refusal {

@@ -1,0 +1,61 @@
+//! Which project an object belongs to, and who created each flag.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Machine;
+use crate::model::command::{ObjectId, ObjectKind, Origin, Write};
+use crate::model::level::PROJECTS;
+
+/// Who added a flag to the cluster, and when.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Creation {
+    /// The leader's time, in Unix milliseconds.
+    pub at_ms: u64,
+    /// The actor, as in the history.
+    pub by: Arc<str>,
+}
+
+/// The project that the JSON text of a flag or a segment names.
+pub fn project_in(text: &str) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Assigned {
+        project: Option<String>,
+    }
+    // A segment can have a million keys, so a text that cannot have the field is not parsed.
+    if !text.contains("project") && !text.contains("\\u") {
+        return None;
+    }
+    serde_json::from_str::<Assigned>(text).ok()?.project
+}
+
+impl Machine {
+    /// The project of a stored flag or segment, or of the flag that a policy is for.
+    pub fn project_of(&self, object: &ObjectId) -> Option<String> {
+        match object.kind() {
+            ObjectKind::Flag | ObjectKind::Segment => project_in(&self.object(object)?.value),
+            ObjectKind::Policy => self.project_of(&ObjectId::flag(object.key_arc())),
+            _ => None,
+        }
+    }
+
+    /// The creation of a flag. It is unknown for one that was created below feature level 10.
+    pub fn creation(&self, flag: &str) -> Option<&Creation> {
+        self.creations.get(flag)
+    }
+
+    /// Kept beside the definition, so that no write can forge it and values stay as they were written.
+    pub(super) fn note_creation(&mut self, write: &Write, origin: &Origin, is_new: bool) {
+        if write.value.is_none() {
+            self.creations.remove(write.object.key());
+        } else if is_new && self.level >= PROJECTS {
+            let creation = Creation {
+                at_ms: self.time_ms,
+                by: origin.actor.clone(),
+            };
+            self.creations.insert(write.object.key_arc(), creation);
+        }
+    }
+}

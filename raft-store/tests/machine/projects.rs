@@ -1,0 +1,177 @@
+//! Projects in the planner: their feature level, and rights against the state that a write is applied to.
+
+use pennon_raft_store::command::{Command, Expected, ObjectId, Outcome, Refusal};
+use pennon_raft_store::level::{ANALYSIS, PROJECTS};
+use pennon_raft_store::plan::{Ask, AskedWrite, Rejection};
+use serde_json::{Value, json};
+
+use crate::support::{
+    Cluster, FLAG, POLICY, delete, e, flag, named, policy, put, request, segment, switch,
+};
+
+const EDITOR: &str = "checkout";
+
+fn definition(fields: Value) -> String {
+    let mut value: Value = serde_json::from_str(FLAG).unwrap();
+    for (name, field) in fields.as_object().unwrap() {
+        value[name] = field.clone();
+    }
+    value.to_string()
+}
+
+fn move_to(project: &str) -> AskedWrite {
+    put(flag("f"), &definition(json!({"project": project})))
+}
+
+fn token(id: &str, mut value: Value) -> AskedWrite {
+    value["sha256"] = "0".repeat(64).into();
+    put(ObjectId::token(id), &value.to_string())
+}
+
+fn limited(roles: Value) -> AskedWrite {
+    let value = json!({"kind": "writer", "environments": ["e"], "limited_roles": roles});
+    token(EDITOR, value)
+}
+
+fn cluster_at(level: u32) -> Cluster {
+    let mut cluster = Cluster::with_flag();
+    cluster.apply(Command::Raise(level));
+    cluster.written(vec![token("theadmin", json!({"kind": "admin"}))]);
+    cluster
+}
+
+/// The flag is in the project of the token [`EDITOR`].
+fn cluster() -> Cluster {
+    let mut cluster = cluster_at(PROJECTS);
+    cluster.written(vec![limited(json!({"e": ["editor:checkout"]}))]);
+    cluster.written(vec![move_to("checkout")]);
+    cluster
+}
+
+fn as_editor(write: AskedWrite) -> Vec<AskedWrite> {
+    let relied = AskedWrite {
+        object: ObjectId::token(EDITOR),
+        ask: Ask::Rely,
+        expected: Expected::Present,
+    };
+    vec![write, relied]
+}
+
+fn is_forbidden(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Refused { refusal, .. } if matches!(Rejection::from(refusal), Rejection::Forbidden(..)))
+}
+
+#[test]
+fn every_new_field_needs_the_feature_level_even_as_null() {
+    let expected = Refusal::NotEnabled {
+        needs: PROJECTS,
+        level: ANALYSIS,
+    };
+    for write in [
+        put(flag("f"), &definition(json!({"project": null}))),
+        put(flag("f"), &definition(json!({"owner": "Ada"}))),
+        put(flag("f"), &definition(json!({"remove_by": "2027-03-31"}))),
+        put(segment("s"), r#"{"project":null}"#),
+        put(segment("s"), r#"{"proj\u0065ct":"a"}"#),
+        limited(json!({"e": ["on-call"]})),
+        limited(Value::Null),
+    ] {
+        assert_eq!(cluster_at(ANALYSIS).refused(vec![write]), expected);
+    }
+}
+
+#[test]
+fn invalid_values_are_located() {
+    for (name, value) in [
+        ("project", json!("")),
+        ("project", json!("a b")),
+        ("project", json!(7)),
+        ("owner", json!("a\nb")),
+        ("remove_by", json!("2027-02-30")),
+        ("remove_by", json!("2027-03-31T00:00:00Z")),
+    ] {
+        let write = put(flag("f"), &definition(json!({name: value})));
+        let Refusal::Invalid { faults, .. } = cluster().refused(vec![write]) else {
+            panic!("{name} {value}");
+        };
+        assert_eq!(faults[0].pointer, format!("/{name}"));
+    }
+}
+
+#[test]
+fn clients_get_the_same_states_with_and_without_the_fields() {
+    let all = json!({"project": "a", "owner": "Ada", "remove_by": "2027-03-31"});
+    let [with, without] = [(all, r#"{"project":"a"}"#), (json!({}), "{}")].map(|(fields, text)| {
+        let mut cluster = cluster_at(PROJECTS);
+        cluster.written(vec![
+            put(flag("f"), &definition(fields)),
+            put(segment("s"), text),
+        ]);
+        cluster.machine.config_snapshot(&e()).unwrap()
+    });
+    assert_eq!(with.states().len(), 2);
+    assert_eq!(with.digest(), without.digest());
+}
+
+#[test]
+fn a_move_earlier_in_the_same_batch_counts() {
+    let outcomes = cluster().batch(&[
+        request(vec![move_to("search")]),
+        request(as_editor(switch("f", false))),
+    ]);
+    assert!(is_forbidden(&outcomes[1]), "{outcomes:?}");
+}
+
+#[test]
+fn a_refusal_is_not_remembered_under_its_request_id() {
+    let mut cluster = cluster();
+    cluster.written(vec![move_to("search")]);
+    let retried = [named("k", 1, as_editor(put(policy("f"), POLICY)))];
+    assert!(is_forbidden(&cluster.batch(&retried)[0]));
+    cluster.written(vec![move_to("checkout")]);
+    assert!(matches!(
+        cluster.batch(&retried)[0],
+        Outcome::Written { .. }
+    ));
+}
+
+#[test]
+fn an_empty_list_of_limited_roles_gives_no_right() {
+    let mut cluster = cluster_at(PROJECTS);
+    cluster.written(vec![limited(json!({}))]);
+    assert!(is_forbidden(&cluster.one(as_editor(switch("f", false)))));
+}
+
+#[test]
+fn the_limited_roles_of_a_token_cannot_change() {
+    let wider = limited(json!({"e": ["editor:checkout", "editor:search"]}));
+    let refusal = cluster().refused(vec![wider]);
+    assert!(matches!(refusal, Refusal::Invalid { .. }), "{refusal:?}");
+}
+
+#[test]
+fn a_creation_is_recorded_once_and_never_guessed() {
+    let mut cluster = cluster();
+    assert_eq!(cluster.machine.creation("f"), None);
+    let write_as = |cluster: &mut Cluster, actor: &str, write| {
+        let mut request = request(vec![write]);
+        request.origin.actor = actor.into();
+        cluster.batch(&[request]);
+        let creation = cluster.machine.creation("g");
+        creation.map(|one| (one.by.to_string(), one.at_ms))
+    };
+    let by = |name: &str| Some((name.to_owned(), 1_000));
+    assert_eq!(
+        write_as(&mut cluster, "ada", put(flag("g"), FLAG)),
+        by("ada")
+    );
+    assert_eq!(
+        write_as(&mut cluster, "bob", put(flag("g"), FLAG)),
+        by("ada")
+    );
+    assert_eq!(write_as(&mut cluster, "bob", delete(flag("g"))), None);
+    assert_eq!(
+        write_as(&mut cluster, "eve", put(flag("g"), FLAG)),
+        by("eve")
+    );
+}
