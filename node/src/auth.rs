@@ -233,7 +233,7 @@ impl Caller {
         }
     }
 
-    /// Whether they may write it.
+    /// Whether they may write it, if it is in the right project. The leader checks the project.
     pub(crate) fn may_write(&self, object: &ObjectId) -> bool {
         let Self::Holder(token) = self else {
             return true;
@@ -247,10 +247,22 @@ impl Caller {
             (TokenKind::Writer, ObjectKind::Environment | ObjectKind::Retention) => {
                 self.is_editor("*") && self.is_editor(object.key())
             }
-            (TokenKind::Writer, _) => {
-                self.is_editor(object.environment().map_or("*", |key| key.as_str()))
+            (TokenKind::Writer, kind) if kind == ObjectKind::Flag || kind.is_scoped() => {
+                self.best_role(object.environment().map(|key| key.as_str()))
+                    >= Some(TokenRole::Editor)
             }
+            (TokenKind::Writer, _) => self.is_editor("*"),
         }
+    }
+
+    /// Their highest role for any project, in an environment or else for flag definitions.
+    pub(crate) fn best_role(&self, environment: Option<&str>) -> Option<TokenRole> {
+        self.token()
+            .map_or(Some(TokenRole::Admin), |token| token.best_role(environment))
+    }
+
+    pub(crate) fn has_limited_roles(&self) -> bool {
+        self.token().is_some_and(Token::has_limited_roles)
     }
 
     /// Their role in an environment or, for `*`, in what all environments share.

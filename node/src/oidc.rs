@@ -32,6 +32,7 @@ use tokio::time::Instant;
 use self::claims::Claims;
 use self::config::Config;
 use self::roles::Roles;
+pub(crate) use self::roles::write_roles;
 use crate::net::BoxFuture;
 use crate::outbound::{self, OutboundError, Sender, attempt, excerpt, explained};
 

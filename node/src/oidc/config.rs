@@ -140,6 +140,8 @@ mod tests {
             ("emails.'*@a.example'.'*' = 'admin'", "ada@example.com"),
             ("domains.'@a.example'.'*' = 'admin'", "like example.com"),
             ("domains.'a.example'.'no way' = 'admin'", "environment"),
+            ("groups.a.'*' = 'admin:shop'", "editor:PROJECT"),
+            ("groups.a.'*' = []", "editor:PROJECT"),
             ("client-auth = 'jwt'", "client_secret_post"),
         ] {
             let text = format!("issuer = 'https://a.example'\nclient-id = 'p'\n{settings}");

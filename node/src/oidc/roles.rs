@@ -3,16 +3,68 @@
 //! A role never follows from a value that users can choose for themselves: an address counts only when the provider has
 //! verified it, and profile fields only when the operator vouches for them (OpenID Connect Core, section 5.7).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use pennon_evaluator::TokenRole;
+use pennon_evaluator::{LimitedRole, TokenRole};
+use serde::Deserialize;
+use serde_json::{Value, json};
 
 use super::claims::Claims;
 use super::config::Config;
 use crate::outbound::excerpt;
 
 /// By environment, or `*`.
-pub(crate) type Roles = BTreeMap<String, TokenRole>;
+pub(crate) type Roles = BTreeMap<String, Granted>;
+
+/// The roles in one environment. The file has one word, or a list.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(try_from = "Value")]
+pub(crate) struct Granted {
+    /// For all projects.
+    pub(crate) role: TokenRole,
+    limited: BTreeSet<LimitedRole>,
+}
+
+impl TryFrom<Value> for Granted {
+    type Error = String;
+
+    fn try_from(value: Value) -> Result<Self, String> {
+        let words = match value {
+            Value::Array(words) if !words.is_empty() => words,
+            word => vec![word],
+        };
+        let mut granted = Self {
+            role: TokenRole::Viewer,
+            limited: BTreeSet::new(),
+        };
+        for word in &words {
+            if let Ok(role) = TokenRole::deserialize(word) {
+                granted.role = granted.role.max(role);
+            } else if let Ok(limited) = LimitedRole::deserialize(word) {
+                granted.limited.insert(limited);
+            } else {
+                return Err(format!(
+                    "unknown role {word}; expected viewer, editor, approver, admin, \
+                     editor:PROJECT, approver:PROJECT or on-call"
+                ));
+            }
+        }
+        Ok(granted)
+    }
+}
+
+/// Writes roles into the value of a writer token.
+pub(crate) fn write_roles(roles: &Roles, token: &mut Value) {
+    let by_environment = |part: fn(&Granted) -> Value| -> Value {
+        let parts = roles.iter().map(|(name, one)| (name.clone(), part(one)));
+        parts.collect()
+    };
+    token["roles"] = by_environment(|one| json!(one.role));
+    // An empty list stays, because it replaces that of `*`.
+    if roles.values().any(|one| !one.limited.is_empty()) {
+        token["limited_roles"] = by_environment(|one| json!(one.limited));
+    }
+}
 
 const GROUPS_NAMED_MAX: usize = 30;
 /// The standard profile claims.
@@ -129,14 +181,19 @@ fn listed(values: &[&str]) -> String {
     }
 }
 
-/// Within a group, an environment's own role replaces that of `*`. Across groups, the highest one counts.
+/// Within a group, an environment's own role replaces that of `*`. Across groups, the highest one counts, and
+/// all limited ones.
 fn merged(groups: Vec<&Roles>) -> Roles {
     let highest = |name: &String| {
         groups
             .iter()
             .filter_map(|roles| roles.get(name).or(roles.get("*")))
-            .max()
-            .copied()
+            .cloned()
+            .reduce(|mut all, one| {
+                all.role = all.role.max(one.role);
+                all.limited.extend(one.limited);
+                all
+            })
     };
     groups
         .iter()
@@ -147,10 +204,31 @@ fn merged(groups: Vec<&Roles>) -> Roles {
 
 #[cfg(test)]
 mod tests {
-    use serde::Deserialize;
-    use serde_json::{Value, json};
-
     use super::*;
+
+    fn token_of(groups: Vec<&Roles>) -> Value {
+        let mut token = json!({});
+        write_roles(&merged(groups), &mut token);
+        token
+    }
+
+    #[test]
+    fn limited_roles_add_up_across_groups_and_give_no_other_right() {
+        let config = config(
+            "groups.checkout = { '*' = 'editor:checkout', prod = 'viewer' }\n\
+             groups.sre = { prod = ['on-call', 'approver:infra'] }",
+        );
+        let [checkout, sre] = ["checkout", "sre"].map(|name| &config.groups[name]);
+        let roles = json!({"*": "viewer", "prod": "viewer"});
+        assert_eq!(
+            token_of(vec![checkout]),
+            json!({"roles": roles, "limited_roles": {"*": ["editor:checkout"], "prod": []}})
+        );
+        assert_eq!(
+            token_of(vec![checkout, sre])["limited_roles"],
+            json!({"*": ["editor:checkout"], "prod": ["approver:infra", "on-call"]})
+        );
+    }
 
     fn config(settings: &str) -> Config {
         let text = format!("issuer = 'https://a.example'\nclient-id = 'pennon'\n{settings}");
@@ -285,12 +363,12 @@ mod tests {
         ]
         .map(|roles| Roles::deserialize(roles).unwrap());
         assert_eq!(
-            json!(merged(vec![&developers, &staging])),
+            token_of(vec![&developers, &staging])["roles"],
             json!({"*": "editor", "prod": "viewer", "staging": "admin"})
         );
         assert_eq!(
-            json!(merged(vec![&developers, &leads])),
-            json!({"*": "approver", "prod": "approver"})
+            token_of(vec![&developers, &leads]),
+            json!({"roles": {"*": "approver", "prod": "approver"}})
         );
     }
 }

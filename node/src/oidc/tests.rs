@@ -187,7 +187,7 @@ async fn admits(settings: &str, mock: Mock) -> String {
     let (scopes, outcome) = sign_in(settings, mock).await;
     let person = outcome.unwrap();
     assert_eq!(person.name, "ada@example.com");
-    assert_eq!(json!(person.roles), json!({"*": "admin"}));
+    assert_eq!(person.roles, roles_everywhere("admin"));
     scopes
 }
 
@@ -196,6 +196,10 @@ async fn refusal(settings: &str, mock: Mock) -> String {
 }
 
 /// Adds a verified address.
+fn roles_everywhere(role: &str) -> Roles {
+    serde_json::from_value(json!({"*": role})).unwrap()
+}
+
 fn ada(mut claims: Value) -> Value {
     claims["email"] = "ada@example.com".into();
     claims["email_verified"] = true.into();
@@ -298,7 +302,7 @@ async fn google_has_no_groups() {
     let scopes = admits(&settings, google("ada@example.com", true)).await;
     assert_eq!(scopes, "openid email profile");
     let (_, colleague) = sign_in(&settings, google("bob@example.com", true)).await;
-    assert_eq!(json!(colleague.unwrap().roles), json!({"*": "viewer"}));
+    assert_eq!(colleague.unwrap().roles, roles_everywhere("viewer"));
     let why = refusal(&settings, google("ada@example.com", false)).await;
     assert!(
         why.contains(r#""ada@example.com" is not verified"#),

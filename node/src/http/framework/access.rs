@@ -13,14 +13,14 @@
 use std::time::Duration;
 
 use http::header::AUTHORIZATION;
-use pennon_evaluator::{Token, TokenId, TokenKind};
-use pennon_raft_store::command::ObjectId;
+use pennon_evaluator::{Token, TokenId, TokenKind, TokenRole};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::View;
 
 use super::budget::USUAL_LEN_MAX;
 use super::call::{Call, ENVIRONMENT};
 use super::problem::Problem;
-use super::route::Permission;
+use super::route::{Permission, Route};
 use crate::auth::Caller;
 use crate::core::ReadError;
 
@@ -61,8 +61,9 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
     }
     // Only writes and their previews take a large body.
     let is_for_editors = call.route.body.is_some_and(|body| body.max > USUAL_LEN_MAX);
-    match allows(&caller, permission, named_environment(call)) {
+    match allows(&caller, call.route, named_environment(call)) {
         true if is_for_editors
+            && caller.best_role(None) < Some(TokenRole::Editor)
             && caller
                 .token()
                 .is_some_and(|token| !token.is_editor_anywhere()) =>
@@ -155,20 +156,28 @@ fn bearer(call: &Call) -> Result<Option<&str>, Problem> {
     Ok(Some(text.trim()).filter(|text| !text.is_empty() && scheme.eq_ignore_ascii_case("bearer")))
 }
 
-/// Whether somebody may do what needs this permission, in this environment if one is named.
-fn allows(caller: &Caller, permission: Permission, environment: Option<&str>) -> bool {
+/// Whether somebody may use a route, in this environment if one is named. The leader checks the project of each write.
+fn allows(caller: &Caller, route: &Route, environment: Option<&str>) -> bool {
     let Caller::Holder(token) = caller else {
         return true;
     };
     let within = || environment.is_some_and(|environment| token.covers(environment));
-    match (token.kind, permission) {
+    let edits = |environment| token.best_role(environment) >= Some(TokenRole::Editor);
+    let is_on_flags = route.kind.is_some_and(|spec| spec.kind == ObjectKind::Flag);
+    let disables = route.action().1 == Some("disable");
+    match (token.kind, route.permission) {
         (TokenKind::Admin, _) | (_, Permission::Public) => true,
         (_, Permission::Admin) => false,
         (TokenKind::Writer, Permission::Read) => environment.is_none() || within(),
         // Its handler looks at each write.
         (TokenKind::Writer, Permission::WriteEach) => true,
+        (TokenKind::Writer, Permission::Write { scoped: false }) if is_on_flags => edits(None),
         (TokenKind::Writer, Permission::Write { scoped: false }) => caller.is_editor("*"),
-        (TokenKind::Writer, Permission::Write { .. } | Permission::Report) => {
+        (TokenKind::Writer, Permission::Write { scoped: true }) => {
+            environment.is_some_and(|name| edits(Some(name)) || disables && token.is_on_call(name))
+        }
+        // Events can roll back the rollout of any project.
+        (TokenKind::Writer, Permission::Report) => {
             environment.is_some_and(|name| caller.is_editor(name))
         }
         (TokenKind::Writer, _) | (_, Permission::Report) => within(),
@@ -180,6 +189,12 @@ fn allows(caller: &Caller, permission: Permission, environment: Option<&str>) ->
 
 fn refused(call: &Call, caller: &Caller) -> Problem {
     let needs = match (call.route.permission, named_environment(call)) {
+        (Permission::Write { scoped: false }, _) if caller.has_limited_roles() => {
+            "the editor role for all projects and environments".to_owned()
+        }
+        (Permission::Report, Some(environment)) if caller.has_limited_roles() => {
+            format!("the editor role for all projects in {environment}")
+        }
         (Permission::Write { .. } | Permission::Report, environment)
             if caller.token().is_some_and(Token::has_roles) =>
         {
@@ -223,7 +238,7 @@ pub(crate) fn refused_write(caller: &Caller, at: usize, object: &ObjectId) -> Pr
     ))
 }
 
-fn described(caller: &Caller) -> String {
+pub(crate) fn described(caller: &Caller) -> String {
     match caller {
         Caller::Holder(token) => described_token(token),
         Caller::Anybody | Caller::Operator => "permission denied".to_owned(),
@@ -231,6 +246,9 @@ fn described(caller: &Caller) -> String {
 }
 
 fn described_token(token: &Token) -> String {
+    if token.has_limited_roles() {
+        return token.describe_roles();
+    }
     let (id, kind) = (&token.id, token.kind);
     if let Some(name) = token.name().filter(|_| token.is_sign_in()) {
         return format!("{name} is signed in with limited roles");

@@ -741,6 +741,7 @@ impl Problem {
                 Self::new(Slug::ApprovalRequired, detail)
             }
             Rejection::WrongState(_, why) => Self::new(Slug::WrongState, why),
+            Rejection::Forbidden(_, why) => Self::forbidden(format!("{why}; nothing was changed")),
             Rejection::Other(refusal) => Self::other_refusal(&refusal, in_list),
             unknown => Self::internal(&format!("unknown rejection: {unknown:?}")),
         }

@@ -22,13 +22,23 @@ fn holder(kind: TokenKind, environment: &str) -> Caller {
     Caller::Holder(Arc::new(token))
 }
 
+/// A writer of `here` with one limited role.
+fn limited(role: &str) -> Caller {
+    let id = TokenId::try_from("abcd1234").unwrap();
+    let value = json!({
+        "kind": "writer", "environments": ["here"], "limited_roles": {"*": [role]},
+        "sha256": SecretHash::of("x").to_string(),
+    });
+    Caller::Holder(Arc::new(Token::parse(&id, &value.to_string()).unwrap()))
+}
+
 /// Who may use a row about the environment `here`: a letter, or a dot for each who may not.
 fn who(route: &Route) -> String {
     let in_path = template_names(route.path).any(|name| name == "environment");
     // Where an evaluation has none in its path, a header names it.
     let is_named = in_path || route.permission == Permission::Evaluate;
     let environment = is_named.then_some("here");
-    let may = |caller: &Caller| allows(caller, route.permission, environment);
+    let may = |caller: &Caller| allows(caller, route, environment);
     let callers = [
         ('a', holder(TokenKind::Admin, "")),
         ('*', holder(TokenKind::Writer, "*")),
@@ -39,6 +49,8 @@ fn who(route: &Route) -> String {
         ('W', holder(TokenKind::Writer, "there")),
         ('S', holder(TokenKind::Server, "there")),
         ('B', holder(TokenKind::Browser, "there")),
+        ('p', limited("editor:checkout")),
+        ('o', limited("on-call")),
     ];
     let letters = callers.iter().map(|(letter, caller)| match may(caller) {
         true => *letter,
@@ -55,7 +67,7 @@ fn every_row_lets_in_whom_it_should() {
             Permission::Public => "everybody".to_owned(),
             _ => who(route),
         };
-        found += &format!("{who:<9} {:<6} {}\n", route.method.as_str(), route.path);
+        found += &format!("{who:<10} {:<6} {}\n", route.method.as_str(), route.path);
     }
     let rows = EXPECTED.lines().filter(|line| !line.starts_with('#'));
     let expected: Vec<&str> = rows.collect();
