@@ -3,6 +3,7 @@
 //! After each step, for a fixed set of subjects, the `check_*` functions must hold. A new kind of edit adds a [`Step`].
 
 mod imported;
+mod projects;
 mod releases;
 mod world;
 

@@ -10,6 +10,7 @@ use pennon_evaluator::document::{Document, Flag, Policy};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RuleShare;
+use serde_json::Value;
 
 use super::import::keep_record;
 use super::targeting::{insertion_point, refuse};
@@ -121,6 +122,17 @@ fn copy_policy(
     Ok(needed)
 }
 
+/// A promotion never moves a segment between projects. A new one gets the project of its source.
+fn keep_project(new: &mut Value, old: &Value) {
+    let (Some(fields), false) = (new.as_object_mut(), old.is_null()) else {
+        return;
+    };
+    match old.get("project") {
+        Some(project) => fields.insert("project".into(), project.clone()),
+        None => fields.shift_remove("project"),
+    };
+}
+
 fn copy_segments(
     view: &Machine,
     [from, to]: [&EnvironmentKey; 2],
@@ -138,6 +150,7 @@ fn copy_segments(
         let target = ObjectId::segment(to.clone(), key.as_str());
         let [mut new, old] = [&source, &target].map(|id| stored::value(view, id));
         keep_record(&mut new, &old);
+        keep_project(&mut new, &old);
         let mut users = view.dependents(to, &parsed).into_iter();
         let differs = format!("segment {key} differs in {to}");
         let other = users.find(|flag| !promoted.iter().any(|key| key == flag.as_str()));

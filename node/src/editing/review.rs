@@ -1,5 +1,7 @@
 //! A dry run of an edit: the leader's planner on a copy of the state. It needs the permissions of the write.
 
+use std::collections::BTreeSet;
+
 use pennon_client::api;
 use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::lint::Warning;
@@ -12,7 +14,7 @@ use pennon_raft_store::command::{
 use pennon_raft_store::level::{LARGE_VALUES, RELEASES};
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::merge::{absent_policy, merge};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite, RuleShare};
 use serde_json::{Value, json};
 
 use super::targeting::refuse;
@@ -22,7 +24,7 @@ use crate::present::diff::{self, Outline};
 use crate::present::named;
 use crate::releases::consequences;
 use crate::stored::{self, document};
-use crate::{lint, managed};
+use crate::{lint, managed, projects};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -92,7 +94,9 @@ impl Editor {
         let (ObjectKind::Policy, Some(environment)) = (kind, object.environment()) else {
             let value = self.merged(&object, &base, &value)?;
             let follower = self.variant_flag_after(&object, &value);
-            let values = [(object, value)].into_iter().chain(follower).collect();
+            let segments = self.generated_segments_after(&object, &value);
+            let values = [(object, value)].into_iter().chain(follower);
+            let values = values.chain(segments).collect();
             return self.review(Edited { values, notes });
         };
         let definition = ObjectId::flag(object.key());
@@ -119,7 +123,7 @@ impl Editor {
         self.review(Edited { values, notes })
     }
 
-    /// `FLAG/variant` is archived, restored, hidden and shown together with its flag.
+    /// `FLAG/variant` is archived, restored, hidden, shown and moved together with its flag.
     fn variant_flag_after(&self, object: &ObjectId, value: &Value) -> Option<(ObjectId, Value)> {
         let view: &Machine = &self.view;
         if object.kind() != ObjectKind::Flag {
@@ -139,7 +143,32 @@ impl Editor {
         if before.server_only != after.server_only {
             flag.server_only = after.server_only;
         }
+        if before.project != after.project && flag.project == before.project {
+            flag.project = after.project;
+        }
         Some((follower, flag.to_json_like(&written)))
+    }
+
+    /// The segments that hold a flag's percentages move to another project with it.
+    fn generated_segments_after(&self, object: &ObjectId, value: &Value) -> Vec<(ObjectId, Value)> {
+        let view: &Machine = &self.view;
+        let (ObjectKind::Flag, Ok(flag)) = (object.kind(), Flag::from_json(value)) else {
+            return Vec::new();
+        };
+        let former = view.project_of(object);
+        if former == flag.project {
+            return Vec::new();
+        }
+        let segments = view.environments().flat_map(|environment| {
+            RuleShare::segments(view, &ObjectId::policy(environment.clone(), object.key()))
+        });
+        let moved = BTreeSet::from_iter(segments).into_iter().filter_map(|id| {
+            let written = stored::value(view, &id);
+            let mut segment = Segment::from_json(&written).ok()?;
+            let was = std::mem::replace(&mut segment.project, flag.project.clone());
+            (was == former).then(|| (id, segment.to_json_like(&written)))
+        });
+        moved.collect()
     }
 
     fn merged(&self, object: &ObjectId, base: &Value, value: &Value) -> Result<Value, EditError> {
@@ -155,6 +184,8 @@ impl Editor {
     pub(crate) fn members(&self, edit: &api::MembersEdit) -> Result<api::Preview, EditError> {
         let object = self.object(ObjectKind::Segment, Some(&edit.environment), &edit.segment)?;
         let mut notes = Vec::new();
+        let moves_to = edit.project.clone();
+        let moves_to = moves_to.filter(|_| edit.project != self.view.project_of(&object));
         let edit = ids::read_edit(edit, &mut notes)?;
         let found = self.view.object(&object).map(|found| &*found.value);
         let has_rules = |text| stored::segment_rules(text).is_some_and(|one| !one.rules.is_empty());
@@ -168,12 +199,14 @@ impl Editor {
         }
         if found.is_some_and(|text| text.len() >= Patch::VALUE_LEN_MIN)
             && self.view.level() >= LARGE_VALUES
+            && moves_to.is_none()
         {
             return self.review_members(object, &edit, notes);
         }
         let written = stored::value(&self.view, &object);
         let mut segment = Segment::from_json(&written).unwrap_or_default();
         segment.edit_members(&edit);
+        segment.project = moves_to.or(segment.project);
         let values = vec![(object, segment.to_json_like(&written))];
         self.review(Edited { values, notes })
     }
@@ -295,7 +328,10 @@ impl Editor {
             };
             RequestedWrite::new(object.clone(), operation, Expected::Any)
         });
-        let planned = self.plan(writes.collect())?;
+        let writes = Vec::from_iter(writes);
+        let left = writes.iter().filter_map(|one| projects::left(before, one));
+        preview.warnings.extend(left);
+        let planned = self.plan(writes)?;
         for (object, value) in values {
             let found = before.object(&object);
             let text = value.to_string();
@@ -325,6 +361,7 @@ impl Editor {
             reason: None,
         };
         let mut request = Request::new(writes, origin);
+        request.writes.extend(self.caller.relies_on(&self.view)); // I12
         // What needs an approval is reviewed first.
         request.overrides_approval = self.view.level() >= RELEASES;
         let mut draft = Draft::on(&self.view).at(self.now_ms);
@@ -388,6 +425,9 @@ impl Editor {
             }
         }
         preview.warnings.truncate(WARNINGS_MAX);
+        let written = run.writes.iter().map(|write| &write.object);
+        let affected = projects::dependents(after, &self.caller, written);
+        preview.warnings.extend(affected);
         let flags = effects::affected(after, &run.compiled);
         preview.effects = effects::effects([before, after], &flags, self);
         preview.effects_total = flags.len();

@@ -116,7 +116,8 @@ impl Targeting {
         Ok(ShareEdit {
             key: share.segment.clone(),
             segment: build!(Segment {
-                rules: vec![build!(SegmentRule { rollout })]
+                rules: vec![build!(SegmentRule { rollout })],
+                project: share.project.clone()
             }),
             notes,
         })

@@ -97,8 +97,10 @@ impl From<Segment> for Outline {
             let share = rule.rollout.as_ref().map_or("all".into(), words::share);
             format!("Rule: {} → include {share}", condition(&rule.when))
         });
+        let project = segment.project.iter();
+        let project = project.map(|name| format!("Project: {name}"));
         Self {
-            lines: rules.collect(),
+            lines: project.chain(rules).collect(),
             subjects: vec![
                 ("Included".into(), segment.included),
                 ("Excluded".into(), segment.excluded),

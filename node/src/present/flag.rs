@@ -74,6 +74,9 @@ pub(crate) fn describe(
     });
     Some(build!(FlagDescription {
         key: object.key().into(),
+        project: flag.project,
+        owner: flag.owner,
+        remove_by: flag.remove_by,
         state: state.into(),
         enabled,
         summary: summary(&policy, &owners, &shares, enabled.is_some()),

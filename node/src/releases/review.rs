@@ -19,6 +19,7 @@ use super::{consequences, wording};
 use crate::auth::Caller;
 use crate::lint::{self, Objects};
 use crate::present::diff::{self, Outline};
+use crate::projects;
 
 const WARNINGS_MAX: usize = 100;
 
@@ -147,6 +148,8 @@ impl Review<'_> {
         }
         found.extend(self.conflicts());
         found.truncate(WARNINGS_MAX);
+        let objects = Vec::from_iter(change.objects());
+        found.extend(projects::dependents(view, self.caller, &objects));
         found
     }
 

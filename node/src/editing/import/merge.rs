@@ -164,7 +164,8 @@ impl Planner<'_> {
     /// Whether writing a translation would change nothing that is served, apart from turning it off.
     fn is_as_stored(&self, object: &ObjectId, one: &Translated) -> bool {
         let Some(vendor) = &one.flag else {
-            return self.existing.document::<Segment>(object).as_ref() == Some(&one.segment);
+            let stored = self.existing.document::<Segment>(object);
+            return stored.is_some_and(|stored| has_same_members(&stored, &one.segment));
         };
         let flag = self
             .existing
@@ -353,7 +354,7 @@ impl Planner<'_> {
         let written = self.value(object).cloned().unwrap_or_default();
         let current = Segment::from_json(&written).unwrap_or_else(|_| vendor.clone());
         if let Origin::OtherSource(source) = self.origin(object)
-            && current == *vendor
+            && has_same_members(&current, vendor)
         {
             return verdict.details.push(format!("shared with {source}"));
         }
@@ -366,6 +367,11 @@ impl Planner<'_> {
             self.put(object.clone(), merged.to_json_like(&written), &record);
         }
     }
+}
+
+/// A vendor's segment has no project, so that is no difference.
+fn has_same_members(one: &Segment, other: &Segment) -> bool {
+    one.included == other.included && one.excluded == other.excluded && one.rules == other.rules
 }
 
 /// The vendor's policy, with Pennon's names for its variants and for those of its prerequisites.

@@ -20,9 +20,10 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
-use pennon_evaluator::document::IMPORTED;
-use pennon_evaluator::{EnvironmentKey, FlagKey, KeyError};
+use pennon_evaluator::document::{Flag, IMPORTED};
+use pennon_evaluator::{EnvironmentKey, FlagKey, KeyError, ProjectError, check_project_name};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::plan::RuleShare;
 use serde_json::{Value, json};
 
 use self::existing::Elsewhere;
@@ -30,6 +31,7 @@ pub(crate) use self::existing::Existing;
 use self::plan::Verdict;
 pub(crate) use self::plan::{Plan, Status, Write};
 use crate::import::{ReadError, Sdk, Translation, Vendor};
+use crate::stored::variant_flag_key;
 
 /// How many of an object's latest changes are searched for the last import.
 pub(crate) const HISTORY_MAX: usize = 100;
@@ -45,6 +47,8 @@ pub(crate) struct Options {
     /// The name of the vendor's project.
     pub(crate) source: Option<String>,
     pub(crate) prefix: Option<String>,
+    /// The Pennon project of the flags and segments that it creates.
+    pub(crate) project: Option<String>,
     pub(crate) force: bool,
     pub(crate) prune: bool,
 }
@@ -59,6 +63,8 @@ pub(crate) enum ImportError {
     Source,
     #[error("must be the start of a key: {0}")]
     Prefix(KeyError),
+    #[error(transparent)]
+    Project(ProjectError),
 }
 
 impl ImportError {
@@ -69,6 +75,7 @@ impl ImportError {
             Self::Sdks(_) => Some("sdk"),
             Self::Source => Some("source"),
             Self::Prefix(_) => Some("prefix"),
+            Self::Project(_) => Some("project"),
         }
     }
 }
@@ -92,6 +99,9 @@ impl Options {
         }
         if let Some(prefix) = &self.prefix {
             prefix.parse::<FlagKey>().map_err(ImportError::Prefix)?;
+        }
+        if let Some(project) = &self.project {
+            check_project_name(project).map_err(ImportError::Project)?;
         }
         Ok(())
     }
@@ -235,7 +245,24 @@ impl Planner<'_> {
         }
     }
 
+    /// The project of a flag or segment that is created. What is generated for a flag joins that flag's project.
+    fn project_of_new(&self, key: &str) -> Option<String> {
+        let parent = key.rsplit_once('/').map(|(flag, _)| flag);
+        let parent = parent
+            .filter(|flag| key == variant_flag_key(flag) || RuleShare::is_generated(flag, key));
+        match parent.and_then(|flag| self.existing.document::<Flag>(&ObjectId::flag(flag))) {
+            Some(flag) => flag.project,
+            None => self.import.options.project.clone(),
+        }
+    }
+
     fn put(&mut self, object: ObjectId, mut value: Value, record: &record::Record) {
+        if matches!(object.kind(), ObjectKind::Flag | ObjectKind::Segment)
+            && self.existing.value(&object).is_none()
+            && let Some(project) = self.project_of_new(object.key())
+        {
+            value["project"] = json!(project);
+        }
         if self.existing.can_record() {
             record.write(&mut value);
         }

@@ -1,6 +1,7 @@
 //! Sequences of vendor edits, local edits and imports. Every import is also checked to converge.
 
 mod environments;
+mod projects;
 mod repeated;
 mod sources;
 mod visibility;

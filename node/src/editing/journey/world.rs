@@ -31,7 +31,7 @@ use crate::import::{Translation, Vendor};
 use crate::managed::{self, Owner, Owners};
 use crate::present::named;
 use crate::releases::consequences;
-use crate::{lint, stored};
+use crate::{lint, projects, stored};
 
 pub(super) const ENVIRONMENTS: [&str; 2] = ["staging", "production"];
 pub(super) const COUNTRIES: [&str; 3] = ["DE", "FR", "US"];
@@ -61,6 +61,8 @@ pub(super) enum Manner {
 pub(super) struct World {
     pub(super) machine: Machine,
     pub(super) now_ms: u64,
+    /// Who takes the steps.
+    pub(super) caller: Caller,
     manner: Manner,
     index: u64,
     /// The vendor's form of the flag, if it came from one.
@@ -85,7 +87,7 @@ fn write(object: ObjectId, operation: Operation) -> RequestedWrite {
     RequestedWrite::new(object, operation, Expected::Any)
 }
 
-fn put(object: ObjectId, value: impl ToString) -> RequestedWrite {
+pub(super) fn put(object: ObjectId, value: impl ToString) -> RequestedWrite {
     write(object, Operation::Put(value.to_string().into()))
 }
 
@@ -94,6 +96,7 @@ impl World {
         let mut world = Self {
             machine: Machine::new(ClusterId::new(1)),
             now_ms: 1_000,
+            caller: Caller::Operator,
             manner: Manner::Direct,
             index: 0,
             imported: None,
@@ -225,10 +228,14 @@ impl World {
     }
 
     pub(super) fn results(&self, environment: &str) -> Results {
+        self.results_of(environment, FLAG)
+    }
+
+    pub(super) fn results_of(&self, environment: &str, flag: &str) -> Results {
         let compiled = self.machine.config_snapshot(&environment.parse().unwrap());
         let snapshot = Snapshot::load(&compiled.unwrap()).unwrap();
         let result = |subject: Subject| {
-            let variant = snapshot.evaluate(FLAG, &subject).variant.map(Into::into);
+            let variant = snapshot.evaluate(flag, &subject).variant.map(Into::into);
             (subject.key().to_owned(), variant)
         };
         subjects().into_iter().map(result).collect()
@@ -268,8 +275,7 @@ impl World {
                 draft
                     .rules
                     .push(Rule::new(when, Serve::Variant("on".into())));
-                self.commit(vec![write(object.clone(), Operation::Enable(true))])
-                    .unwrap();
+                self.commit(vec![write(object.clone(), Operation::Enable(true))])?;
                 let saved = self
                     .save_draft(&object, Value::Null, draft.to_json())
                     .unwrap();
@@ -349,11 +355,11 @@ impl World {
             PendingAction::Create(change.into()).into_write("new", Expected::Any),
         ])?;
         let key = self.machine.pending_on(object).next().unwrap().0.clone();
-        self.commit(vec![
-            PendingAction::Apply(None).into_write(&key, Expected::Any),
-        ])
-        .unwrap();
-        Some(Done::default())
+        let apply = PendingAction::Apply(None).into_write(&key, Expected::Any);
+        let mut done = self.commit(vec![apply]).unwrap();
+        // Of the step's warnings, the response to the start has only these.
+        done.warnings.retain(|one| one.code == "other-project");
+        Some(done)
     }
 
     /// The scheduler's writes have no response, and so no warnings.
@@ -436,7 +442,7 @@ impl World {
     pub(super) fn editor(&self) -> Editor {
         Editor {
             view: Arc::new(self.machine.clone()),
-            caller: Caller::Operator,
+            caller: self.caller.clone(),
             now_ms: 0,
             subjects: subjects(),
             sample_size: 1,
@@ -454,7 +460,7 @@ impl World {
     }
 
     /// Posts the change set of a review. The leader must accept it.
-    fn save(&mut self, review: api::Preview) -> Option<Done> {
+    pub(super) fn save(&mut self, review: api::Preview) -> Option<Done> {
         let writes = review.changes.iter().map(|change| {
             let name = api::ObjectName::deserialize(change).unwrap();
             let environment = name.environment.map(|key| key.parse().unwrap());
@@ -472,7 +478,7 @@ impl World {
     }
 
     /// Plans and applies a change set, and returns the warnings of its response.
-    fn commit(&mut self, mut writes: Vec<RequestedWrite>) -> Option<Done> {
+    pub(super) fn commit(&mut self, mut writes: Vec<RequestedWrite>) -> Option<Done> {
         if let (Manner::Deferred(author, at_ms), [_, ..]) = (&self.manner, &writes[..]) {
             let change = build!(PendingChange {
                 authors: vec![author.clone()],
@@ -487,6 +493,9 @@ impl World {
             reason: None,
         };
         let mut request = Request::new(writes, origin);
+        if self.caller.token().is_some() {
+            request.writes.extend(self.caller.relies_on(&self.machine));
+        }
         request.overrides_approval = matches!(self.manner, Manner::Overriding);
         let before = self.machine.clone();
         let items = match Draft::on(&before).at(self.now_ms).plan_request(&request) {
@@ -507,6 +516,8 @@ impl World {
             before.next_version(),
             objects,
         );
+        let written = changes.iter().map(|change| &change.object);
+        warnings.extend(projects::dependents(&self.machine, &self.caller, written));
         let mut recorded = Vec::new();
         for change in changes {
             if let Some(value) = &change.value {

@@ -33,7 +33,7 @@ pub(super) fn segment(environment: &str, key: &str) -> ObjectId {
     ObjectId::segment(environment.parse().unwrap(), key)
 }
 
-/// `line` is the environment, and then any of `force`, `prune`, `source=NAME` and `prefix=TEXT`.
+/// `line` is the environment, and then any of `force`, `prune`, `project`, `source=NAME` and `prefix=TEXT`.
 pub(super) fn options(document: &Value, line: &str) -> Options {
     let words = Vec::from_iter(line.split(' '));
     let valued = |name: &str| {
@@ -53,6 +53,7 @@ pub(super) fn options(document: &Value, line: &str) -> Options {
         from_environment: None,
         source: valued("source="),
         prefix: valued("prefix="),
+        project: words.contains(&"project").then(|| "checkout".into()),
         force: words.contains(&"force"),
         prune: words.contains(&"prune"),
     }
