@@ -30,6 +30,7 @@ mod macros;
 pub mod auth;
 #[doc(hidden)]
 pub mod broken;
+mod cleanup;
 pub mod cli;
 pub mod clock;
 mod cluster;
@@ -51,6 +52,7 @@ mod openfeature;
 mod outbound;
 pub mod peer;
 mod present;
+mod projects;
 mod releases;
 pub mod server;
 pub mod settings;

@@ -11,7 +11,7 @@ use pennon_client::api;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Refusal, WriteResult};
-use pennon_raft_store::plan::{Operation, RequestedWrite, WRITES_MAX};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
@@ -23,6 +23,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json::{self, Size};
 use crate::http::framework::problem::{Problem, Slug, named};
 use crate::http::framework::read::{self, Consistency};
+use crate::projects;
 use pennon_evaluator::json_kind;
 
 /// Faults named in one answer at most.
@@ -49,19 +50,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         let message = "is not supported for change sets; set expected_version on each item";
         return Err(Problem::in_header("If-Match", message));
     }
-    let is_restore = call.param("restore") == Some("true") && call.caller.is_admin();
-    if call.size.items > if is_restore { OBJECTS_MAX } else { WRITES_MAX } {
-        let refusal = Refusal::Quota {
-            what: "writes in one change set".into(),
-            max: WRITES_MAX as u64,
-        };
-        return Err(Problem::refusal(&refusal, true));
-    }
-    let ChangeSet { writes, bases } = read_body(&call, change_set).await?;
-    let mut objects = writes.iter().map(|write| &write.object).enumerate();
-    if let Some((at, object)) = objects.find(|(_, object)| !call.caller.may_write(object)) {
-        return Err(access::refused_write(&call.caller, at, object)); // I12
-    }
+    let ChangeSet { writes, bases } = read_writable(&call).await?;
     let asked: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
     let deleted: Vec<bool> = writes
         .iter()
@@ -93,6 +82,38 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         delivery: done.delivery
     });
     Ok(Answer::json(done.decided, json::text(&body)))
+}
+
+/// Checks the caller's roles for the changes in the body, for a client that plans its own.
+pub(crate) async fn check(call: Call) -> Result<Answer, Problem> {
+    let writes = read_writable(&call).await?.writes;
+    let read = read::global(&call, Consistency::Linearizable).await?;
+    let (view, caller, origin) = (read.view, call.caller.clone(), write::origin(&call)?);
+    let checked = call
+        .core()?
+        .compute(move || projects::review(&view, &caller, Request::new(writes, origin)));
+    let warnings = checked.await.map_err(|why| Problem::internal(&why))?;
+    let warnings = warnings.map_err(|why| Problem::refusal(&why.into(), true))?;
+    let body = build!(api::ChangesChecked { warnings });
+    Ok(Answer::json(read.decided, json::text(&body)))
+}
+
+/// The change set in the body, if the caller may write each of its objects.
+async fn read_writable(call: &Call) -> Result<ChangeSet, Problem> {
+    let is_restore = call.param("restore") == Some("true") && call.caller.is_admin();
+    if call.size.items > if is_restore { OBJECTS_MAX } else { WRITES_MAX } {
+        let refusal = Refusal::Quota {
+            what: "writes in one change set".into(),
+            max: WRITES_MAX as u64,
+        };
+        return Err(Problem::refusal(&refusal, true));
+    }
+    let set = read_body(call, change_set).await?;
+    let mut objects = set.writes.iter().map(|write| &write.object).enumerate();
+    if let Some((at, object)) = objects.find(|(_, object)| !call.caller.may_write(object)) {
+        return Err(access::refused_write(&call.caller, at, object)); // I12
+    }
+    Ok(set)
 }
 
 /// Writes one part of a large restore. The writes have their own preconditions, so any digest will do.

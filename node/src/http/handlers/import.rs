@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::ValueEnum;
 use http::StatusCode;
 use pennon_client::api;
+use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Fault, Version};
 use pennon_raft_store::command::{Change, Expected, ObjectId, Refusal};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
@@ -12,11 +13,13 @@ use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
 use super::write::{self, Submitted};
 use super::{changes, pending, receipts};
 use crate::editing::import::{Existing, HISTORY_MAX, Import, Options, Plan, Write};
+use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency};
+use crate::projects;
 
 fn invalid(field: &str, why: impl ToString) -> Problem {
     Problem::faults(&[Fault::new(format!("/{field}"), why.to_string())])
@@ -38,7 +41,11 @@ pub(crate) async fn post(mut call: Call) -> Result<Answer, Problem> {
         .caller
         .may_write(&ObjectId::policy(options.environment.clone(), ""))
     {
-        let why = format!("importing needs the editor role in {}", options.environment);
+        let why = format!(
+            "{}, and this needs the editor role in {}",
+            access::described(&call.caller),
+            options.environment
+        );
         return Err(Problem::forbidden(why)); // I12
     }
     let import = call
@@ -52,6 +59,8 @@ pub(crate) async fn post(mut call: Call) -> Result<Answer, Problem> {
         plan.join();
     }
     let mut report = plan.report();
+    let affected = review_projects(&call, &plan)?;
+    report.warnings.extend(affected);
     if request.dry_run == Some(true) || report.changes.is_empty() {
         return Ok(Answer::json(decided, json::text(&report)));
     }
@@ -107,6 +116,7 @@ fn options(request: &api::ImportRequest) -> Result<Options, Problem> {
         from_environment: request.from_environment.clone(),
         source: request.source.clone(),
         prefix: request.prefix.clone(),
+        project: request.project.clone(),
         force: request.force == Some(true),
         prune: request.prune == Some(true),
     })
@@ -139,6 +149,21 @@ async fn plan(call: &Call, import: Import) -> Result<(Decided, Plan), Problem> {
     }
     let plan = core.compute(move || import.plan(&existing)).await;
     Ok((read.decided, plan.map_err(|why| Problem::internal(&why))?))
+}
+
+/// Refuses the whole plan if the leader would refuse a part for its project, and names the other projects that it affects.
+fn review_projects(call: &Call, plan: &Plan) -> Result<Vec<Warning>, Problem> {
+    let view = call.core()?.view();
+    let all = plan.switches.iter().chain(&plan.writes);
+    if !call.caller.has_limited_roles() {
+        let written = all.map(|write| &write.object);
+        return Ok(projects::dependents(&view, &call.caller, written));
+    }
+    let mut writes = requested(call, &plan.switches)?;
+    writes.extend(requested(call, &plan.writes)?);
+    let request = Request::new(writes, write::origin(call)?);
+    projects::review(&view, &call.caller, request)
+        .map_err(|why| Problem::refusal(&why.into(), false))
 }
 
 /// The writes as one change set, if the caller may make it.
@@ -207,6 +232,12 @@ async fn switch_off(
     Ok(decided)
 }
 
+/// The report may already name the projects that the switches affect.
+fn add_warnings(report: &mut api::ImportReport, warnings: Vec<Warning>) {
+    report.warnings.retain(|known| !warnings.contains(known));
+    report.warnings.extend(warnings);
+}
+
 async fn write_rest(
     call: &Call,
     plan: &mut Plan,
@@ -220,7 +251,7 @@ async fn write_rest(
         plan.judge(&mut report);
         report.version = Some(written.version);
         report.pending = Some(written.pending);
-        report.warnings = written.warnings;
+        add_warnings(&mut report, written.warnings);
         return Ok(Answer::json(decided, json::text(&report)).with_status(StatusCode::ACCEPTED));
     }
     let mut done = match write::submit(call, writes, None, true).await? {
@@ -229,7 +260,7 @@ async fn write_rest(
     };
     plan.name_places(&mut done.warnings);
     report.version = Some(done.decided.version);
-    report.warnings = done.warnings;
+    add_warnings(&mut report, done.warnings);
     report.delivery = done.delivery;
     Ok(Answer::json(done.decided, json::text(&report)))
 }

@@ -11,16 +11,18 @@ use http::StatusCode;
 use pennon_client::api;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Change, Expected, ObjectId, ObjectKind};
-use pennon_raft_store::machine::{Object, View};
+use pennon_raft_store::machine::{Machine, Object, View};
 use pennon_raft_store::plan::Operation;
 use serde_json::Value;
 
 use super::write;
+use crate::cleanup::FlagFilter;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency};
 use crate::kinds::KindSpec;
+use crate::stored::document;
 
 /// Names an object by what somebody wrote, or says what is wrong with the key. `None` when the
 /// kind needs an environment and there is none.
@@ -96,9 +98,13 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     };
     let after = call.param("after").map(str::to_owned);
     let (core, caller) = (call.core()?, call.caller.clone());
+    let filter = flag_filter(&call);
     let text = core
         .compute(move || {
             let objects = view.objects(kind, environment.as_ref(), after.as_deref());
+            let objects = objects.filter(|(id, _)| {
+                !filter.is_set() || document(&view, id).is_some_and(|flag| filter.matches(&flag))
+            });
             // Of all environments, say.
             page(&view, objects.filter(|(id, _)| caller.may_see(id)), limit) // I12
         })
@@ -107,6 +113,22 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         decided,
         text.map_err(|why| Problem::internal(&why))?,
     ))
+}
+
+/// The query parameters of the routes that list flags.
+pub(super) fn flag_filter(call: &Call) -> FlagFilter {
+    FlagFilter {
+        project: call.param("project").map(Into::into),
+        owner: call.param("owner").map(Into::into),
+    }
+}
+
+/// When and by whom a flag was created, if that is known.
+pub(super) fn creation(view: &Machine, flag: &str) -> (Option<String>, Option<String>) {
+    let found = view.creation(flag);
+    found
+        .map(|one| (time(one.at_ms), one.by.to_string()))
+        .unzip()
 }
 
 fn page<'a>(

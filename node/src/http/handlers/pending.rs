@@ -18,11 +18,13 @@ use serde_json::Value;
 
 use super::warnings::events_deleted_by;
 use super::{objects, write};
+use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
+use crate::projects;
 use crate::releases::consequences;
 use crate::releases::guard::{self, GuardVerdict};
 use crate::releases::review::Review;
@@ -260,6 +262,10 @@ async fn commit(
             .filter(|other| *other != id);
         let ended =
             consequences::interrupted(&view, &caller, decided.version, &Vec::from_iter(rivals));
+        // The review of an open change names them itself.
+        let was_applied = !change.state.is_open() && change.step > 0;
+        let applied = objects.iter().filter(|_| was_applied);
+        let affected = projects::dependents(&view, &caller, applied);
         let review = Review {
             view: &view,
             caller: &caller,
@@ -272,6 +278,7 @@ async fn commit(
                 review.warnings(),
                 events_deleted_by(&node, &change),
                 ended,
+                affected,
                 notes,
             ]
             .concat(),
@@ -312,9 +319,12 @@ pub(super) async fn find<T: StoredValue>(
 pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
     let (_, object, version, change) = find::<PendingChange>(&call).await?;
     let (caller, is_override) = (&call.caller, write::is_override(&call));
+    // The leader checks the projects.
     let has_role = |role| match &change.environments[..] {
-        [] => caller.role("*") >= Some(role),
-        names => names.iter().all(|name| caller.role(name) >= Some(role)),
+        [] => caller.best_role(None) >= Some(role),
+        names => names
+            .iter()
+            .all(|name| caller.best_role(Some(name)) >= Some(role)),
     };
     let (objects, mut expected) = (
         Vec::from_iter(change.objects()),
@@ -328,7 +338,8 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
                 (TokenRole::Approver, "approver")
             };
             let id = author(&call)?.id;
-            if !has_role(role) {
+            let is_leaders_check = caller.has_limited_roles() && !is_override;
+            if !has_role(role) && !is_leaders_check {
                 let scope = if change.environments.is_empty() {
                     "all environments".into()
                 } else {
@@ -352,7 +363,8 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
         verb => {
             if let Some(object) = objects.iter().find(|object| !caller.may_write(object)) {
                 return Err(Problem::forbidden(format!(
-                    "this needs the permission to write the {object}"
+                    "{}, and this needs the permission to write the {object}",
+                    access::described(caller)
                 ))); // I12
             }
             write::authorize(&call, &objects).await?;

@@ -167,6 +167,7 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
             let object = ObjectId::policy(read.key.clone(), key.as_str());
             let detailed = request.detailed == Some(true);
             let mut item = present::flag::describe(&read.view, &caller, &object, detailed, now_ms)?;
+            (item.created_at, item.created_by) = objects::creation(&read.view, key);
             if let Some(other) = &other {
                 item.differences = present::flag::compare(&read.view, &object, other);
             }

@@ -19,7 +19,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, WAIT_DEFAULT};
-use crate::oidc::{Person, Provider, SignInError};
+use crate::oidc::{Person, Provider, SignInError, write_roles};
 use crate::stored;
 
 fn answer(body: &impl Serialize) -> Answer {
@@ -77,7 +77,7 @@ pub(crate) async fn finish(call: Call) -> Result<Answer, Problem> {
         );
     }
     let is_everywhere = roles.contains_key("*");
-    let token = match is_everywhere && roles.values().all(|role| *role == TokenRole::Admin) {
+    let token = match is_everywhere && roles.values().all(|one| one.role == TokenRole::Admin) {
         true => NewToken::admin(),
         false => NewToken::of(
             TokenKind::Writer,
@@ -94,7 +94,7 @@ pub(crate) async fn finish(call: Call) -> Result<Answer, Problem> {
     value["expires_at"] =
         objects::time(core.replica.clock.unix_ms() + provider.session.as_millis() as u64).into();
     if value["kind"] == "writer" {
-        value["roles"] = json!(roles);
+        write_roles(&roles, &mut value);
     }
     let write = RequestedWrite::new(
         ObjectId::token(token.id()),
@@ -133,7 +133,17 @@ fn session_of(caller: &Caller, view: &Machine) -> api::Session {
             json!(caller.role(name)?).as_str()?.to_owned(),
         ))
     });
+    let limited = caller.token().filter(|token| token.has_limited_roles());
+    let limited_roles = limited.map(|token| {
+        let covered = view.environments().filter(|key| token.covers(key.as_str()));
+        let lists = covered.map(|key| {
+            let roles = token.limited_roles(key.as_str()).iter();
+            (key.to_string(), roles.map(ToString::to_string).collect())
+        });
+        lists.collect()
+    });
     build!(api::Session {
+        limited_roles,
         name: caller
             .token()
             .and_then(|token| token.name())

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use http::StatusCode;
 use pennon_client::api;
 use pennon_evaluator::document::{Flag, Policy};
@@ -10,12 +11,15 @@ use pennon_evaluator::{EnvironmentKey, StateKey, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
 
-use super::{objects::time, preview::invalid, receipts::LOOK_TIME};
+use super::objects::{creation, flag_filter, time};
+use super::{preview::invalid, receipts::LOOK_TIME};
+use crate::cleanup::Survey;
+use crate::core::Core;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::{Call, LIMIT_MAX};
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
-use crate::http::framework::read::{self, Consistency};
+use crate::http::framework::read::{self, Consistency, Read};
 use crate::stored::document;
 
 const PERIOD_DEFAULT: Duration = Duration::from_hours(30 * 24);
@@ -37,11 +41,77 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         call.duration("period", PERIOD_DEFAULT, PERIOD_MAX)?,
     );
     let read = read::environment(&call, Consistency::Linearizable, None).await?;
-    let from = core
-        .sharing
-        .time_ms()
-        .saturating_sub(period.as_millis() as u64);
-    let (used, missing) = core.usage.gather(&read.key).await;
+    let from = start_of(core, period);
+    let (used, unknown_because) = gather(core, &read.key, from).await;
+    let text = core.compute(move || {
+        let is_certain = unknown_because.is_empty();
+        let items = items(&read.view, &read.key, used, from, is_certain);
+        json::text(&build!(api::UsageList {
+            items,
+            unknown_because
+        }))
+    });
+    Ok(Answer::json(
+        read.decided,
+        text.await.map_err(|why| Problem::internal(&why))?,
+    ))
+}
+
+/// Lists the flags to remove, judged across all environments.
+pub(crate) async fn cleanup(call: Call) -> Result<Answer, Problem> {
+    let core = call.core()?;
+    let from = start_of(core, call.duration("period", PERIOD_DEFAULT, PERIOD_MAX)?);
+    let Read { view, decided } = read::global(&call, Consistency::Linearizable).await?;
+    let is_visible = |key: &&EnvironmentKey| {
+        let object = ObjectId::environment_object(key.shared());
+        call.caller.may_see(&object) // I12
+    };
+    let visible = Vec::from_iter(view.environments().filter(is_visible).cloned());
+    let mut unknown_because = Vec::new();
+    if visible.len() < view.count(ObjectKind::Environment) {
+        unknown_because.push("the token does not cover all environments".to_owned());
+    }
+    let gathered = join_all(visible.iter().map(|key| gather(core, key, from))).await;
+    let today = time(core.sharing.time_ms());
+    let filter = flag_filter(&call);
+    let text = core.compute(move || {
+        let mut usage = BTreeMap::new();
+        for (environment, (used, doubts)) in visible.into_iter().zip(gathered) {
+            let flags = items(&view, &environment, used, from, doubts.is_empty());
+            let flags = flags.into_iter().map(|one| (one.key.clone(), one));
+            unknown_because.extend(doubts.iter().map(|why| format!("{environment}: {why}")));
+            usage.insert(environment, flags.collect());
+        }
+        let survey = Survey {
+            view: &view,
+            usage,
+            today: today.split('T').next().unwrap_or_default(),
+        };
+        let mut items = survey.items(&filter);
+        for item in &mut items {
+            (item.created_at, item.created_by) = creation(&view, &item.key);
+        }
+        json::text(&build!(api::CleanupList {
+            items,
+            unknown_because
+        }))
+    });
+    let text = text.await.map_err(|why| Problem::internal(&why))?;
+    Ok(Answer::json(decided, text))
+}
+
+fn start_of(core: &Core, period: Duration) -> u64 {
+    let now_ms = core.sharing.time_ms();
+    now_ms.saturating_sub(period.as_millis() as u64)
+}
+
+/// The last use of each flag, and why a flag without one may still have been used since `from`.
+async fn gather(
+    core: &Core,
+    environment: &EnvironmentKey,
+    from: u64,
+) -> (BTreeMap<String, u64>, Vec<String>) {
+    let (used, missing) = core.usage.gather(environment).await;
     let mut unknown_because: Vec<_> = missing
         .iter()
         .map(|name| format!("node {name} is unreachable or records no usage"))
@@ -57,23 +127,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
             time(used.unreported_ms)
         ));
     }
-    let text = core.compute(move || {
-        let items = items(
-            &read.view,
-            &read.key,
-            used.flags,
-            from,
-            unknown_because.is_empty(),
-        );
-        json::text(&build!(api::UsageList {
-            items,
-            unknown_because
-        }))
-    });
-    Ok(Answer::json(
-        read.decided,
-        text.await.map_err(|why| Problem::internal(&why))?,
-    ))
+    (used.flags, unknown_because)
 }
 
 fn items(

@@ -31,6 +31,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
+use crate::projects;
 use crate::releases::consequences;
 
 /// The longest Idempotency-Key, in bytes.
@@ -39,6 +40,8 @@ pub(crate) const KEY_LEN_MAX: usize = 255;
 pub(crate) const REASON_LEN_MAX: usize = 1_000;
 /// The longest name of who writes, in bytes.
 pub(crate) const ACTOR_LEN_MAX: usize = 255;
+
+const WARNINGS_MAX: usize = 100;
 
 /// Who writes when nobody says so.
 const ANONYMOUS: &str = "anonymous";
@@ -147,6 +150,8 @@ pub(crate) async fn submit(
         foreseen.extend(consequences::unguarded(&before, &writes));
         foreseen.extend(consequences::unhidden(&before, &writes));
     }
+    let left = writes.iter().filter_map(|one| projects::left(&before, one));
+    foreseen.extend(left.take(WARNINGS_MAX));
     let deletions = writes
         .iter()
         .filter(|write| write.operation == Operation::Delete);
@@ -179,6 +184,7 @@ pub(crate) async fn submit(
         None => Vec::new(),
     };
     warnings.extend(foreseen);
+    warnings.extend(other_projects(core, &call.caller, decided.version, &results).await);
     let implied = results.iter().map(|result| &result.object);
     let implied =
         implied.filter(|object| object.kind() == ObjectKind::Pending && !written.contains(object));
@@ -190,6 +196,25 @@ pub(crate) async fn submit(
         delivery,
         warnings,
     })))
+}
+
+/// Names the other projects that depend on what was written at `version`.
+async fn other_projects(
+    core: &Core,
+    caller: &Caller,
+    version: Version,
+    results: &[WriteResult],
+) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    // A project's editor must also learn of a dependency that was added just before the write.
+    if caller.has_limited_roles() && core.at_least(version, CURRENT_WAIT_MAX).await.is_err() {
+        let message = "this node lags, so it may not name every project that this affects";
+        warnings.push(Warning::new("other-project", message.into()));
+    }
+    let written = results.iter().filter(|result| result.version == version);
+    let written = written.map(|result| &result.object);
+    warnings.extend(projects::dependents(&core.view(), caller, written));
+    warnings
 }
 
 /// Checks what the leader does not.
@@ -250,7 +275,9 @@ pub(super) async fn authorize(call: &Call, objects: &[ObjectId]) -> Result<(), P
         .iter()
         .filter(|object| matches!(object.kind(), ObjectKind::Flag | ObjectKind::Application))
         .collect();
-    if caller.token().is_some_and(Token::has_roles) && !shared.is_empty() {
+    // For limited roles the leader checks this, with the project.
+    let has_roles = caller.token().is_some_and(Token::has_roles) && !caller.has_limited_roles();
+    if has_roles && !shared.is_empty() {
         let view = call
             .core()?
             .confirmed(call.wait()?)

@@ -1,9 +1,9 @@
 //! The routes of previews, imports, flag usage and connected clients.
 
-use super::params::{READ, RESTORE_ERRORS, WRITE_ERRORS};
+use super::params::{FLAG_FILTER, READ, RESTORE_ERRORS, WRITE_ERRORS};
 use super::rows::{MIB, derived, sdk_post, switch};
 use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
-use crate::http::handlers::{import, preview, usage};
+use crate::http::handlers::{changes, import, preview, usage};
 use pennon_client::api::{Operation, ops};
 
 const PERIOD: &[Param] = &[Param {
@@ -24,6 +24,18 @@ pub(super) const ROUTES: &[Route] = &[
             ops::PreviewChanges::SPEC,
             "Turn an edit into a change set and show its effects, without writing.",
             |call| Box::pin(preview::post(call)),
+        )
+        .body_max(64 * MIB)
+    },
+    Route {
+        permission: Permission::WriteEach,
+        tag: "changes",
+        conditions: Conditions::Nothing,
+        errors: WRITE_ERRORS,
+        ..derived(
+            ops::CheckChanges::SPEC,
+            "Check the roles for a change set, and name the projects that it affects.",
+            |call| Box::pin(changes::check(call)),
         )
         .body_max(64 * MIB)
     },
@@ -61,6 +73,15 @@ pub(super) const ROUTES: &[Route] = &[
             ),
             "Report which flags a client evaluated.",
             |call| Box::pin(usage::post(call)),
+        )
+    },
+    Route {
+        query: &[READ, PERIOD, FLAG_FILTER],
+        conditions: Conditions::Nothing,
+        ..derived(
+            ops::ListCleanup::SPEC,
+            "Find overdue, unused and fully rolled-out flags across all environments.",
+            |call| Box::pin(usage::cleanup(call)),
         )
     },
     Route {

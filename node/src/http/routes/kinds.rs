@@ -6,6 +6,7 @@ use crate::http::framework::route::{Body, Conditions, Handler, Permission, Route
 use crate::http::handlers::{history, objects};
 use crate::kinds::{Access, KindSpec};
 use pennon_client::api::{Operation, Spec, ops};
+use pennon_raft_store::command::ObjectKind;
 
 /// The path template of a generic operation for one kind.
 pub(super) fn path(kind: &KindSpec, operation: &Spec) -> String {
@@ -43,7 +44,10 @@ pub(super) fn routes(spec: &'static KindSpec) -> Vec<Route> {
         ..route
     };
     let list = Route {
-        query: &[PAGE, READ],
+        query: match spec.kind {
+            ObjectKind::Flag => &[PAGE, FLAG_FILTER, READ],
+            _ => &[PAGE, READ],
+        },
         gives: json(format!("{title}List").leak()),
         ..row(
             ops::ListObjects::SPEC,

@@ -505,7 +505,7 @@ mod tests {
         // A preview needs the permission of a write, but changes nothing.
         for route in ROUTES
             .iter()
-            .filter(|route| route.operation != "previewChanges")
+            .filter(|route| !matches!(route.operation, "previewChanges" | "checkChanges"))
         {
             let writes = matches!(
                 route.permission,

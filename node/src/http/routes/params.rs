@@ -50,6 +50,19 @@ pub(super) const PAGE: &[Param] = &[
     ),
 ];
 
+pub(super) const FLAG_FILTER: &[Param] = &[
+    param(
+        "project",
+        ParamKind::Text { max: 64 },
+        "Only the flags of this project.",
+    ),
+    param(
+        "owner",
+        ParamKind::Text { max: 255 },
+        "Only the flags of this owner.",
+    ),
+];
+
 const VALUES: Param = param(
     "values",
     ParamKind::Word(&["all", "small"]),
