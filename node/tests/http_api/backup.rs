@@ -10,7 +10,7 @@ use crate::support::{Api, Reply, flag, furnished, serving};
 const RESTORE: &str = "/v1/cluster:restore";
 
 /// The backup in an answer, checked as a file.
-fn backup_of(bytes: &[u8]) -> Backup {
+pub(crate) fn backup_of(bytes: &[u8]) -> Backup {
     let disk = MemoryDisk::new();
     let file = disk.open("a.backup", Open::CreateNew).unwrap();
     file.write_at(bytes, 0).unwrap();
@@ -18,7 +18,7 @@ fn backup_of(bytes: &[u8]) -> Backup {
 }
 
 /// The body that brings a backup back.
-fn body_of(backup: &Backup) -> Value {
+pub(crate) fn body_of(backup: &Backup) -> Value {
     let objects = backup.machine().all_objects().map(|(id, object)| {
         let value: Value = serde_json::from_str(&object.value).unwrap();
         let mut one = json!({"kind": id.kind().as_str(), "key": id.key(), "value": value});

@@ -6,6 +6,9 @@ use crate::support::{Api, PATIENCE, flag, furnished};
 
 /// Calls every route of previews and usage.
 pub(crate) async fn exercise(api: &Api) {
+    api.get("/v1/cleanup").await.ok();
+    let set = json!([{"op": "put", "kind": "flag", "key": "unsaved", "value": flag(), "expected_version": 0}]);
+    api.post("/v1/changes:check", set).await.ok();
     api.create("/v1/flags/previewed", flag()).await;
     let object = json!({"kind": "policy", "environment": "prod", "key": "previewed"});
     let draft = json!({"object": object, "value": {"enabled": true, "default": {"percentages": {"on": 100}}}});

@@ -11,6 +11,7 @@
 mod access;
 mod applications;
 mod backup;
+mod cleanup;
 mod conditional;
 mod contexts;
 mod degraded;
@@ -28,6 +29,7 @@ mod json_encodings;
 mod markers;
 mod ofrep_stream;
 mod openfeature;
+mod projects;
 mod receipts;
 mod refusals;
 mod released;
