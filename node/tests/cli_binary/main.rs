@@ -33,6 +33,7 @@ mod manual;
 mod members;
 mod nodes;
 mod outputs;
+mod projects;
 mod readme;
 mod releases;
 mod replay;

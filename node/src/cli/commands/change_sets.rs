@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use pennon_client::admin::Response;
 use pennon_client::api::{Change, ChangesWritten, PendingWritten, ops};
 use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{DEPTH_MAX, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::plan::WRITES_MAX;
@@ -14,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::write::{self, ReasonArgs};
 use crate::cli::failure::Failure;
+use crate::cli::output::warnings;
 use crate::cli::remote::connection::Asking;
 use crate::editing::list;
 use crate::http::named;
@@ -207,13 +209,30 @@ impl<'a> ChangeSets<'a> {
         })
     }
 
-    async fn send(
-        &self,
-        asking: &Asking,
-        set: &[usize],
-        why: &ReasonArgs,
-        restores: bool,
-    ) -> Result<Response<ChangesWritten>, Failure> {
+    /// Names the other projects that the writes affect, and fails if a limited role does not allow them.
+    pub(crate) async fn check(&self, asking: &Asking) -> Result<Vec<Warning>, Failure> {
+        let mut all = Vec::new();
+        for set in self.sets.iter().filter(|set| !set.is_empty()) {
+            match asking
+                .question(ops::CheckChanges::new(&self.body(set)))
+                .await
+            {
+                Ok(checked) => all.extend(checked.into_inner().warnings),
+                // An older node has no projects, and a viewer may still see a dry run.
+                Err(failure) => {
+                    let session = asking.call(ops::GetSession::new()).await;
+                    if session.is_ok_and(|one| one.limited_roles.is_some()) {
+                        return Err(failure);
+                    }
+                    break;
+                }
+            }
+        }
+        warnings::report(&asking.terminal, &all);
+        Ok(all)
+    }
+
+    fn body(&self, set: &[usize]) -> Value {
         let changes = set.iter().map(|at| {
             let write = &self.writes[*at];
             let expected = Version::new(write.version).unwrap_or(Version::MAX); // I2
@@ -223,7 +242,17 @@ impl<'a> ChangeSets<'a> {
                 Some(expected)
             ))
         });
-        let post = ops::PostChanges::new(&changes.collect()).restore(restores.then_some(true));
+        changes.collect()
+    }
+
+    async fn send(
+        &self,
+        asking: &Asking,
+        set: &[usize],
+        why: &ReasonArgs,
+        restores: bool,
+    ) -> Result<Response<ChangesWritten>, Failure> {
+        let post = ops::PostChanges::new(&self.body(set)).restore(restores.then_some(true));
         match self.reports_pending {
             true => write::send(asking, post, why).await,
             false => why.send(asking, post).await,

@@ -145,11 +145,10 @@ fn print(asking: &Asking, session: &Session, body: &Value) -> Result<(), Failure
         return asking.terminal.value(body);
     }
     let Session { name, roles, .. } = session;
-    let roles = Vec::from_iter(
-        roles
-            .iter()
-            .map(|(environment, role)| format!("{role} in {environment}")),
-    );
+    let limited = session.limited_roles.iter().flatten();
+    let limited = limited.flat_map(|(name, roles)| roles.iter().map(move |role| (name, role)));
+    let roles = roles.iter().chain(limited);
+    let roles = Vec::from_iter(roles.map(|(name, role)| format!("{role} in {name}")));
     asking.terminal.line(shown(&format!(
         "{}: {}",
         if name.is_empty() { "anyone" } else { name },

@@ -15,6 +15,7 @@ pub(crate) mod explain;
 pub(crate) mod login;
 pub(crate) mod objects;
 pub(crate) mod pending;
+mod projects;
 pub(crate) mod replay;
 pub(crate) mod repository;
 pub(crate) mod schema;

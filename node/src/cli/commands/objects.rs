@@ -35,6 +35,7 @@ pub(crate) async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Fa
         ObjectCommand::Metric(verb) => verb.run(&asking).await,
         ObjectCommand::Segment(verb) => verb.run(&asking).await,
         ObjectCommand::StaleFlags(args, env) => args.run(&asking, env).await,
+        ObjectCommand::ListFlags(list, env) => list.run(&asking, env.as_deref()).await,
         ObjectCommand::Flag(verb) => verb.run(&asking).await,
         ObjectCommand::Environment(EnvironmentVerb::Create { key, why }) => {
             let place = ObjectName::new(ObjectKind::Environment.as_str(), None, &key);

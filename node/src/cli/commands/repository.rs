@@ -159,6 +159,7 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
     }
     let sets = plan.change_sets();
     sets.announce(&asking);
+    let printed = sets.check(&asking).await?;
     if command.dry_run {
         asking.terminal.note("dry run: nothing was changed");
         return Ok(());
@@ -184,7 +185,7 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
             .line(format!("applied as version {}", written.version))?,
     }
     if is_table {
-        warnings::report_consequences(&asking.terminal, &written.warnings, &[]);
+        warnings::report_consequences(&asking.terminal, &written.warnings, &printed);
     }
     delivery::report(&asking, written.delivery)
 }

@@ -60,8 +60,12 @@ pub(crate) struct CreateCommand {
     env: Vec<String>,
 
     /// Role of a writer token in its environments [default: editor]
-    #[arg(long, value_parser = ["viewer", "editor", "approver", "admin"])]
+    #[arg(long, value_parser = ["viewer", "editor", "approver", "admin", "on-call"])]
     role: Option<String>,
+
+    /// Limit the editor or approver role to these projects
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    project: Vec<String>,
 
     /// Owner or purpose of the token
     #[arg(long, value_name = "TEXT")]
@@ -134,10 +138,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     let mut value = token.value();
     let guards = [
         ("name", json!(command.name)),
-        (
-            "roles",
-            json!(command.role.as_ref().map(|role| json!({"*": role}))),
-        ),
+        roles(command.role.as_deref(), &command.project)?,
         ("expires_at", json!(command.expires)),
         ("application", json!(command.app)),
         ("rate_limit", json!(command.rate_limit)),
@@ -153,6 +154,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     let option = |pointer: &str| match pointer {
         "/name" => Some("--name".to_owned()),
         "/roles" => Some("--role".to_owned()),
+        "/limited_roles" => Some("--role or --project".to_owned()),
         "/application" => Some("--app".to_owned()),
         _ => None,
     };
@@ -203,6 +205,24 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         )),
         None => Ok(()),
     }
+}
+
+/// The field of a token that holds its roles, and its value.
+fn roles(role: Option<&str>, projects: &[String]) -> Result<(&'static str, Value), Failure> {
+    let limited = match (role, projects) {
+        (Some("on-call"), []) => vec!["on-call".to_owned()],
+        (_, []) => return Ok(("roles", json!(role.map(|role| json!({"*": role}))))),
+        (None | Some("editor" | "approver"), _) => {
+            let role = role.unwrap_or("editor");
+            Vec::from_iter(projects.iter().map(|name| format!("{role}:{name}")))
+        }
+        _ => {
+            return Err(Failure::usage(
+                "--project needs the role editor or approver",
+            ));
+        }
+    };
+    Ok(("limited_roles", json!({"*": limited})))
 }
 
 /// A token as programs get it.

@@ -22,7 +22,7 @@ pub(crate) fn report_consequences(terminal: &Terminal, warnings: &[Warning], pri
     let is_new = |one: &&Warning| {
         matches!(
             &*one.code,
-            "pending-change" | "negated-prerequisite" | "deletes-events"
+            "pending-change" | "negated-prerequisite" | "deletes-events" | "other-project"
         ) && !printed.contains(one)
     };
     report(

@@ -8,12 +8,13 @@ use serde_json::json;
 
 use super::{ReviewArgs, draft};
 use crate::cli::commands::objects::flag::read_variant;
+use crate::cli::commands::projects::LabelArgs;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::json_name;
 use crate::cli::remote::connection::Asking;
 
 #[derive(Args, Debug)]
-#[group(required = true)]
+#[group(required = true, args = ["description", "add_tag", "remove_tag", "variant", "remove_variant", "off_variant", "project", "owner", "remove_by"])]
 pub(crate) struct FlagFields {
     /// New description
     #[arg(long, value_name = "TEXT")]
@@ -33,6 +34,8 @@ pub(crate) struct FlagFields {
     /// Variant served while the flag is off
     #[arg(long, value_name = "NAME")]
     off_variant: Option<String>,
+    #[command(flatten)]
+    labels: LabelArgs,
 }
 
 impl FlagFields {
@@ -57,6 +60,7 @@ impl FlagFields {
             let (name, value) = read_variant(pair, &json_name(&flag.value_type))?;
             flag.variants.insert(name, value);
         }
+        self.labels.apply(flag);
         flag.description = self.description.unwrap_or(flag.description.clone());
         flag.off_variant = self.off_variant.unwrap_or(flag.off_variant.clone());
         Ok(())

@@ -16,7 +16,7 @@ use crate::editing::targeting::Edit;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EditVerb {
-    /// Change the description, tags or variants of a flag
+    /// Change the description, tags, variants, project or owner of a flag
     Edit {
         /// Key of the flag
         flag: String,

@@ -47,6 +47,9 @@ pub(crate) struct Members {
     /// CSV column that holds the keys
     #[arg(long, value_name = "NAME", requires = "from_file")]
     column: Option<String>,
+    /// Create the segment in this project, or move it there
+    #[arg(long, value_name = "NAME")]
+    project: Option<String>,
     #[command(flatten)]
     review: ReviewArgs,
 }
@@ -66,7 +69,8 @@ impl SegmentVerb {
             action: action.into(),
             ids: Some(args.ids),
             text: file.map(|(_, text)| text),
-            column: args.column
+            column: args.column,
+            project: args.project
         }));
         let request = build!(PreviewRequest { members });
         let summary = format!("{action} subjects");

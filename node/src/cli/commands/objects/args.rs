@@ -15,6 +15,7 @@ use super::past::{DiffCommand, RevertCommand};
 use super::webhook::WebhookVerb;
 use crate::cli::commands::edit::{ReviewArgs, fields::EnvironmentFields};
 use crate::cli::commands::pending::PendingVerb;
+use crate::cli::commands::projects::ListCommand;
 use crate::cli::commands::token::TokenCommand;
 use crate::cli::commands::write::{DeleteCommand, PutCommand, WriteArgs};
 use crate::cli::commands::{edit::segment::SegmentVerb, usage::StaleArgs};
@@ -69,6 +70,7 @@ pub(crate) enum ObjectCommand {
     DeleteWithPolicies(DeleteCommand),
     Segment(SegmentVerb),
     StaleFlags(StaleArgs, Option<String>),
+    ListFlags(ListCommand, Option<String>),
     Experiment(ExperimentVerb),
     Metric(MetricVerb),
     Environment(EnvironmentVerb),
@@ -171,10 +173,14 @@ fn specialize(verb: Command, spec: &KindSpec) -> Command {
 fn with_flag_options(verb: Command) -> Command {
     let env = Arg::new("env").short('e').long("env").value_name("ENV");
     match verb.get_name() {
-        "list" => StaleArgs::augment_args(verb).arg(
-            env.env("PENNON_ENV")
-                .help("Also show each flag's state in this environment"),
-        ),
+        "list" => ListCommand::augment_args(StaleArgs::augment_args(verb))
+            .mut_group("StaleArgs", |group| {
+                group.conflicts_with_all(["project", "owner", "long"])
+            })
+            .arg(
+                env.env("PENNON_ENV")
+                    .help("Also show each flag's state in this environment"),
+            ),
         "delete" => verb.arg(
             Arg::new("with_policies")
                 .long("with-policies")
@@ -248,6 +254,10 @@ impl FromArgMatches for ObjectCommand {
                     args.get_one("env").cloned(),
                 )
             }
+            ObjectKind::Flag if verb == "list" => Self::ListFlags(
+                ListCommand::from_arg_matches(args)?,
+                args.get_one("env").cloned(),
+            ),
             kind => Self::Generic {
                 kind,
                 env: args.try_get_one("env").ok().flatten().cloned(),
@@ -279,8 +289,10 @@ mod tests {
                 let line = format!("pennon {} {verb}{scope}", spec.command);
                 let matches = crate::cli::command().try_get_matches_from(line.split(' '));
                 let parsed = ObjectCommand::from_arg_matches(&matches.unwrap()).unwrap();
-                let ObjectCommand::Generic { kind, env, .. } = parsed else {
-                    panic!("{line}: {parsed:?}")
+                let (kind, env) = match parsed {
+                    ObjectCommand::Generic { kind, env, .. } => (kind, env),
+                    ObjectCommand::ListFlags(_, env) => (ObjectKind::Flag, env),
+                    _ => panic!("{line}: {parsed:?}"),
                 };
                 assert_eq!(kind, spec.kind, "{line}");
                 assert!(!scoped || env.as_deref() == Some("prod"), "{line}");

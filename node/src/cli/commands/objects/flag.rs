@@ -8,6 +8,7 @@ use pennon_raft_store::command::ObjectKind;
 use serde_json::{Map, Value, json};
 
 use crate::cli::commands::edit::flag::EditVerb;
+use crate::cli::commands::projects::{CleanupCommand, LabelArgs};
 use crate::cli::commands::write::{self, WriteArgs};
 use crate::cli::failure::Failure;
 use crate::cli::input::document;
@@ -22,6 +23,8 @@ pub(crate) enum FlagVerb {
     Enable(SwitchCommand),
     /// Disable a flag in an environment, so that it serves its off variant
     Disable(SwitchCommand),
+    /// List the flags that are overdue, unused or fully rolled out in all environments
+    Cleanup(CleanupCommand),
     #[command(flatten)]
     Edit(EditVerb),
 }
@@ -74,6 +77,9 @@ pub(crate) struct CreateCommand {
     server_only: bool,
 
     #[command(flatten)]
+    labels: LabelArgs,
+
+    #[command(flatten)]
     why: WriteArgs,
 }
 
@@ -82,6 +88,7 @@ impl FlagVerb {
         let on = matches!(self, Self::Enable(_));
         match self {
             Self::Edit(verb) => verb.run(asking).await,
+            Self::Cleanup(command) => command.run(asking).await,
             Self::Create(command) => {
                 let place = ObjectName::new(ObjectKind::Flag.as_str(), None, &command.key);
                 write::create(asking, &place, &command.value()?, &command.why).await
@@ -132,7 +139,7 @@ impl CreateCommand {
             )));
         };
         let off = self.off_variant.as_deref().unwrap_or(first).to_owned();
-        let flag = build!(Flag {
+        let mut flag = build!(Flag {
             key: Some(self.key.clone()),
             value_type: decode(&json!(self.value_type))?,
             variants,
@@ -141,6 +148,7 @@ impl CreateCommand {
             tags: self.tags.clone(),
             server_only: self.server_only
         });
+        self.labels.apply(&mut flag);
         Ok(flag.to_json())
     }
 }
@@ -159,6 +167,7 @@ mod tests {
             description: None,
             tags: vec!["t".into()],
             server_only: false,
+            labels: LabelArgs::default(),
             why: WriteArgs::default(),
         };
         let key = "f".parse().unwrap();

@@ -39,15 +39,11 @@ pub(crate) async fn run(
     env: Option<&str>,
 ) -> Result<(), Failure> {
     let all = asking.list(kind, env).await?;
-    if let (ObjectKind::Flag, Some(env)) = (kind, env) {
-        return list_flags_in(asking, &all, env).await;
-    }
     if !asking.terminal.is_table() {
         return asking.terminal.value(&all.json());
     }
     let items = &all.items[..];
     let columns: &[Column] = match kind {
-        ObjectKind::Flag => &[("FLAG", key), ("TYPE", flag_type), VERSION, DESCRIPTION],
         ObjectKind::Environment => &[
             ("ENVIRONMENT", key),
             ("NAME", |item| text(value::<Environment>(item).name)),
@@ -120,9 +116,46 @@ pub(crate) fn print_rows(
     }
 }
 
-/// Lists the flags with what they do in an environment.
-async fn list_flags_in(asking: &Asking, all: &Response<List>, env: &str) -> Result<(), Failure> {
+/// Prints a row for each object. After the key come its project and owner, if any of the objects has one.
+fn print_labelled<'a>(
+    asking: &Asking,
+    header: &[&str],
+    rows: impl Iterator<Item = (&'a Object, Vec<Cell>)>,
+) -> Result<(), Failure> {
+    let (mut header, mut rows) = (header.to_vec(), Vec::from_iter(rows));
+    for (heading, field) in [("OWNER", "owner"), ("PROJECT", "project")] {
+        if rows.iter().any(|(item, _)| item.value[field].is_string()) {
+            header.insert(1, heading);
+            for (item, row) in &mut rows {
+                row.insert(1, or_dash(item.value[field].as_str()).into());
+            }
+        }
+    }
+    print_rows(asking, &header, rows.into_iter().map(|(_, row)| row))
+}
+
+/// Lists flags, with what they do in an environment if one is given.
+pub(crate) async fn flags(
+    asking: &Asking,
+    all: &Response<List>,
+    env: Option<&str>,
+) -> Result<(), Failure> {
     let items = &all.items;
+    let Some(env) = env else {
+        let row = |item| {
+            vec![
+                key(item),
+                flag_type(item),
+                number(item),
+                DESCRIPTION.1(item),
+            ]
+        };
+        let rows = items.iter().map(|item| (item, row(item)));
+        return match asking.terminal.is_table() {
+            true => print_labelled(asking, &["FLAG", "TYPE", "VERSION", "DESCRIPTION"], rows),
+            false => asking.terminal.value(&all.json()),
+        };
+    };
     let described = describe(asking, env, items).await?;
     if !asking.terminal.is_table() {
         let mut body = all.json();
@@ -137,17 +170,17 @@ async fn list_flags_in(asking: &Asking, all: &Response<List>, env: &str) -> Resu
     }
     let rows = items.iter().filter_map(|item| {
         let one = described.get(&item.key)?;
-
-        Some(vec![
+        let row = vec![
             key(item),
             state(one),
             flag_type(item),
             number(item),
             summary(one).into(),
-        ])
+        ];
+        Some((item, row))
     });
     let header = ["FLAG", "STATE", "TYPE", "VERSION", "SERVES"];
-    print_rows(asking, &header, rows)
+    print_labelled(asking, &header, rows)
 }
 
 /// Lists what the flags do in an environment.
@@ -192,9 +225,9 @@ fn list_segments(asking: &Asking, items: &[Object]) -> Result<(), Failure> {
             1..1,
             counts.unwrap_or(["?"; 3].map(String::from)).map(Cell::from),
         );
-        row
+        (item, row)
     });
-    print_rows(asking, &header, rows)
+    print_labelled(asking, &header, rows)
 }
 
 /// Lists keys and values. Settings that are not stored are listed too.
@@ -314,6 +347,9 @@ fn restrictions(item: &Object) -> Cell {
     all.extend(token.rate_limit.map(|rate| format!("{rate}/s")));
     let roles = token.roles.iter().flatten();
     all.extend(roles.map(|(name, role)| format!("{role} in {name}")));
+    for (name, roles) in token.limited_roles.iter().flatten() {
+        all.extend(roles.iter().map(|role| format!("{role} in {name}")));
+    }
     all.join(", ").into()
 }
 

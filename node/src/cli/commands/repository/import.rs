@@ -61,6 +61,9 @@ pub(crate) struct ImportCommand {
     /// Put this before the key of every flag and segment
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
+    /// Put the flags and segments that it creates in this Pennon project
+    #[arg(long, value_name = "NAME")]
+    project: Option<String>,
     /// Remove the flags, variants and segments that the vendor dropped
     #[arg(long)]
     prune: bool,
@@ -103,6 +106,10 @@ impl ImportCommand {
         if terminal.is_table() {
             preview::show(terminal, &plan, &report)?;
         }
+        if self.out.is_none() {
+            change_sets(&plan.switches).check(asking).await?;
+            change_sets(&plan.writes).check(asking).await?;
+        }
         let mut deferred = None;
         let done = match &self.out {
             _ if report.changes.is_empty() => "nothing to change".into(),
@@ -141,6 +148,7 @@ impl ImportCommand {
             from_environment: self.from_env.clone(),
             source: self.source.clone(),
             prefix: self.prefix.clone(),
+            project: self.project.clone(),
             force: self.force,
             prune: self.prune,
         };

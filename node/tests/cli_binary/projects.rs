@@ -1,0 +1,105 @@
+//! Projects and lifecycles through the CLI.
+
+use crate::support::{Said, Single};
+
+/// A closed cluster with the flags `cart` of project checkout, and `rank` of project search.
+struct Teams {
+    node: Single,
+    admin: String,
+}
+
+impl Teams {
+    fn start() -> Self {
+        let node = crate::import::node();
+        for line in [
+            "env create prod",
+            "flag create cart --project checkout --owner ada --remove-by 2020-01-31",
+            "flag create rank --project search",
+            "segment add buyers u1 -e prod --project checkout",
+        ] {
+            node.run(line).exits(0);
+        }
+        let when = ["--when", "in_segment buyers"];
+        node.run_with("rule add rank -e prod --serve on", &when)
+            .exits(0);
+        let admin = node.run("token create --kind admin").exits(0).out;
+        Self { node, admin }
+    }
+
+    fn run(&self, token: &str, line: &str) -> Said {
+        self.node.run_with(line, &["--token", token.trim()])
+    }
+
+    fn token(&self, options: &str) -> String {
+        let line = format!("token create --kind writer --env prod {options}");
+        self.run(&self.admin, &line).exits(0).out
+    }
+}
+
+#[test]
+fn a_limited_token_is_refused_outside_its_role() {
+    let teams = Teams::start();
+    let editor = teams.token("--project checkout");
+    let run = |line: &str| teams.run(&editor, line);
+    run("whoami").prints("editor:checkout in prod");
+    run("flag create pay --project checkout").exits(0);
+    run("flag enable pay -e prod").exits(0);
+    let added = run("segment add buyers u2 -e prod").exits(0);
+    assert!((added.out + &added.err).contains("this affects project search"));
+    for line in [
+        "flag disable rank -e prod",
+        "flag edit cart --project search --dry-run",
+    ] {
+        run(line).complains("the editor role for project search");
+    }
+    let on_call = teams.token("--role on-call");
+    teams.run(&on_call, "flag disable rank -e prod").exits(0);
+    let refused = teams.run(&on_call, "flag enable rank -e prod");
+    refused.complains("is limited to on-call");
+    let line = "token create --kind writer --env prod --project checkout --role admin";
+    teams.run(&teams.admin, line).exits(2);
+}
+
+#[test]
+fn files_keep_the_fields_and_a_dry_run_of_them_checks_the_project() {
+    let teams = Teams::start();
+    let editor = teams.token("--project checkout");
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().display();
+    let as_admin = |line: &str| teams.run(&teams.admin, line).exits(0);
+    as_admin(&format!("export -f {root}"));
+    as_admin("flag edit cart --owner bob --remove-by 2030-01-01");
+    as_admin(&format!("apply -f {root} --force --yes"));
+    let value = as_admin("flag get cart -o json").json()["value"].take();
+    let fields = ["project", "owner", "remove_by"].map(|name| &value[name]);
+    assert_eq!(fields, ["checkout", "ada", "2020-01-31"]);
+    as_admin("flag edit rank --owner eve");
+    let dry_run = format!("apply -f {root} --force --dry-run");
+    teams.run(&editor, &dry_run).complains("project search");
+    teams.run(&teams.token("--role viewer"), &dry_run).exits(0);
+}
+
+#[test]
+fn lists_show_and_filter_the_lifecycle() {
+    let teams = Teams::start();
+    let list = |line: &str| teams.run(&teams.admin, line).exits(0).out;
+    for line in [
+        "flag list --project checkout",
+        "flag list --owner ada -e prod",
+        "flag list --project checkout -e prod --long",
+        "flag cleanup",
+    ] {
+        let table = list(line);
+        assert!(
+            table.contains("checkout") && table.contains("ada"),
+            "{table}"
+        );
+        assert!(!table.contains("rank"), "{table}");
+    }
+    let table = list("flag cleanup");
+    assert!(
+        table.contains("overdue") && table.contains("unknown"),
+        "{table}"
+    );
+    assert!(!table.contains("archive"), "{table}");
+}
