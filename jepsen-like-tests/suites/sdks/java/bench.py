@@ -54,7 +54,7 @@ def report_starts(url: str, folder: Path) -> None:
             for engine in range(2)
         )
         figures = f"Pennon {ours:.2f}, LaunchDarkly {theirs:.2f}"
-        print(f"{name}: {figures}; ratio {ours / theirs:.2f} (goal: 0.5)")
+        print(f"{name}: {figures}; ratio {ours / theirs:.2f}")
 
 
 def main() -> None:

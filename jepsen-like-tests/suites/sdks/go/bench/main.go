@@ -76,16 +76,16 @@ func compareEvaluations(ours *pennon.Client, theirs *ld.LDClient, users []user) 
 		subjects, contexts = append(subjects, u.subject()), append(contexts, u.context())
 	}
 	for _, one := range []struct {
-		name, goal   string
+		name         string
 		ours, theirs evaluation
 	}{
 		{
-			"build a subject and evaluate", "0.4",
+			"build a subject and evaluate",
 			func(i int) bool { return ours.IsEnabled("f", users[i].subject()) },
 			func(i int) bool { return must(theirs.BoolVariation("f", users[i].context(), false)) },
 		},
 		{
-			"the same with details", "0.5",
+			"the same with details",
 			func(i int) bool { return ours.Details("f", users[i].subject()).Variant == "on" },
 			func(i int) bool {
 				value, _, err := theirs.BoolVariationDetail("f", users[i].context(), false)
@@ -93,13 +93,13 @@ func compareEvaluations(ours *pennon.Client, theirs *ld.LDClient, users []user) 
 			},
 		},
 		{
-			"kept subject", "0.3",
+			"kept subject",
 			func(i int) bool { return ours.IsEnabled("f", subjects[i]) },
 			func(i int) bool { return must(theirs.BoolVariation("f", contexts[i], false)) },
 		},
 	} {
 		both := [2]evaluation{one.ours, one.theirs}
-		report(one.name+", CPU ns", one.goal, medians(func(engine int) float64 {
+		report(one.name+", CPU ns", medians(func(engine int) float64 {
 			began := cpuTime()
 			run(both[engine], len(users), 1)
 			return float64(cpuTime()-began) / float64(passes*len(users))
@@ -107,7 +107,7 @@ func compareEvaluations(ours *pennon.Client, theirs *ld.LDClient, users []user) 
 		speedups := medians(func(engine int) float64 {
 			return 2 * run(both[engine], len(users), 1).Seconds() / run(both[engine], len(users), 2).Seconds()
 		})
-		fmt.Printf("  two threads against one: Pennon %.2f, LaunchDarkly %.2f (goal: 1.8)\n", speedups[0], speedups[1])
+		fmt.Printf("  two threads against one: Pennon %.2f, LaunchDarkly %.2f\n", speedups[0], speedups[1])
 		fmt.Printf("  allocations: Pennon %v, LaunchDarkly %v\n",
 			testing.AllocsPerRun(100, func() { one.ours(1) }), testing.AllocsPerRun(100, func() { one.theirs(1) }))
 	}
@@ -145,13 +145,13 @@ func compareStarts() {
 		func() io.Closer { return loadPennon(*folder, silent) },
 		func() io.Closer { return loadLaunchDarkly(*folder) },
 	}
-	report("start with 1,000 flags, CPU ms", "1.0", medians(func(engine int) float64 {
+	report("start with 1,000 flags, CPU ms", medians(func(engine int) float64 {
 		runtime.GC()
 		began := cpuTime()
 		defer both[engine]().Close()
 		return (cpuTime() - began).Seconds() * 1000
 	}))
-	report("memory with 1,000 flags, MiB", "1.0", medians(func(engine int) float64 {
+	report("memory with 1,000 flags, MiB", medians(func(engine int) float64 {
 		before := heapMiB()
 		defer both[engine]().Close()
 		return heapMiB() - before
@@ -173,8 +173,8 @@ func medians(measure func(engine int) float64) (result [2]float64) {
 	return result
 }
 
-func report(what, goal string, figures [2]float64) {
-	fmt.Printf("Go, %s: Pennon %.1f, LaunchDarkly %.1f; ratio %.2f (goal: %s)\n", what, figures[0], figures[1], figures[0]/figures[1], goal)
+func report(what string, figures [2]float64) {
+	fmt.Printf("Go, %s: Pennon %.1f, LaunchDarkly %.1f; ratio %.2f\n", what, figures[0], figures[1], figures[0]/figures[1])
 }
 
 // cpuTime covers the whole process, so it includes garbage collection.

@@ -65,7 +65,7 @@ final class Benchmark {
     }
   }
 
-  private record Case(String name, double goal, IntPredicate pennon, IntPredicate darkly) {}
+  private record Case(String name, IntPredicate pennon, IntPredicate darkly) {}
 
   private Benchmark() {}
 
@@ -136,17 +136,14 @@ final class Benchmark {
         List.of(
             new Case(
                 "Build a subject and evaluate",
-                0.4,
                 n -> pennon.isEnabled("f", users[n].subject()),
                 n -> darkly.boolVariation("f", users[n].context(), false)),
             new Case(
                 "The same with details",
-                0.5,
                 n -> (Boolean) pennon.details("f", users[n].subject()).value().orElseThrow(),
                 n -> darkly.boolVariationDetail("f", users[n].context(), false).getValue()),
             new Case(
                 "Subject kept",
-                0.3,
                 n -> pennon.isEnabled("f", subjects[n]),
                 n -> darkly.boolVariation("f", contexts[n], false)));
     double[][][] times = new double[cases.size()][2][rounds];
@@ -160,8 +157,8 @@ final class Benchmark {
       double ours = median(times[n][0]);
       double theirs = median(times[n][1]);
       print(
-          "%s, ns: Pennon %.0f, LaunchDarkly %.0f; ratio %.2f (goal: %.1f)",
-          cases.get(n).name, ours, theirs, ours / theirs, cases.get(n).goal);
+          "%s, ns: Pennon %.0f, LaunchDarkly %.0f; ratio %.2f",
+          cases.get(n).name, ours, theirs, ours / theirs);
     }
     scale("Two threads against one", cases.get(0).pennon, users.length, rounds);
     scale(
@@ -177,7 +174,7 @@ final class Benchmark {
     for (int round = 0; round < rounds; round++) {
       speedups[round] = 2 * wallNanos(evaluate, count, 1) / wallNanos(evaluate, count, 2);
     }
-    print("%s: %.2f times the throughput (goal: 1.8)", name, median(speedups));
+    print("%s: %.2f times the throughput", name, median(speedups));
   }
 
   private static double cpuNanos(IntPredicate evaluate, int count) {
