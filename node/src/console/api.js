@@ -124,8 +124,8 @@ export async function read(where, query = {}, signal, body) {
 /** Asks for something that has no other consistency than its own. */
 export const ask = (where, query, signal) => send('GET', where, { query, signal });
 
-/** Has the node work something out. */
-export const evaluate = (where, value) => send('POST', where, { body: JSON.stringify(value) });
+/** Has the node work something out. An evaluation from here does not count as a use of the flag. */
+export const evaluate = (where, value) => send('POST', where, { headers: { 'pennon-trial': 'true' }, body: JSON.stringify(value) });
 
 /** A name for a write, by which it is known however often it is sent. */
 export function requestKey() {

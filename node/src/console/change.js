@@ -13,7 +13,7 @@ const AGAIN_MS = 1000;
 
 /**
  * Asks a person, writes, and shows who has it. `plan`: title, about (what it means), label (of the button), after (shown
- * afterwards), danger, guarded (protected environments),
+ * afterwards), danger, urgent (needs no reason), guarded (protected environments),
  * request (see `api.write`), environments (whose applications are waited for). Returns what was written, or null.
  */
 export function change(plan) {
@@ -28,7 +28,7 @@ export function change(plan) {
       giveBack();
       done(written);
     };
-    const reason = h('input', { name: 'reason', maxlength: 300, required: guarded.length > 0 && !plan.danger, pattern: '.*\\S.*', autocomplete: 'off' });
+    const reason = h('input', { name: 'reason', maxlength: 300, required: guarded.length > 0 && !plan.urgent, pattern: '.*\\S.*', autocomplete: 'off' });
     const who = h('input', { name: 'who', maxlength: 100, value: api.name.get(), autocomplete: 'name' });
     const later = h('input', { type: 'datetime-local', 'aria-label': 'Apply later' });
     const canWait = !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where);

@@ -19,7 +19,7 @@ import { releasePage, releasesPage } from './pages/releases.js';
 import { segmentPage, segmentsPage } from './pages/segments.js';
 import { signInPage, tokensPage } from './pages/tokens.js';
 import { webhookPage, webhooksPage } from './pages/webhooks.js';
-import { endSession, finishSignIn } from './session.js';
+import { endSession, finishSignIn, loadSession, session } from './session.js';
 import { Store, sorted } from './store.js';
 import { button, select } from './ui/controls.js';
 import { banner, showHealth, statusLine } from './ui/health.js';
@@ -47,13 +47,10 @@ const SECTIONS = {
 
 const [menu, main] = [h('div'), h('main')];
 let store = new Store();
-/** Who is signed in. @type {string | undefined} */
-let person;
 let visit = new AbortController();
 
 /** Drops what was loaded with the previous token, and goes on with the current one. @param {string | null} error */
 function restart(error) {
-  person = undefined;
   visit.abort();
   store = new Store();
   main.inert = false;
@@ -72,22 +69,23 @@ function signOut(error) {
 /** @param {Page} page @param {string} section @param {string[]} rest */
 const navigation = (page, section, rest) => [
   page.environments.size > 0 && select('Environment', page.env, sorted(page.environments).map(({ key, value }) => [key, value.name ?? key]), (env) => {
-    location.hash = address(env, section.toLowerCase(), ...section === 'Flags' ? rest : []);
+    const query = location.hash.match(/\?.*/)?.[0] ?? '';
+    location.hash = address(env, section.toLowerCase(), ...section === 'Flags' ? rest : []) + query;
   }),
   page.environments.get(page.env)?.value.protected && badge('protected', 'warn'),
   h('nav', { 'aria-label': 'Sections' }, Object.keys(SECTIONS).map(
     (name) => h('a', { href: page.link(name.toLowerCase()), 'aria-current': name === section && 'page' }, name),
   )),
-  person && hint(person),
-  api.token.get() && button('Sign out', () => (person ? endSession() : Promise.resolve()).then(() => signOut(null))),
+  session.is_sign_in && hint(session.name),
+  api.token.get() && button('Sign out', () => (session.is_sign_in ? endSession() : Promise.resolve()).then(() => signOut(null))),
 ];
 
 /** @param {AbortSignal} signal */
 async function route(signal) {
-  const [, wanted, name, ...rest] = location.hash.split('/').map(decodeURIComponent);
+  const [, wanted, name, ...rest] = location.hash.split('?')[0].split('/').map(decodeURIComponent);
   await refresh();
   const environments = await store.list('environment');
-  person ??= await api.ask(api.path('session')).then((session) => (session.is_sign_in ? session.name : ''));
+  await loadSession();
   if (signal.aborted) return;
   const env = [wanted, sessionStorage.getItem('pennon-place') ?? '', ...environments.keys()].find((key) => environments.has(key)) ?? '';
   if (wanted && env !== wanted && rest.length > 0) throw new Error(`The environment ${wanted} does not exist, or your token does not cover it.`);

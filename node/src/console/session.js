@@ -1,9 +1,52 @@
 // @ts-check
-// Sign-in through the identity provider. This tab keeps the state, the nonce and the verifier while the browser is away.
+// Who is signed in, and what they may do. The node decides; these checks only spare the user a refusal.
+//
+// During a sign-in through the identity provider, this tab keeps the state, the nonce and the verifier.
 
 import * as api from './api.js';
 
 const STARTED = 'pennon-sign-in';
+
+const RANKS = ['viewer', 'editor', 'approver', 'admin'];
+
+/** @type {{name: string, id: string, is_sign_in: boolean, roles: Record<string, string>, limited_roles?: Record<string, string[]>}} */
+export let session = { name: '', id: '', is_sign_in: false, roles: {} };
+
+export async function loadSession() {
+  session = await api.ask(api.path('session'));
+}
+
+/** The roles that are limited to projects or to disabling. For `*`, those of any environment. @param {string} env */
+export const limitedRoles = (env) => (env === '*' ? Object.values(session.limited_roles ?? {}).flat() : session.limited_roles?.[env] ?? []);
+
+/** @type {(role: string, env: string, project?: string) => boolean} */
+const hasRole = (role, env, project) => RANKS.slice(RANKS.indexOf(role)).some(
+  (enough) => session.roles[env] === enough || (project !== undefined && limitedRoles(env).includes(`${enough}:${project}`)),
+);
+
+/** The environment `*` stands for what all share, such as flag definitions. @type {(env: string, project?: string) => boolean} */
+export const mayEdit = (env, project) => hasRole('editor', env, project);
+
+/** @type {(env: string, project?: string) => boolean} */
+export const mayDisable = (env, project) => mayEdit(env, project) || limitedRoles(env).includes('on-call');
+
+/** @type {(env: string, project?: string) => boolean} */
+export const mayApprove = (env, project) => hasRole('approver', env, project);
+
+export const isAdmin = () => hasRole('admin', '*');
+
+/** The projects that a limited role may edit. @param {string} env */
+export const ownProjects = (env) => [...new Set(limitedRoles(env).flatMap((role) => role.split(':').slice(1)))].sort();
+
+/** Whether the user may edit anything there, in whichever project. @param {string} env */
+export const mayCreate = (env) => mayEdit(env) || ownProjects(env).length > 0;
+
+/** Such as `the editor role for project checkout in production`. @type {(role: string, env: string, project?: string) => string} */
+export const roleWords = (role, env, project) => {
+  const projects = project ? ` for project ${project}` : '';
+  const everywhere = project ? '' : ' for all projects and environments';
+  return `the ${role} role${projects}${env === '*' ? everywhere : ` ${project ? '' : 'for all projects '}in ${env}`}`;
+};
 
 const redirectUri = () => new URL('.', document.baseURI).href;
 

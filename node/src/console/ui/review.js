@@ -39,9 +39,9 @@ function beforeAndAfter(edit) {
 
 /**
  * Previews an edit and saves it once the user agrees. Returns the response, or null. Throws if the node refuses the preview.
- * @type {(page: Page, title: string, edit: Json) => Promise<Json | null>}
+ * @type {(page: Page, title: string, edit: Json, action?: {label?: string, danger?: boolean}) => Promise<Json | null>}
  */
-export const review = async (page, title, edit) => {
+export const review = async (page, title, edit, action) => {
   const { changes, diffs, warnings, effects, effects_total: total, protected: guarded } = await dryRun(edit);
   if (changes.length === 0) throw new api.Problem('unchanged', 'Nothing would change.');
   const scopes = changes.flatMap((/** @type {Name} */ one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
@@ -53,6 +53,7 @@ export const review = async (page, title, edit) => {
       total > 0 && [h('h3', null, `Effect on ${counted(total, 'flag')}`), h('ul', null, effects.map(effectView)), beforeAndAfter(edit)],
     ],
     label: 'Save',
+    ...action,
     guarded,
     request: { method: 'POST', where: api.path('changes'), text: JSON.stringify(changes) },
     environments: total > 0 ? [...new Set(scopes)] : [],

@@ -3,6 +3,7 @@
 
 import { path } from '../api.js';
 import { fill, h } from '../dom.js';
+import { mayDisable, mayEdit, roleWords } from '../session.js';
 import { sorted } from '../store.js';
 import { button } from './controls.js';
 import { describe } from './description.js';
@@ -24,6 +25,10 @@ const forecast = (page, env, key) => {
 /** @type {(page: Page, env: string, flag: Item, policies: Map<string, Item>) => HTMLElement} */
 export const flagSwitch = (page, env, { key, value }, policies) => {
   const isOn = policies.get(key)?.value.enabled === true && !value.archived;
+  if (!(isOn ? mayDisable : mayEdit)(env, value.project)) {
+    const title = `Turning it ${isOn ? 'off' : 'on'} needs ${roleWords('editor', env, value.project)}.`;
+    return h('span', { class: `fixed-state ${isOn ? 'yes' : ''}`, title }, `${isOn ? 'On' : 'Off'} in ${env}`);
+  }
   return button(isOn ? 'On' : 'Off', () => {
     const needsIt = (/** @type {Json} */ one) => one.flag === key;
     const dependents = sorted(policies).filter((other) => other.value.prerequisites?.some(needsIt)).map((other) => other.key);
@@ -37,11 +42,12 @@ export const flagSwitch = (page, env, { key, value }, policies) => {
       ],
       label,
       danger: isOn,
+      urgent: isOn,
     });
   }, { role: 'switch', class: 'switch', 'aria-checked': String(isOn), 'aria-label': `${key} in ${env}`, disabled: value.archived === true });
 };
 
-/** @type {(page: Page, flag: Item) => HTMLElement} */
-export const archiveButton = (page, { key, value }) => reviewButton(page, value.archived ? 'Restore' : 'Archive', () => (
+/** @type {(page: Page, flag: Item) => HTMLElement | false} */
+export const archiveButton = (page, { key, value }) => mayEdit('*', value.project) && reviewButton(page, value.archived ? 'Restore' : 'Archive', () => (
   { draft: { object: { kind: 'flag', key }, base: value, value: { ...value, archived: !value.archived } } }
 ));
