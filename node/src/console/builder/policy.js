@@ -6,9 +6,11 @@ import { sorted } from '../store.js';
 import { choices, field, input, option, select } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
 import { card, hint, notice, row } from '../ui/layout.js';
+import { picker } from '../ui/picker.js';
 import { splitBar } from '../ui/plots.js';
 import { managedParts, ownersIn } from './managed.js';
 import { addButton, removeButton, rulesCard } from './rules.js';
+import { ruleSuggestions } from './suggestions.js';
 /** @import { Item, Json } from '../store.js' */
 /** @import { Watched } from '../ui/layout.js' */
 
@@ -71,7 +73,7 @@ const serveFields = (parent, name, variants, redraw) => {
 const prerequisiteFields = (needed, flags, remove) => {
   const draw = () => choices('Must serve', Object.keys(flags.get(needed.flag)?.value.variants ?? {}), needed.variants);
   const variants = h('div', null, draw());
-  return row(select('Required flag', needed.flag, sorted(flags).map(({ key }) => key), (flag) => {
+  return row(picker('Required flag', needed.flag, sorted(flags).map(({ key }) => key), (flag) => {
     Object.assign(needed, { flag, variants: [suggested(flags.get(flag)?.value)] });
     fill(variants, draw());
   }), variants, option('Require the opposite', needed, 'negate'), remove);
@@ -91,6 +93,7 @@ export async function targeting(page, flag) {
   const [flags, segments, policies] = await Promise.all([page.store.list('flag'), page.store.list('segment', page.env), page.store.list('policy', page.env)]);
   const [variants, off] = [Object.keys(flag.value.variants), policies.get(flag.key)?.value.off_variant ?? flag.value.off_variant];
   const variant = suggested(flag.value);
+  const suggestions = await ruleSuggestions(page);
   const saved = () => policies.get(flag.key)?.value;
   const hooks = {
     dependsOn: () => ownersIn(page.result),
@@ -117,6 +120,7 @@ export async function targeting(page, flag) {
       ),
       rulesCard(policy, [...segments.keys()], redraw, {
         outcome: (rule) => serveFields(rule, 'serve', variants, redraw),
+        suggestions,
         template: { serve: { variant } },
         managed: (rule) => managed.rule(rule, base),
         added: managed.added(policy, base),

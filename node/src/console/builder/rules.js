@@ -3,8 +3,12 @@
 
 import { h } from '../dom.js';
 import { button, field, iconButton, input, option, select } from '../ui/controls.js';
-import { badge, card, hint, row } from '../ui/layout.js';
+import { badge, card, hint, refill, row } from '../ui/layout.js';
+import { picker, suggesting } from '../ui/picker.js';
 /** @import { Json } from '../store.js' */
+/** @import { Suggestions } from './suggestions.js' */
+
+const SUGGESTED_VALUES_MAX = 8;
 
 const OPERATORS = {
   in: 'is', contains: 'contains', starts_with: 'starts with', ends_with: 'ends with', matches: 'matches',
@@ -25,15 +29,43 @@ const OPTIONS = [
   ['whole_items', 'Whole list items', ['contains']],
 ];
 
-/** The text that gives these values. An unquoted number stands for the number and its digits. @param {Json} clause */
-function valuesText({ op, values = [] }) {
-  if (!Array.isArray(values)) return values;
+/** The words that give these values. An unquoted number stands for the number and its digits. @param {Json} clause */
+export function valueWords({ op, values: list = [] }) {
+  const values = [...list];
   const typed = new Set(values.filter((one) => typeof one !== 'string').map((one) => JSON.stringify(one)));
   const needsQuotes = (/** @type {string} */ text) => /^$|^["\s]|\s$|[\r\n]/.test(text)
     || (op !== 'matches' && text.includes(',')) || (op === 'in' && /^(-?[\d.]+|true|false)$/.test(text));
-  const words = values.filter((one) => !typed.has(one)).map((one) => (typeof one === 'string' && !needsQuotes(one) ? one : JSON.stringify(one)));
-  return words.join(op === 'matches' ? '\n' : ', ');
+  return values.filter((one) => !typed.has(one)).map((one) => (typeof one === 'string' && !needsQuotes(one) ? one : JSON.stringify(one)));
 }
+
+/** @param {Json} clause */
+const separatorOf = ({ op }) => (op === 'matches' ? '\n' : ', ');
+
+/** @type {(clause: Json) => string} */
+const valuesText = (clause) => (
+  Array.isArray(clause.values ?? []) ? valueWords(clause).join(separatorOf(clause)) : clause.values
+);
+
+/**
+ * Buttons that add a known value to a clause's field, or complete the word that is being typed.
+ * @type {(clause: Json, known: string[], control: HTMLTextAreaElement) => unknown}
+ */
+const valueButtons = (clause, known, control) => {
+  const text = control.value;
+  const pattern = clause.op === 'matches' ? /[^\n]+/g : /\s*"(?:[^"\\]|\\.)*"|[^,\n]+/g;
+  const typed = (text.match(pattern) ?? []).map((word) => word.trim());
+  const last = text.endsWith(typed.at(-1) ?? ',') ? typed.at(-1) : undefined;
+  const unused = known.filter((word) => !typed.includes(word));
+  const isOpen = last && !known.includes(last);
+  const completions = isOpen ? unused.filter((word) => word.toLowerCase().startsWith(last.toLowerCase())) : [];
+  const kept = completions.length > 0 ? typed.slice(0, -1) : typed;
+  const words = (completions.length > 0 ? completions : unused).slice(0, SUGGESTED_VALUES_MAX);
+  return words.length > 0 && ['In use: ', words.map((word) => button(word, () => {
+    control.value = [...kept.filter(Boolean), word].join(separatorOf(clause));
+    control.focus();
+    control.dispatchEvent(new Event('input', { bubbles: true }));
+  }, { 'aria-label': `Add ${word}` }))];
+};
 
 /** @param {Json} clause @param {string} op */
 function setOperator(clause, op) {
@@ -44,25 +76,31 @@ function setOperator(clause, op) {
   for (const [name, , operators] of OPTIONS) if (!operators.includes(op)) delete clause[name];
 }
 
-/** @type {(clause: Json, segments: string[], redraw: () => void, remove: HTMLElement) => HTMLElement} */
-const clauseFields = (clause, segments, redraw, remove) => {
+/** @type {(clause: Json, segments: string[], redraw: () => void, remove: HTMLElement, known?: Suggestions) => HTMLElement} */
+const clauseFields = (clause, segments, redraw, remove, known) => {
   const { op } = clause;
   const options = OPTIONS.filter(([, , operators]) => operators.includes(op));
   const placeholder = { before: '2030-01-31', after: '2030-01-31', in_cidr: '10.0.0.0/8', matches: 'One per line' }[String(op)];
   const isChoice = op === 'in_segment' && Array.isArray(clause.values) && clause.values.length <= 1;
   const values = isChoice
-    ? select('Segment', clause.values[0] ?? '', segments, (key) => { clause.values = [key]; })
+    ? picker('Segment', clause.values[0] ?? '', segments, (key) => { clause.values = [key]; })
     : input('Values', valuesText(clause), (text) => { clause.values = text; }, { rows: 1, placeholder: placeholder ?? 'Separate with commas' });
-  return h('div', { class: 'clause' }, row(
-    op !== 'in_segment' && field('Attribute', clause, 'attribute', { required: true, placeholder: 'email, subject_key or $now' }),
+  const attribute = field('Attribute', clause, 'attribute', { required: true, placeholder: 'email, subject_key or $now' });
+  const control = values.querySelector('textarea');
+  const suggested = h('div', { class: 'suggested' });
+  const suggest = () => control && op !== 'exists' && refill(
+    suggested, valueButtons(clause, op === 'in_segment' ? segments : known?.values(clause) ?? [], control),
+  );
+  return h('div', { class: 'clause', oninput: suggest }, row(
+    op !== 'in_segment' && suggesting(attribute, () => known?.attributes() ?? []),
     option('Not', clause, 'negate'),
     select('Operator', op, NAMES, (next) => {
       setOperator(clause, next);
-      if (next === 'in_segment') clause.values = segments.length > 0 ? [segments[0]] : '';
+      if (next === 'in_segment') clause.values = segments.length === 1 ? [segments[0]] : [];
       redraw();
     }),
     op !== 'exists' && values, remove,
-  ), options.length > 0 && h(
+  ), suggest(), options.length > 0 && h(
     'details', { open: options.some(([name]) => clause[name]) },
     h('summary', null, 'Options'), row(options.map(([name, label]) => option(label, clause, name))),
   ));
@@ -91,11 +129,12 @@ const ruleBox = (at, actions, ...content) => h(
  * @property {(rule: Json) => unknown} outcome Draws what a rule does.
  * @property {Json} [template] That part of a new rule.
  * @property {(rule: Json) => unknown} [managed] Draws a rule that is read-only, and nothing for the others.
+ * @property {Suggestions} [suggestions]
  * @property {unknown[]} [added] Read-only rules that follow those of the draft.
  */
 
 /** @type {(value: Json, segments: string[], redraw: () => void, kind: RuleKind) => HTMLElement} */
-export const rulesCard = (value, segments, redraw, { outcome, template, managed, added = [] }) => {
+export const rulesCard = (value, segments, redraw, { outcome, template, managed, suggestions, added = [] }) => {
   /** @type {Json[]} */
   const rules = value.rules ?? [];
   /** @type {(at: number, step: number) => void} */
@@ -117,7 +156,9 @@ export const rulesCard = (value, segments, redraw, { outcome, template, managed,
       removeButton('Remove rule', rules, at, redraw),
     ],
     rule.when?.length > 0
-      ? [...rule.when].map((clause, n) => clauseFields(clause, segments, redraw, removeButton('Remove condition', rule.when, n, redraw)))
+      ? [...rule.when].map((clause, n) => clauseFields(
+        clause, segments, redraw, removeButton('Remove condition', rule.when, n, redraw), suggestions,
+      ))
       : hint('No conditions.'),
     addButton('Add condition', rule, 'when', { op: 'in', values: '' }, redraw),
     outcome(rule),

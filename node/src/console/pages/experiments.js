@@ -8,6 +8,7 @@ import { sorted, withPlainNumbers } from '../store.js';
 import { KEY, button, choices, field, form, numberField, select, submit } from '../ui/controls.js';
 import { unsavedNotice } from '../ui/draft.js';
 import { badge, card, createLink, heading, hint, linkTo, notice, objectTable, refill, row } from '../ui/layout.js';
+import { picker } from '../ui/picker.js';
 import { act, proceed } from '../ui/review.js';
 import { figures, outlook } from './results.js';
 /** @import { Json, Page } from '../store.js' */
@@ -66,14 +67,14 @@ async function creation(page) {
   const keys = sorted(flags).map(({ key }) => key);
   return form(
     start, row(field('Key', values, 'key', KEY), field('Hypothesis', values, 'description')),
-    card('Variants', row(select('Flag', keys[0], keys, choose)), choose(keys[0])),
+    card('Variants', row(picker('Flag', keys[0], keys, choose)), choose(keys[0])),
     card(
       'Metrics', row(select('Primary metric', values.primary, [...metrics.keys()], (key) => { values.primary = key; })),
       choices('Also measure', [...metrics.keys()], values.metrics),
     ),
     card('Audience', row(
       numberField('Traffic %', values, 'traffic', { min: 0, max: 100, placeholder: 100 }), field('Layer', values, 'layer', { placeholder: 'Optional' }),
-      select('Holdout', '', [['', 'None'], ...segments.keys()], (key) => { values.holdout = key || undefined; }),
+      picker('Holdout', '', [...segments.keys()], (key) => { values.holdout = key || undefined; }, { required: false }),
     )),
     card('Analysis', row(
       field('Bucket by', values, 'bucket_by', { placeholder: 'The subject key' }), field('Breakdowns', values, 'attributes', { placeholder: 'country, platform' }),

@@ -2,6 +2,7 @@
 // Segments, their members and where they are used.
 
 import { rulesCard } from '../builder/rules.js';
+import { ruleSuggestions } from '../builder/suggestions.js';
 import { h, moment } from '../dom.js';
 import { KEY, field, form, input, select, submit } from '../ui/controls.js';
 import { deleteButton, editor } from '../ui/draft.js';
@@ -96,9 +97,10 @@ export async function segmentPage(page, key, tab) {
   const { segments, usedBy } = await load(page);
   const object = { kind: 'segment', environment: page.env, key };
   const others = [...segments.keys()].filter((other) => other !== key);
+  const suggestions = await ruleSuggestions(page);
   return [heading(key, await deleteButton(page, object)), await tabs(page, ['segments', key], {
     Members: () => [membersForm(page, key), memberList(page, () => segments.get(key)?.value ?? {})],
-    Rules: () => editor(page, object, {}, (value, redraw) => rulesCard(value, others, redraw, { outcome: (rule) => shareField(rule, key) })),
+    Rules: () => editor(page, object, {}, (value, redraw) => rulesCard(value, others, redraw, { outcome: (rule) => shareField(rule, key), suggestions })),
     Usage: () => live(page, () => pagedTable(['Used by', 'Kind'], usedBy(key), ([kind, user]) => [linkTo(page, kind, user), kind.slice(0, -1)])),
     History: () => changeList(page, object),
   }, tab)];
