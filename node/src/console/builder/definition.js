@@ -2,11 +2,14 @@
 // The form for a flag definition.
 
 import { parse } from '../json.js';
+import { mayEdit, ownProjects } from '../session.js';
 import { button, checkbox, field, input, option, select, tagsField } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
+import { labelsIn } from '../ui/filters.js';
 import { card, hint, row } from '../ui/layout.js';
+import { suggesting } from '../ui/picker.js';
 import { removeButton } from './rules.js';
-/** @import { Json, Page } from '../store.js' */
+/** @import { Item, Json, Page } from '../store.js' */
 
 /** The variants with which each type starts. @type {Record<string, Json>} */
 const STARTS = {
@@ -50,15 +53,33 @@ function variantFields(flag, redraw) {
   })];
 }
 
+/** @type {(flag: Json, flags: Map<string, Item>) => HTMLElement} */
+const ownershipFields = (flag, flags) => {
+  const known = (/** @type {string} */ name) => () => labelsIn([...flags.values()].map(({ value }) => value), name);
+  const rules = { maxlength: 64, pattern: '[A-Za-z0-9._\\-]+', title: 'Letters, digits and . _ -' };
+  return row(
+    mayEdit('*')
+      ? suggesting(field('Project', flag, 'project', { ...rules, placeholder: 'Optional' }), known('project'))
+      : select('Project', flag.project ?? '', ownProjects('*'), (project) => { flag.project = project || undefined; }),
+    suggesting(field('Owner', flag, 'owner', { placeholder: 'A person or team' }), known('owner')),
+    field('Remove by', flag, 'remove_by', { type: 'date', max: '9999-12-31' }),
+  );
+};
+
 /** @type {(page: Page, key: string) => Promise<HTMLElement>} */
-export const definition = (page, key) => editor(page, { kind: 'flag', key }, start('boolean'), (flag, redraw) => [
-  card(
-    'Flag definition', hint('Shared by all environments.'),
-    row(field('Description', flag, 'description'), tagsField(flag)),
-    row(option('Record exposures outside experiments', flag, 'track'), option('Server-only: hide from browser tokens', flag, 'server_only')),
-  ),
-  card('Variants', key === '+' && row(select('Type', flag.type, Object.keys(STARTS), (type) => {
-    Object.assign(flag, start(type));
-    redraw();
-  })), variantFields(flag, redraw)),
-]);
+export const definition = async (page, key) => {
+  const flags = await page.store.list('flag');
+  const project = mayEdit('*') ? undefined : ownProjects(page.env)[0] ?? ownProjects('*')[0];
+  return editor(page, { kind: 'flag', key }, { ...start('boolean'), project }, (flag, redraw) => [
+    card(
+      'Flag definition', hint('Shared by all environments.'),
+      row(field('Description', flag, 'description'), tagsField(flag)),
+      ownershipFields(flag, flags),
+      row(option('Record exposures outside experiments', flag, 'track'), option('Server-only: hide from browser tokens', flag, 'server_only')),
+    ),
+    card('Variants', key === '+' && row(select('Type', flag.type, Object.keys(STARTS), (type) => {
+      Object.assign(flag, start(type));
+      redraw();
+    })), variantFields(flag, redraw)),
+  ]);
+};

@@ -1,41 +1,65 @@
 // @ts-check
 // The flag table, with a column per environment.
 
-import { path, read } from '../api.js';
 import { problem } from '../change.js';
-import { counted, fill, h, moment } from '../dom.js';
+import { counted, fill, h } from '../dom.js';
+import { mayCreate } from '../session.js';
 import { sorted } from '../store.js';
-import { input, select } from '../ui/controls.js';
+import { bulkSelection } from '../ui/bulk.js';
+import { input } from '../ui/controls.js';
 import { activityList, describedCells } from '../ui/description.js';
-import { badge, createLink, heading, hint, linkTo, live, notice, pagedTable, refill, row } from '../ui/layout.js';
+import { Filters, labelsIn } from '../ui/filters.js';
+import { badge, createLink, heading, hint, linkTo, pagedTable, refill, row } from '../ui/layout.js';
 import { snippet } from '../ui/snippet.js';
-import { archiveButton, flagSwitch } from '../ui/switch.js';
+import { flagSwitch } from '../ui/switch.js';
 /** @import { Item, Json, Page } from '../store.js' */
 
-const STATES = [
-  ['', 'All active'], ['on', 'On'], ['off', 'Off'], ['unused', 'Unused for 30 days'], ['single', 'One variant for 30 days'], ['archived', 'Archived'],
+const STATES = [['', 'All active'], ['on', 'On'], ['off', 'Off'], ['archived', 'Archived']];
+
+const ORDERS = [
+  ['', 'Key, A to Z'], ['-key', 'Key, Z to A'], ['project', 'Project'], ['owner', 'Owner'],
+  ['remove_by', 'Removal date'], ['-changed', 'Recently changed'], ['changed', 'Longest unchanged'],
 ];
 
-/** Kept while the tab is open. */
-const filters = { text: '', state: '', tag: '', at: 0 };
+const LABELS = ['project', 'owner', 'tag'];
 
-/** @type {(flag: Item, policy?: Json, usage?: Json) => boolean} */
-const matches = ({ key, value }, policy, usage) => {
-  const states = {
-    on: policy?.enabled === true,
-    off: !policy?.enabled,
-    unused: ['unused', 'unknown'].includes(usage?.status),
-    single: Boolean(usage?.single_variant),
-  };
-  const text = `${key} ${value.description ?? ''} ${value.tags ?? ''}`.toLowerCase();
-  return Boolean(value.archived) === (filters.state === 'archived') && /** @type {Json} */ (states)[filters.state] !== false
-    && (!filters.tag || value.tags?.includes(filters.tag)) && filters.text.toLowerCase().split(' ').every((word) => text.includes(word));
+/** @type {(flags: Map<string, Item>, policies: Map<string, Item>, filters: Filters) => Item[]} */
+const matching = (flags, policies, filters) => {
+  const state = filters.get('state');
+  const words = filters.get('search').toLowerCase().split(' ').filter(Boolean);
+  return sorted(flags).filter(({ key, value }) => {
+    if (Boolean(value.archived) !== (state === 'archived') || !filters.matchesLabels(value)) return false;
+    if (state === (policies.get(key)?.value.enabled ? 'off' : 'on')) return false;
+    if (words.length === 0) return true;
+    const text = [key, value.description, value.tags, value.project, value.owner].join(' ').toLowerCase();
+    return words.every((word) => text.includes(word));
+  });
 };
 
-/** @param {Json} [usage] */
-const usageCell = (usage) => usage && [
-  badge(usage.status), usage.last_used_at && moment(usage.last_used_at), usage.single_variant && hint(`Always ${usage.single_variant}`),
-];
+/**
+ * Sorts flags that are in the order of their keys. Those without the field come last.
+ * @type {(flags: Item[], policies: Map<string, Item>, order: string) => Item[]}
+ */
+const ordered = (flags, policies, order) => {
+  if (order === '') return flags;
+  if (order === '-key') return flags.reverse();
+  if (order.endsWith('changed')) {
+    const changed = (/** @type {Item} */ { key, version }) => Math.max(version, policies.get(key)?.version ?? 0);
+    return flags.sort((a, b) => (order === 'changed' ? 1 : -1) * (changed(a) - changed(b)));
+  }
+  const groups = Map.groupBy(flags, ({ value }) => value[order]);
+  // `sort` puts undefined last.
+  return [...groups.keys()].sort(new Intl.Collator().compare).flatMap((name) => groups.get(name) ?? []);
+};
+
+/** A flag's project, owner and removal date. @param {Json} flag */
+export function ownership({ project, owner, remove_by: date }) {
+  const isOverdue = date < new Date().toISOString().slice(0, 10);
+  return [
+    project ?? hint('No project'), owner && hint(`Owner: ${owner}`),
+    date && h('p', { class: isOverdue ? 'warn' : 'about' }, `${isOverdue ? 'Overdue since' : 'Remove by'} ${date}`),
+  ];
+}
 
 /** @type {(env: string, description: Json) => unknown} */
 const summaryCell = (env, description) => {
@@ -46,50 +70,61 @@ const summaryCell = (env, description) => {
 
 /** @param {Page} page */
 export async function flagsPage(page) {
+  const allowed = { search: null, project: null, owner: null, tag: null, state: STATES, sort: ORDERS, page: null };
+  const filters = new Filters(page, 'flags', allowed);
   const [flags, here] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
+  const selection = await bulkSelection(page, flags, redraw);
   const environments = [...new Set([page.env, ...page.environments.keys()])];
   const policies = new Map([[page.env, here]]);
-  /** @type {Map<string, Json>} */
-  let usage = new Map();
-  const notes = h('div');
-  const showsUsage = () => ['unused', 'single'].includes(filters.state);
+  const definitions = () => [...flags.values()].map(({ value }) => value);
+  const [controls, errors, list] = [h('div', { class: 'filters' }), h('div'), h('div')];
   const summaries = environments.map((env) => describedCells(page, env, (description) => summaryCell(env, description)));
   /** @type {(flag: Item, index: number, shown: Item[]) => unknown[]} */
   const cells = (flag, _, shown) => [
-    [linkTo(page, 'flags', flag.key), ' ', flag.value.server_only && badge('server-only', 'warn'),
+    [selection.box(flag), linkTo(page, 'flags', flag.key), ' ', flag.value.server_only && badge('server-only', 'warn'),
       [...flag.value.tags ?? []].map((tag) => badge(tag)), hint(flag.value.description)],
+    ownership(flag.value),
     ...environments.map((env, at) => {
       const there = policies.get(env);
       return [there && flagSwitch(page, env, flag, there), summaries[at](flag.key, shown.map(({ key }) => key))];
     }),
-    ...showsUsage() ? [usageCell(usage.get(flag.key)), usage.get(flag.key)?.status !== 'unknown' && archiveButton(page, flag)] : [],
   ];
-  const draw = () => {
-    if (flags.size === 0) return [h('p', { class: 'nothing' }, 'No flags yet. Create one, or bring yours with pennon import.'), snippet(page)];
-    const found = sorted(flags).filter((flag) => matches(flag, here.get(flag.key)?.value, usage.get(flag.key)));
-    const columns = ['Flag', ...environments, ...showsUsage() ? [`Usage in ${page.env}`, 'Action'] : []];
-    return [hint(counted(found.length, 'flag')), found.length > 0 && pagedTable(columns, found, cells, filters)];
-  };
-  const list = live(page, draw);
-  const fail = (/** @type {Error} */ why) => fill(notes, problem(why));
-  async function loadUsage() {
-    fill(notes);
-    if (!showsUsage()) return;
-    const { items, unknown_because: reasons } = await read(path('environments', page.env, 'usage'));
-    usage = new Map([...items].map((one) => [one.key, one]));
-    fill(notes, reasons.length > 0 && notice(`Usage is unknown: ${reasons.join('; ')}.`));
+  function draw() {
+    const fault = filters.fault(definitions());
+    const found = fault ? [] : ordered(matching(flags, here, filters), here, filters.get('sort'));
+    const selectAll = selection.offer(found);
+    if (fault) return fault;
+    if (flags.size === 0) {
+      return [h('p', { class: 'nothing' }, 'No flags yet. Create one, or bring yours with pennon import.'), snippet(page)];
+    }
+    return [
+      h('div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()), selectAll),
+      found.length > 0 && pagedTable(['Flag', 'Ownership', ...environments], found, cells, filters),
+    ];
+  }
+  function redraw() {
     refill(list, draw());
   }
-  const set = (/** @type {string} */ name) => (/** @type {string} */ value) => {
-    Object.assign(filters, { [name]: value, at: 0 });
-    refill(list, draw());
-    if (name === 'state') loadUsage().catch(fail);
-  };
+  const search = input('Search', filters.get('search'), (text) => {
+    filters.type('search', text);
+    redraw();
+  }, { type: 'search', placeholder: 'Any text' });
+  let drawnLabels = '';
+  function follow() {
+    const labels = LABELS.map((name) => labelsIn(definitions(), name));
+    // Replacing a select closes it, so that happens only when its options change.
+    if (drawnLabels !== JSON.stringify(labels)) {
+      refill(controls, row(
+        search, LABELS.map((name, at) => filters.labelSelect(name, labels[at], redraw)),
+        filters.select('Status', 'state', redraw), filters.select('Sort by', 'sort', redraw),
+      ));
+    }
+    drawnLabels = JSON.stringify(labels);
+    redraw();
+  }
+  page.onChange(follow);
+  follow();
   const others = environments.slice(1).map(async (env) => policies.set(env, await page.store.list('policy', env)));
-  Promise.all([...others, loadUsage()]).then(() => refill(list, draw()), fail);
-  const tags = [...new Set([...flags.values()].flatMap((flag) => flag.value.tags ?? []))].sort();
-  return [heading('Flags', createLink(page, 'flag')), row(
-    input('Search', filters.text, set('text'), { type: 'search', placeholder: 'Key, tag or description' }),
-    select('Status', filters.state, STATES, set('state')), select('Tag', filters.tag, [['', 'All tags'], ...tags], set('tag')),
-  ), notes, list];
+  if (others.length > 0) Promise.all(others).then(redraw, (why) => fill(errors, problem(why)));
+  return [heading('Flags', mayCreate('*') && createLink(page, 'flag')), controls, errors, list, selection.bar];
 }

@@ -1,0 +1,170 @@
+// @ts-check
+// Changes the definitions of many flags through one review and one change set.
+
+import { counted, h } from '../dom.js';
+import { mayEdit, ownProjects } from '../session.js';
+import { button, field, form, select } from './controls.js';
+import { labelsIn } from './filters.js';
+import { hint, notice, refill, row } from './layout.js';
+import { picker, suggesting } from './picker.js';
+import { review } from './review.js';
+/** @import { Item, Json, Page } from '../store.js' */
+
+/** The node previews no more drafts at once. */
+const FLAGS_MAX = 500;
+
+/**
+ * @typedef {object} Action
+ * @property {'tag' | 'project'} [asks] What the user has to enter.
+ * @property {(flags: string, text: string) => string} title
+ * @property {(flag: Json, text: string) => Json | false} edit The fields to set, or false if the flag needs no change.
+ */
+
+/** @type {Record<string, Action>} */
+const ACTIONS = {
+  'Add tag': {
+    asks: 'tag',
+    title: (flags, tag) => `Add the tag ${tag} to ${flags}`,
+    edit: ({ tags = [] }, tag) => !tags.includes(tag) && { tags: [...tags, tag] },
+  },
+  'Remove tag': {
+    asks: 'tag',
+    title: (flags, tag) => `Remove the tag ${tag} from ${flags}`,
+    edit: ({ tags = [] }, tag) => tags.includes(tag) && { tags: [...tags].filter((other) => other !== tag) },
+  },
+  Move: {
+    asks: 'project',
+    title: (flags, project) => `Move ${flags} ${project ? `to the project ${project}` : 'to no project'}`,
+    edit: (flag, project) => (flag.project ?? '') !== project && { project: project || undefined },
+  },
+  Archive: {
+    title: (flags) => `Archive ${flags} in all environments`,
+    edit: ({ archived }) => !archived && { archived: true },
+  },
+  Restore: {
+    title: (flags) => `Restore ${flags} in all environments`,
+    edit: ({ archived }) => Boolean(archived) && { archived: false },
+  },
+};
+
+/**
+ * Tells whether the user may change a flag's definition. That needs the role wherever the flag has a policy.
+ * @type {(page: Page) => Promise<(flag: Item) => boolean>}
+ */
+const definitionRights = async (page) => {
+  const projects = mayEdit('*') ? [undefined] : ownProjects('*');
+  const closed = [...page.environments.keys()].filter((env) => projects.some((project) => !mayEdit(env, project)));
+  const policies = await Promise.all(closed.map((env) => page.store.list('policy', env)));
+  return ({ key, value: { project } }) => mayEdit('*', project)
+    && closed.every((env, at) => mayEdit(env, project) || !policies[at].has(key));
+};
+
+/** @type {(page: Page, flags: Map<string, Item>, keys: string[], name: string, text: string) => Promise<unknown>} */
+const apply = (page, flags, keys, name, text) => {
+  const drafts = keys.flatMap((key) => {
+    const base = flags.get(key)?.value ?? {};
+    const fields = ACTIONS[name].edit(base, text);
+    return fields ? [{ object: { kind: 'flag', key }, base, value: { ...base, ...fields } }] : [];
+  });
+  if (drafts.length === 0) throw new Error('None of the selected flags would change.');
+  const unchanged = keys.length - drafts.length;
+  const title = ACTIONS[name].title(counted(drafts.length, 'flag'), text);
+  const rest = unchanged > 0 ? ` (no change is needed for ${unchanged} more)` : '';
+  return review(page, title + rest, { drafts }, { label: name, danger: name === 'Archive' });
+};
+
+/** @type {(flags: Map<string, Item>, typed: Json, asks?: string) => unknown} */
+const argumentField = (flags, typed, asks) => {
+  const known = () => labelsIn([...flags.values()].map(({ value }) => value), asks ?? '');
+  if (asks === 'tag') {
+    const rules = { required: true, pattern: '[^,]*[^,\\s][^,]*', title: 'One tag, without commas' };
+    return suggesting(field('Tag name', typed, 'tag', rules), known);
+  }
+  if (asks !== 'project') return undefined;
+  if (mayEdit('*')) return suggesting(field('To project', typed, 'project', { placeholder: 'No project' }), known);
+  return picker('To project', typed.project ?? '', ownProjects('*'), (project) => { typed.project = project; });
+};
+
+/**
+ * @typedef {object} Options
+ * @property {string[]} [actions] By default, all.
+ * @property {(keys: string[]) => Promise<void>} [check] Runs before the review, and throws to refuse it.
+ */
+
+/**
+ * A selection of flags. A list draws `box` in its rows and `offer` above them, and puts `bar` after them.
+ * @param {Page} page @param {Map<string, Item>} flags @param {() => void} redrawList @param {Options} [options]
+ */
+export async function bulkSelection(page, flags, redrawList, { actions = Object.keys(ACTIONS), check } = {}) {
+  const mayChange = await definitionRights(page);
+  /** @type {Set<string>} */
+  const selected = new Set();
+  /** @type {Set<string>} */
+  let listed = new Set();
+  /** @type {Json} */
+  const typed = { action: actions[0] };
+  const [status, argument] = [h('div', { role: 'status' }), h('div')];
+  const drawArgument = () => refill(argument, argumentField(flags, typed, ACTIONS[typed.action].asks));
+  const tooMany = () => selected.size > FLAGS_MAX && `One change can hold at most ${FLAGS_MAX} flags. Select fewer.`;
+
+  function update() {
+    const hidden = [...selected].filter((key) => !listed.has(key)).length;
+    bar.hidden = selected.size === 0;
+    refill(status, [
+      h('b', null, `${selected.size} selected`), hidden > 0 && `, including ${hidden} not in this list`,
+      tooMany() && notice(tooMany()),
+    ]);
+  }
+  function clear() {
+    selected.clear();
+    redrawList();
+    update();
+  }
+  async function submit() {
+    if (tooMany()) throw new Error(`Nothing was changed. ${tooMany()}`);
+    const keys = [...selected].sort();
+    await check?.(keys);
+    const gone = keys.filter((key) => !flags.has(key));
+    if (gone.length > 0) {
+      for (const key of gone) selected.delete(key);
+      if (selected.size > 0) update();
+      throw new Error(`Nothing was changed. These flags were deleted and are no longer selected: ${gone.join(', ')}.`);
+    }
+    const text = typed[ACTIONS[typed.action].asks ?? '']?.trim() ?? '';
+    if (await apply(page, flags, keys, typed.action, text)) clear();
+  }
+
+  const bar = form(submit, status, row(
+    actions.length > 1 && select('Action', typed.action, actions, (action) => {
+      typed.action = action;
+      drawArgument();
+    }),
+    drawArgument(), button('Clear selection', clear),
+    h('button', { class: 'primary' }, actions.length > 1 ? 'Review' : `${actions[0]} selected`),
+  ));
+  bar.className = 'savebar bulk';
+  bar.hidden = true;
+  return {
+    bar,
+    /** @param {Item} flag */
+    box: (flag) => listed.has(flag.key) && h('input', {
+      type: 'checkbox', class: 'pick', 'aria-label': `Select ${flag.key}`, checked: selected.has(flag.key),
+      onchange() {
+        if (!selected.delete(flag.key)) selected.add(flag.key);
+        update();
+      },
+    }),
+    /** Makes these flags selectable, as far as the user's roles allow. @param {Item[]} found */
+    offer(found) {
+      listed = new Set(found.filter(mayChange).map(({ key }) => key));
+      update();
+      const refused = found.length - listed.size;
+      return listed.size > 0 && [refused > 0 && hint(`Your roles do not cover ${refused} of them.`), button(
+        `Select all ${listed.size}`, () => {
+          for (const key of listed) selected.add(key);
+          redrawList();
+        },
+      )];
+    },
+  };
+}
