@@ -3,9 +3,11 @@
 
 import { path, read } from '../api.js';
 import { problem } from '../change.js';
-import { fill, h, moment } from '../dom.js';
-import { button, form } from '../ui/controls.js';
-import { badge, heading, hint, pagedTable, refill } from '../ui/layout.js';
+import { counted, fill, h, moment } from '../dom.js';
+import { mayEdit } from '../session.js';
+import { button, field, form, input, submit } from '../ui/controls.js';
+import { Filters } from '../ui/filters.js';
+import { badge, heading, hint, notice, pagedTable, refill, row } from '../ui/layout.js';
 import { diffLines, reviewButton } from '../ui/review.js';
 /** @import { Json, Page } from '../store.js' */
 
@@ -28,50 +30,132 @@ function sentence({ kind, environment, key, op, before, after }) {
   return [`${verb} `, h('b', null, key), environment && ` in ${environment}`];
 }
 
+/** @param {Page} page @param {Json} line */
+async function mayUndo(page, { kind, environment = '*', key, before, after }) {
+  if (mayEdit(environment)) return true;
+  if (!['flag', 'policy', 'segment'].includes(kind)) return false;
+  const owners = await (kind === 'segment' ? page.store.list(kind, environment) : page.store.list('flag'));
+  const values = [owners.get(key)?.value, ...kind === 'policy' ? [] : [before, after]].filter(Boolean);
+  return values.length > 0 && values.every(({ project }) => mayEdit(environment, project));
+}
+
 /** @param {Page} page @param {Json[]} lines @param {boolean} isWhole Whether they are all of their version. */
 function entry(page, lines, isWhole) {
   const [{ version, updated_at: at, updated_by: by, reason, approved_by: approver, is_override: isOverride }] = lines;
-  const cells = (/** @type {Json} */ { key, environment, kind, ...line }) => [
-    [h('b', null, `${kind} ${key}`), diffOf({ kind, key, environment }, version, line.values_omitted)],
-    !['token', 'experiment', 'pending'].includes(kind) && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment } })),
+  /** @param {{line: Json, isAllowed: boolean}} change */
+  const cells = ({ line: { key, environment, kind, values_omitted: isLarge }, isAllowed }) => [
+    [h('b', null, `${kind} ${key}`), diffOf({ kind, key, environment }, version, isLarge)],
+    isAllowed && !['token', 'experiment', 'pending'].includes(kind)
+      && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment } })),
   ];
   const details = h('details', null, h(
     'summary', null, sentence(lines[0]), lines.length > 1 && `, and ${lines.length - 1} more`,
     h('span', { class: 'about' }, ` · version ${version} · `, moment(at), ` by ${by}`),
     approver && badge(`${isOverride ? 'override' : 'approved'} by ${approver}`, isOverride ? 'warn' : 'yes'), reason && h('q', null, reason),
   ));
-  details.addEventListener('toggle', () => details.append(h(
-    'div', null, isWhole && lines.length > 1 && reviewButton(page, 'Undo all', () => ({ undo: { version } })),
-    pagedTable(['Change', 'Action'], lines, cells),
-  )), { once: true });
+  details.addEventListener('toggle', async () => {
+    // If the rights cannot be read, the node still checks them.
+    const judge = async (/** @type {Json} */ line) => ({ line, isAllowed: await mayUndo(page, line).catch(() => true) });
+    const judged = await Promise.all(lines.map(judge));
+    const mayUndoAll = isWhole && lines.length > 1 && judged.every(({ isAllowed }) => isAllowed);
+    details.append(h(
+      'div', null, mayUndoAll && reviewButton(page, 'Undo all', () => ({ undo: { version } })),
+      pagedTable(['Change', 'Action'], judged, cells),
+    ));
+  }, { once: true });
   return details;
 }
 
-/** @param {Page} page @param {Json} query @param {(line: Json) => boolean} [fits] */
-export async function changeList(page, query, fits = () => true) {
-  const [list, footer] = [h('div', { class: 'changes' }), h('div')];
+/**
+ * What follows the loaded changes. One request examines a limited number, so a search may be partial even without a match.
+ * @type {(isSearch: boolean, matches: number, next: string | undefined, load: () => unknown) => unknown}
+ */
+const ending = (isSearch, matches, next, load) => {
+  if (!isSearch) return next ? button('Older changes', load) : hint('No older changes are retained.');
+  const found = counted(matches, 'matching change');
+  if (!next) return hint(`${found} in all the history that the cluster retains.`);
+  return [
+    notice(`${found} so far. The history before version ${next} has not been searched yet.`),
+    button('Search older changes', load),
+  ];
+};
+
+/** @param {Page} page @param {() => Json} query @param {(line: Json) => boolean} fits @param {() => boolean} isSearch */
+function changes(page, query, fits, isSearch) {
+  const [list, footer] = [h('div', { class: 'changes' }), h('div', { role: 'status' })];
   const newer = button('Show newer changes', () => load(), { hidden: true });
   let latest = 0;
+  let matches = 0;
+  let isPaged = false;
   /** @param {string} [before] @param {boolean} [unlessReading] */
   async function load(before, unlessReading) {
     latest += 1;
     const mine = latest;
+    const wanted = query();
+    isPaged = Boolean(before);
     try {
-      const { items, next } = await read(path('audit'), { ...query, limit: 50, before, values: 'small' }, page.signal);
+      const { items, next } = await read(path('audit'), { ...wanted, limit: 50, before, values: 'small' }, page.signal);
       if (mine !== latest) return;
-      newer.hidden = !(unlessReading && list.querySelector('[open]'));
-      if (!newer.hidden) return;
-      const sets = Map.groupBy([...items].filter(fits), (line) => `${line.version} ${line.request_id} ${line.updated_by}`);
-      refill(list, [before && [...list.children], [...sets.values()].map((lines) => entry(page, lines, !query.key))]);
-      refill(footer, next ? button('Older changes', () => load(next)) : hint('No older changes are retained.'));
+      if (!before) newer.hidden = !(unlessReading && list.querySelector('[open]'));
+      if (!before && !newer.hidden) return;
+      const lines = [...items].filter(fits);
+      const sets = Map.groupBy(lines, (line) => `${line.version} ${line.request_id} ${line.updated_by}`);
+      const areWhole = !wanted.key && !wanted.search;
+      matches = (before ? matches : 0) + lines.length;
+      refill(list, [before && [...list.children], [...sets.values()].map((set) => entry(page, set, areWhole))]);
+      refill(footer, ending(isSearch(), matches, next, () => load(next)));
     } catch (why) {
-      fill(footer, problem(why), button('Retry', () => load(before)));
+      if (mine === latest) fill(footer, problem(why), button('Retry', () => load(before)));
     }
   }
-  await load();
-  page.onChange(() => load(undefined, true));
-  return [newer, list, footer];
+  page.onChange(() => {
+    if (isPaged) newer.hidden = false;
+    else load(undefined, true);
+  });
+  const restart = () => {
+    fill(list);
+    fill(footer, hint('Loading …'));
+    return load();
+  };
+  return { elements: [newer, list, footer], restart };
 }
 
+/** @param {Page} page @param {Json} query @param {(line: Json) => boolean} [fits] */
+export async function changeList(page, query, fits = () => true) {
+  const { elements, restart } = changes(page, () => query, fits, () => false);
+  await restart();
+  return elements;
+}
+
+/** An input for local time. The address has it in UTC. @type {(label: string, typed: Json, name: string) => HTMLElement} */
+const timeField = (label, typed, name) => {
+  const time = new Date(/^\d+$/.test(typed[name]) ? Number(typed[name]) : typed[name]);
+  const local = new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toJSON()?.slice(0, 16);
+  return input(label, local, (text) => {
+    typed[name] = text && new Date(text).toISOString();
+  }, { type: 'datetime-local', max: '9999-12-31T23:59' });
+};
+
 /** @param {Page} page */
-export const historyPage = async (page) => [heading('History'), await changeList(page, {})];
+export async function historyPage(page) {
+  const names = ['search', 'actor', 'key', 'from', 'to'];
+  const filters = new Filters(page, 'history', Object.fromEntries(names.map((name) => [name, null])));
+  const fault = filters.fault();
+  if (fault) return [heading('History'), fault];
+  const query = () => Object.fromEntries(names.map((name) => [name, filters.get(name)]));
+  const typed = query();
+  const { elements, restart } = changes(page, query, () => true, () => names.some((name) => filters.get(name)));
+  const clear = h('p', null, filters.clearLink());
+  const search = () => {
+    if (new Date(typed.from) >= new Date(typed.to)) throw new Error('"From" must be earlier than "Before".');
+    filters.set(Object.fromEntries(names.map((name) => [name, typed[name]?.trim() ?? ''])));
+    fill(clear, filters.clearLink());
+    restart();
+  };
+  await restart();
+  return [heading('History'), form(search, h('div', { class: 'filters' }, row(
+    field('Text', typed, 'search', { type: 'search', placeholder: 'In key, actor or reason' }),
+    field('Actor', typed, 'actor', { placeholder: 'Exact name' }), field('Key', typed, 'key', { placeholder: 'Exact key' }),
+    timeField('From', typed, 'from'), timeField('Before', typed, 'to'), submit('Search'),
+  ))), clear, elements];
+}
