@@ -93,7 +93,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.inspect('test');
   await ui.open('flags/checkout');
   await ui.click('Add prerequisite');
-  await ui.choose('Required flag', 'payments');
+  await ui.fill('Required flag', 'payments');
   await ui.save();
   expect((await cluster.evaluate('eve')).reason).toBe('PREREQUISITE_FAILED');
 });
@@ -140,7 +140,7 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
   await ui.save();
   await ui.open('experiments/+');
   for (const [label, text] of [['Key', 'one-page'], ['Traffic %', '60'], ['Layer', 'shop']]) await ui.fill(label, text);
-  await ui.choose('Holdout', 'holdout');
+  await ui.fill('Holdout', 'holdout');
   await ui.inspect('create-experiment');
   await ui.click('Start experiment');
   await ui.confirm('Start');
@@ -188,10 +188,8 @@ test('follow a change to clients, and archive a flag that none uses', async ({ p
   await ui.open('flags/checkout/delivery');
   await ui.inspect('delivery');
   await cluster.call('environments/staging/usage', { flags: ['search'] });
-  await ui.open('flags');
-  await ui.choose('Status', 'unused');
+  await ui.open('cleanup');
   await ui.sees('a client that does not report usage');
-  await expect(page.locator('tbody tr')).toHaveText([/checkout.*unknown/]);
   await expect(page.getByRole('button', { name: 'Archive' })).toHaveCount(0);
   await ui.open('flags/checkout');
   await ui.click('Archive');

@@ -7,6 +7,7 @@ import * as api from './api.js';
 import { problem } from './change.js';
 import { address, ago, fill, h } from './dom.js';
 import { isAble } from './json.js';
+import { cleanupPage } from './pages/cleanup.js';
 import { clientsPage } from './pages/clients.js';
 import { clusterPage } from './pages/cluster.js';
 import { experimentPage, experimentsPage } from './pages/experiments.js';
@@ -17,6 +18,7 @@ import { importPage } from './pages/import.js';
 import { objectPage } from './pages/objects.js';
 import { releasePage, releasesPage } from './pages/releases.js';
 import { segmentPage, segmentsPage } from './pages/segments.js';
+import { subjectPage } from './pages/subject.js';
 import { signInPage, tokensPage } from './pages/tokens.js';
 import { webhookPage, webhooksPage } from './pages/webhooks.js';
 import { endSession, finishSignIn, loadSession, session } from './session.js';
@@ -24,6 +26,7 @@ import { Store, sorted } from './store.js';
 import { button, select } from './ui/controls.js';
 import { banner, showHealth, statusLine } from './ui/health.js';
 import { badge, heading, hint, live, refill } from './ui/layout.js';
+import { paletteButton } from './ui/palette.js';
 /** @import { Page } from './store.js' */
 
 const POLL_MS = 2000;
@@ -35,6 +38,8 @@ const SECTIONS = {
   Segments: [segmentsPage, segmentPage],
   Experiments: [experimentsPage, experimentPage],
   Metrics: [objectPage('metric')],
+  Subject: [subjectPage],
+  Cleanup: [cleanupPage],
   History: [historyPage],
   Clients: [clientsPage],
   Environments: [objectPage('environment')],
@@ -97,7 +102,7 @@ async function route(signal) {
     onChange: (listener) => store.addEventListener('change', listener, { signal }),
   };
   sessionStorage.setItem('pennon-place', env);
-  refill(menu, live(page, () => navigation(page, section, rest)));
+  refill(menu, [paletteButton(page, Object.keys(SECTIONS)), live(page, () => navigation(page, section, rest))]);
   const [list, one = list] = SECTIONS[section];
   const isEmpty = !env && !['Tokens', 'Webhooks', 'Cluster'].includes(section);
   const content = await (isEmpty ? objectPage('environment')(page, '+') : (rest[0] ? one : list)(page, rest[0], rest[1]));

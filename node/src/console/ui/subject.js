@@ -30,6 +30,11 @@ export const subjectFields = () => [
 
 export const testSubject = () => ({ subject_key: typed.key ?? '', attributes: attributes(typed.attributes ?? '') });
 
+/** Warns of attributes such as `version=2.10`, which lose a digit as numbers. */
+export const numberNotices = () => [...(typed.attributes ?? '').matchAll(/([^\s=]+)=(\d+\.\d*0)(?!\S)/g)].map(
+  ([, name, text]) => notice(`${name} was read as the number ${Number(text)}. For text, write ${name}="${text}".`),
+);
+
 /** Nests the lines of an explanation by their depth. @param {Json[]} lines */
 function tree(lines) {
   const lists = [h('ul', { class: 'trace' })];
@@ -48,9 +53,7 @@ export function tester(page, key) {
   const result = h('div', { role: 'status' });
   return card('Test targeting', form(async () => {
     const found = await evaluate(path('environments', page.env, 'explain', key), testSubject());
-    const notes = [...(typed.attributes ?? '').matchAll(/([^\s=]+)=(\d+\.\d*0)(?!\S)/g)]
-      .map(([, name, text]) => notice(`${name} was read as the number ${Number(text)}. For text, write ${name}="${text}".`));
     const variant = found.variant === null ? 'the default in the code' : `${found.variant} (${short(found.value)})`;
-    fill(result, h('p', null, 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), notes, tree(found.lines));
+    fill(result, h('p', null, 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), numberNotices(), tree(found.lines));
   }, row(subjectFields(), submit('Evaluate')), result));
 }

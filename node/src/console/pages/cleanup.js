@@ -1,0 +1,109 @@
+// @ts-check
+// The flags to remove, as the node judges them across all environments.
+
+import { path, read } from '../api.js';
+import { problem } from '../change.js';
+import { counted, h, moment } from '../dom.js';
+import { bulkSelection } from '../ui/bulk.js';
+import { button } from '../ui/controls.js';
+import { Filters, labelsIn } from '../ui/filters.js';
+import { badge, heading, hint, linkTo, notice, pagedTable, refill, row } from '../ui/layout.js';
+import { ownership } from './flags.js';
+/** @import { Item, Json, Page } from '../store.js' */
+
+const REASONS = [['', 'Any reason'], ['overdue', 'Overdue'], ['unused', 'Unused'], ['rolled_out', 'Rolled out']];
+
+/** The address may hold any other period that the node accepts. */
+const PERIODS = [['7d', '7 days'], ['', '30 days'], ['90d', '90 days']];
+
+/** @param {Json} item */
+function advice({ can_archive: canArchive, usage, variant }) {
+  if (canArchive) return 'It can be archived.';
+  if (usage === 'unused') return 'Another flag or a pending change needs it.';
+  if (usage === 'unknown') return 'It may still be in use.';
+  if (usage === 'new') return 'It changed within the period, so it is too early to tell.';
+  return variant ? `Replace it in the code with the variant ${variant}.` : 'Remove it from the code first.';
+}
+
+/** @param {Page} page */
+export async function cleanupPage(page) {
+  const filters = new Filters(page, 'cleanup', { project: null, owner: null, reason: REASONS, period: null, page: null });
+  const flags = await page.store.list('flag');
+  const definitions = () => [...flags.values()].map(({ value }) => value);
+  const list = h('div');
+  /** @type {{items: Json[], unknown_because: string[]} | Error | undefined} */
+  let survey;
+  let latest = 0;
+
+  async function load() {
+    latest += 1;
+    const mine = latest;
+    const found = await read(path('cleanup'), { period: filters.get('period') }, page.signal).catch((why) => why);
+    if (mine === latest) {
+      survey = found;
+      redraw();
+    }
+    return found;
+  }
+  function reload() {
+    survey = undefined;
+    redraw();
+    load();
+  }
+  /** A flag may have come into use since the list was loaded. @param {string[]} keys */
+  async function check(keys) {
+    const found = await load();
+    if (found instanceof Error) throw found;
+    const allowed = new Set([...found.items].filter((item) => item.can_archive).map(({ key }) => key));
+    const refused = keys.filter((key) => !allowed.has(key));
+    if (refused.length === 0) return;
+    throw new Error(`Nothing was changed. No longer safe to archive: ${refused.join(', ')}. Clear the selection.`);
+  }
+  const selection = await bulkSelection(page, flags, redraw, { actions: ['Archive'], check });
+
+  /** @param {{item: Json, flag: Item}} entry */
+  const cells = ({ item, flag }) => [
+    [selection.box(flag), linkTo(page, 'flags', flag.key),
+      item.created_at && hint('Created ', moment(item.created_at), ` by ${item.created_by}`)],
+    ownership(flag.value),
+    REASONS.filter(([reason]) => item.reasons.includes(reason)).map(([, label]) => [badge(label, 'warn'), ' ']),
+    [badge(item.usage), item.last_used_at && hint('Last used ', moment(item.last_used_at))],
+    advice(item),
+  ];
+  function draw() {
+    const fault = filters.fault(definitions());
+    if (fault) return fault;
+    if (!survey) return hint('Loading …');
+    if (survey instanceof Error) return problem(survey);
+    const reason = filters.get('reason');
+    const found = survey.items.flatMap((item) => {
+      const flag = flags.get(item.key);
+      const isWanted = flag && filters.matchesLabels(flag.value) && (!reason || item.reasons.includes(reason));
+      return isWanted && !flag.value.archived ? [{ item, flag }] : [];
+    });
+    const doubts = survey.unknown_because;
+    return [
+      doubts.length > 0 && notice(`Usage is unknown, so no flag counts as unused: ${doubts.join('; ')}.`),
+      h(
+        'div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()),
+        selection.offer(found.filter(({ item }) => item.can_archive).map(({ flag }) => flag)),
+      ),
+      found.length > 0 && pagedTable(['Flag', 'Ownership', 'Reason', 'Usage', 'Next step'], found, cells, filters),
+    ];
+  }
+  function redraw() {
+    refill(list, draw());
+  }
+
+  page.onChange(redraw);
+  reload();
+  return [
+    heading('Cleanup', button('Refresh', reload)),
+    hint('Flags that are overdue, unused or fully rolled out, judged across all environments.'),
+    h('div', { class: 'filters' }, row(
+      ['project', 'owner'].map((name) => filters.labelSelect(name, labelsIn(definitions(), name), redraw)),
+      filters.select('Listed as', 'reason', redraw), filters.select('Period', 'period', reload, PERIODS),
+    )),
+    list, selection.bar,
+  ];
+}

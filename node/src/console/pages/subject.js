@@ -1,0 +1,73 @@
+// @ts-check
+// What every flag serves to one subject. These evaluations are trials: they count neither as use nor as exposures.
+
+import { evaluate, path } from '../api.js';
+import { counted, fill, h } from '../dom.js';
+import { short } from '../json.js';
+import { form, input, select, submit } from '../ui/controls.js';
+import { badge, heading, hint, notice, pagedTable, refill, row } from '../ui/layout.js';
+import { numberNotices, subjectFields, testSubject } from '../ui/subject.js';
+/** @import { Json, Page } from '../store.js' */
+
+/** @type {(env: string, subject: Json) => Promise<Json[]>} */
+const evaluateAll = async (env, subject) => {
+  const pages = [];
+  const query = new URLSearchParams({ limit: '10000' });
+  do {
+    pages.push(await evaluate(`${path('environments', env, 'evaluate')}?${query}`, subject));
+    query.set('after', pages.at(-1).next);
+  } while (pages.at(-1).next);
+  return pages;
+};
+
+/** @param {Page} page @param {Json[]} items */
+function results(page, items) {
+  const state = { at: 0, text: '', reason: '' };
+  const list = h('div');
+  /** @param {Json} item */
+  const cells = ({ flag, variant, value, reason, rule_id: rule, experiment, detail }) => [
+    h('a', { href: page.link('flags', flag, 'test') }, flag),
+    variant === null ? 'The default in the code' : [h('b', null, variant), ' ', h('code', null, short(value))],
+    [badge(reason), rule && hint(`Rule ${rule}`), experiment && hint(`Experiment ${experiment}`), hint(detail)],
+  ];
+  const show = (/** @type {Json} */ changes) => {
+    const { text, reason } = Object.assign(state, changes, { at: 0 });
+    const found = items.filter((item) => item.flag.toLowerCase().includes(text) && (!reason || item.reason === reason));
+    const table = found.length > 0 && pagedTable(['Flag', 'Serves', 'Reason'], found, cells, state);
+    return refill(list, [hint(counted(found.length, 'flag')), table]);
+  };
+  const reasons = [...new Set(items.map(({ reason }) => reason))].sort();
+  return [row(
+    input('Search', '', (text) => show({ text: text.trim().toLowerCase() }), { type: 'search', placeholder: 'Flag key' }),
+    select('Reason', '', [['', 'All reasons'], ...reasons], (reason) => show({ reason })),
+  ), show({})];
+}
+
+/** @param {Page} page */
+export function subjectPage(page) {
+  const output = h('div');
+  const changed = h('div', { role: 'status' });
+  let shownVersion = Infinity;
+  async function run() {
+    shownVersion = Infinity;
+    fill(output);
+    fill(changed);
+    const subject = testSubject();
+    const pages = await evaluateAll(page.env, subject);
+    const [{ version, ignored }] = pages;
+    shownVersion = version;
+    fill(
+      output, h('h2', null, `${subject.subject_key || 'A subject without a key'} in ${page.env}, at version ${version}`),
+      pages.some(({ freshness }) => freshness !== 'FRESH') && notice('This node may be behind. The results are stale.'),
+      ignored && notice(`Unusable values were ignored: ${ignored.join(', ')}.`), numberNotices(),
+      results(page, pages.flatMap(({ items }) => items)),
+    );
+  }
+  page.onChange(() => {
+    if (page.store.version > shownVersion) fill(changed, notice('The configuration has changed. Evaluate again.'));
+  });
+  return [
+    heading('Subject'), hint(`What every flag in ${page.env} serves to one subject. Open a flag to see why.`),
+    form(run, row(subjectFields(), submit('Evaluate'))), changed, output,
+  ];
+}
