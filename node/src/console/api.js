@@ -1,9 +1,19 @@
+// @ts-check
 // Talks with the node that this page is from, and with no other.
 //
 // What must hold: a write carries an Idempotency-Key, so that it can be repeated until its outcome is known and
 // happens once; an answer that may be old is never shown as if it were not (`last.stale`).
 
 import * as json from './json.js';
+/** @import { Fetched, Path, Posted, Read } from './routes.js' */
+/** @import { Fault, Preview, Warning } from './openapi.js' */
+
+/**
+ * @typedef {Record<string, string | number | boolean | null | undefined>} Query
+ * @typedef {{method: string, where: string, text?: string, at?: number}} Request
+ * @typedef {{version: number, previous_version?: number, pending?: string, warnings?: Warning[]}} Outcome What every write returns.
+ * @typedef {{quota?: string, reasons?: string[], faults?: Fault[], users?: string[], current?: {updated_by: string}}} Details
+ */
 
 /** Longest wait for an answer. A write says itself when it does not know its outcome, after 10 s. */
 const ANSWER_MAX = 15_000;
@@ -19,6 +29,7 @@ let foundStaleAt = 0;
 
 /** Why something was not done, in the words of the node. */
 export class Problem extends Error {
+  /** @param {string} slug @param {string} text @param {Details} fields */
   constructor(slug, text, fields = {}) {
     super(text);
     this.slug = slug;
@@ -47,14 +58,15 @@ const SIGN_IN = `pennon-session:${new URL('.', document.baseURI).pathname}`;
 /** A typed token may never expire, so only its tab keeps it. A sign-in expires, and all tabs share it. */
 export const token = {
   get: () => sessionStorage.getItem(TOKEN) ?? localStorage.getItem(SIGN_IN),
-  set: (text) => sessionStorage.setItem(TOKEN, text),
+  set: (/** @type {string} */ text) => sessionStorage.setItem(TOKEN, text),
+  /** @param {string} text */
   share(text) {
     sessionStorage.removeItem(TOKEN);
     localStorage.setItem(SIGN_IN, text);
   },
   forget: () => (sessionStorage.getItem(TOKEN) === null ? localStorage.removeItem(SIGN_IN) : sessionStorage.removeItem(TOKEN)),
   /** Calls the listener when another tab changes the sign-in that this one uses. */
-  onChange: (listener) => addEventListener('storage', ({ key }) => {
+  onChange: (/** @type {() => void} */ listener) => addEventListener('storage', ({ key }) => {
     if ([SIGN_IN, null].includes(key) && sessionStorage.getItem(TOKEN) === null) listener();
   }),
 };
@@ -62,21 +74,28 @@ export const token = {
 /** Who writes, for the history, where no token says so. */
 export const name = {
   get: () => localStorage.getItem(NAME) ?? '',
-  set: (text) => localStorage.setItem(NAME, text),
+  set: (/** @type {string} */ text) => localStorage.setItem(NAME, text),
 };
 
-/** `/v1/` and keys, each of which may hold anything. */
-export const path = (...parts) => `v1/${parts.map(encodeURIComponent).join('/')}`;
+/**
+ * `/v1/` and keys, each of which may hold anything. Its type selects that of the response.
+ * @template {string[]} const P @param {P} parts
+ */
+export const path = (...parts) => /** @type {Path<P>} */ (`v1/${parts.map(encodeURIComponent).join('/')}`);
 
+/**
+ * @param {string} method @param {string} where
+ * @param {{query?: Query, headers?: Record<string, string>, body?: string, signal?: AbortSignal}} [options]
+ */
 async function send(method, where, { query = {}, headers = {}, body, signal } = {}) {
   const url = new URL(`../${where}`, document.baseURI);
   for (const [key, value] of Object.entries(query)) {
-    if (value !== undefined && value !== null && value !== '') url.searchParams.set(key, value);
+    if (value !== undefined && value !== null && value !== '') url.searchParams.set(key, String(value));
   }
   const all = new Headers(headers);
   if (token.get()) all.set('authorization', `Bearer ${token.get()}`);
   if (body !== undefined) all.set('content-type', 'application/json');
-  const limits = [AbortSignal.timeout(ANSWER_MAX), signal].filter(Boolean);
+  const limits = [AbortSignal.timeout(ANSWER_MAX), ...signal ? [signal] : []];
   let answer;
   let text;
   try {
@@ -106,9 +125,13 @@ async function send(method, where, { query = {}, headers = {}, body, signal } = 
   throw new Problem(isRefused ? 'refused' : 'unreadable', `A proxy responded with status ${answer.status}`);
 }
 
-/** Reads the newest state; where there is no majority, what this node has. A `body` makes it a POST that only reads. */
+/**
+ * Reads the newest state; where there is no majority, what this node has. A `body` makes it a POST that only reads.
+ * @template {string} W @param {W} where @param {Query} [query] @param {AbortSignal} [signal] @param {unknown} [body]
+ * @returns {Promise<Read<W>>}
+ */
 export async function read(where, query = {}, signal, body) {
-  const get = (parameters) => send(body ? 'POST' : 'GET', where, { query: parameters, body: JSON.stringify(body), signal });
+  const get = (/** @type {Query} */ parameters) => send(body ? 'POST' : 'GET', where, { query: parameters, body: JSON.stringify(body), signal });
   if (!last.stale) {
     try {
       return await get({ wait: FRESH_WAIT, ...query });
@@ -121,10 +144,13 @@ export async function read(where, query = {}, signal, body) {
   return get({ ...query, consistency: 'stale' });
 }
 
-/** Asks for something that has no other consistency than its own. */
+/** Asks for something that has no other consistency than its own. @type {<W extends string>(where: W, query?: Query, signal?: AbortSignal) => Promise<Fetched<W>>} */
 export const ask = (where, query, signal) => send('GET', where, { query, signal });
 
-/** Has the node work something out. An evaluation from here does not count as a use of the flag. */
+/**
+ * Has the node work something out. An evaluation from here does not count as a use of the flag.
+ * @type {<W extends string>(where: W, value?: unknown) => Promise<Posted<W>>}
+ */
 export const evaluate = (where, value) => send('POST', where, { headers: { 'pennon-trial': 'true' }, body: JSON.stringify(value) });
 
 /** A name for a write, by which it is known however often it is sent. */
@@ -133,8 +159,13 @@ export function requestKey() {
   return `console-${Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')}`;
 }
 
-/** Writes. `at`: the version that it replaces; 0 when there must be nothing; undefined for whatever is there. */
+/**
+ * Writes. `at`: the version that it replaces; 0 when there must be nothing; undefined for whatever is there.
+ * @param {Request} request @param {{key: string, reason?: string, at?: string, approval?: string}} conditions
+ * @returns {Promise<Outcome>}
+ */
 export function write({ method, where, text, at }, { key, reason, ...conditions }) {
+  /** @type {Record<string, string>} */
   const headers = { 'idempotency-key': key };
   if (at === 0) headers['if-none-match'] = '*';
   else if (at !== undefined) headers['if-match'] = `"${at}"`;
@@ -142,13 +173,19 @@ export function write({ method, where, text, at }, { key, reason, ...conditions 
   return send(method, where, { query: { reason, ...conditions }, headers, body: text });
 }
 
-/** UTF-8 for a header: a browser takes a character there for a byte. */
+/** What a write would do, with its warnings. Nothing is written. @type {(request: Request) => Promise<Preview>} */
+export const dryRun = ({ method, where, text }) => send(method, where, { query: { dry_run: true }, body: text });
+
+/** UTF-8 for a header: a browser takes a character there for a byte. @param {string} text */
 const bytes = (text) => String.fromCharCode(...new TextEncoder().encode(text));
 
-/** Reads a list to its last page. Returns its items, and the version of the first page. */
+/** Reads a list to its last page. Returns its items, and the version of the first page. @param {string} where @param {AbortSignal} [signal] */
 export async function list(where, signal) {
   const items = [];
-  let [after, version] = [undefined, undefined];
+  /** @type {string | undefined} */
+  let after;
+  /** @type {number | undefined} */
+  let version;
   do {
     const page = await read(where, { after, limit: 10_000 }, signal);
     items.push(...page.items);
@@ -158,7 +195,7 @@ export async function list(where, signal) {
   return { items, version };
 }
 
-/** Whether the node should get traffic, and what it has to say. */
+/** Whether the node should get traffic, and what it has to say. @param {AbortSignal} [signal] @returns {Promise<string[]>} */
 export async function look(signal) {
   try {
     const { warning } = await send('GET', 'readyz', { signal });

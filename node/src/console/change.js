@@ -7,13 +7,14 @@
 import * as api from './api.js';
 import { fill, h, keeper } from './dom.js';
 import { followAll } from './receipts.js';
+import { mayOverride } from './session.js';
 
 /** Between two questions whether a write happened. */
 const AGAIN_MS = 1000;
 
 /**
  * Asks a person, writes, and shows who has it. `plan`: title, about (what it means), label (of the button), after (shown
- * afterwards), danger, urgent (needs no reason), guarded (protected environments),
+ * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
  * request (see `api.write`), environments (whose applications are waited for). Returns what was written, or null.
  */
 export function change(plan) {
@@ -31,15 +32,28 @@ export function change(plan) {
     const reason = h('input', { name: 'reason', maxlength: 300, required: guarded.length > 0 && !plan.urgent, pattern: '.*\\S.*', autocomplete: 'off' });
     const who = h('input', { name: 'who', maxlength: 100, value: api.name.get(), autocomplete: 'name' });
     const later = h('input', { type: 'datetime-local', 'aria-label': 'Apply later' });
-    const canWait = !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where);
+    const canWait = !plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where);
     const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel');
     const go = h('button', { type: 'submit', class: plan.danger ? 'danger' : 'primary' }, plan.label);
     const outcome = h('div', { class: 'outcome', role: 'status' });
+    const actions = h('div', { class: 'actions' }, cancel, go);
+    const offerApproval = () => fill(
+      actions, cancel,
+      // The Enter key presses the first one.
+      h('button', { 'data-approval': 'request', class: 'primary' }, 'Request approval'),
+      mayOverride() && h('button', { 'data-approval': 'override' }, 'Override as admin'),
+    );
+    const setBusy = (isBusy) => {
+      for (const control of [fields, ...actions.children]) control.disabled = isBusy && control !== cancel;
+      fill(cancel, isBusy ? 'Stop waiting' : 'Cancel');
+    };
+    if (plan.needsApproval) offerApproval();
     const title = h('h2', null, plan.title);
     const about = h('div', null, plan.about);
     const fields = h(
       'fieldset', null,
-      guarded.length > 0 && h('p', { class: 'notice' }, `${guarded.join(', ')} is protected. Give a reason for this change.`),
+      plan.needsApproval && h('p', { class: 'notice' }, 'This change needs another person\'s approval.'),
+      guarded.length > 0 && h('p', { class: 'notice' }, `The environment ${guarded.join(', ')} is protected. Give a reason for this change.`),
       h('label', null, 'Reason', reason),
       !api.token.get() && h('label', null, 'Your name', who),
       canWait && h('label', null, `Apply later (optional; ${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`, later),
@@ -48,26 +62,19 @@ export function change(plan) {
       event.preventDefault();
       const [at, approval] = [later.value && new Date(later.value).toISOString(), event.submitter?.dataset.approval];
       if (!api.token.get()) api.name.set(who.value.trim());
-      fields.disabled = true;
-      go.disabled = true;
+      setBusy(true);
       fill(outcome, h('p', null, 'Saving …'));
-      fill(cancel, 'Stop waiting');
       try {
         written = await insist(request, { reason: reason.value.trim(), at, approval }, outcome, ended.signal);
       } catch (why) {
         if (ended.signal.aborted) return;
-        go.hidden ||= why.slug === 'approval-required';
-        fill(outcome, problem(why), go.hidden && h(
-          'div', { class: 'actions' },
-          // The Enter key presses the first one.
-          h('button', { 'data-approval': 'request', class: 'primary' }, 'Request approval'), h('button', { 'data-approval': 'override' }, 'Override as admin'),
-        ));
-        fill(cancel, 'Cancel');
-        fields.disabled = false;
-        go.disabled = false;
+        if (why.slug === 'approval-required') offerApproval();
+        fill(outcome, problem(why));
+        setBusy(false);
         return;
       }
-      for (const element of [fields, go, about]) element.remove();
+      for (const element of [fields, about]) element.remove();
+      fill(actions, cancel);
       const waits = (approval === 'request' && 'Approval requested') || (at && 'Scheduled');
       fill(title, waits || 'Saved');
       fill(cancel, 'Close');
@@ -75,7 +82,7 @@ export function change(plan) {
       const before = written.previous_version;
       const same = before === written.version;
       const who_has_it = h('div');
-      const [, place] = location.hash.split('/');
+      const [, place] = location.hash.split(/[/?]/);
       const when = approval === 'request' ? 'It waits for another person\'s approval.' : `It is due on ${new Date(at).toLocaleString()}.`;
       fill(
         outcome,
@@ -93,7 +100,7 @@ export function change(plan) {
     };
     const dialog = h(
       'dialog', { onclose: close, 'aria-label': plan.title }, title, about,
-      h('form', { onsubmit: submit }, fields, outcome, h('div', { class: 'actions' }, cancel, go)),
+      h('form', { onsubmit: submit }, fields, outcome, actions),
     );
     document.body.append(dialog);
     dialog.showModal();

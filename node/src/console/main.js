@@ -21,12 +21,13 @@ import { segmentPage, segmentsPage } from './pages/segments.js';
 import { subjectPage } from './pages/subject.js';
 import { signInPage, tokensPage } from './pages/tokens.js';
 import { webhookPage, webhooksPage } from './pages/webhooks.js';
-import { endSession, finishSignIn, loadSession, session } from './session.js';
+import { endSession, finishSignIn, isAdmin, loadSession, ownRoles, session } from './session.js';
 import { Store, sorted } from './store.js';
 import { button, select } from './ui/controls.js';
 import { banner, showHealth, statusLine } from './ui/health.js';
 import { badge, heading, hint, live, refill } from './ui/layout.js';
 import { paletteButton } from './ui/palette.js';
+import { lackNotice } from './ui/rights.js';
 /** @import { Page } from './store.js' */
 
 const POLL_MS = 2000;
@@ -49,6 +50,10 @@ const SECTIONS = {
   Webhooks: [webhooksPage, webhookPage],
   Cluster: [clusterPage],
 };
+
+const ADMIN_SECTIONS = ['Tokens', 'Webhooks'];
+
+const ownSections = () => Object.keys(SECTIONS).filter((name) => isAdmin() || !ADMIN_SECTIONS.includes(name));
 
 const [menu, main] = [h('div'), h('main')];
 let store = new Store();
@@ -78,12 +83,27 @@ const navigation = (page, section, rest) => [
     location.hash = address(env, section.toLowerCase(), ...section === 'Flags' ? rest : []) + query;
   }),
   page.environments.get(page.env)?.value.protected && badge('protected', 'warn'),
-  h('nav', { 'aria-label': 'Sections' }, Object.keys(SECTIONS).map(
+  h('nav', { 'aria-label': 'Sections' }, ownSections().map(
     (name) => h('a', { href: page.link(name.toLowerCase()), 'aria-current': name === section && 'page' }, name),
   )),
-  session.is_sign_in && hint(session.name),
+  api.token.get() && h('p', { class: 'about who' }, h('b', null, session.name), page.env && `${ownRoles(page.env)} in ${page.env}`),
   api.token.get() && button('Sign out', () => (session.is_sign_in ? endSession() : Promise.resolve()).then(() => signOut(null))),
 ];
+
+/** @param {Page} page @param {string} wanted @param {string[]} place The rest of the address. */
+const unknownEnvironment = (page, wanted, place) => [
+  heading('Unknown environment'),
+  problem(new Error(`The environment ${wanted} does not exist, or your token does not cover it.`)),
+  h('ul', null, [...page.environments.keys()].map((env) => h('li', null, h('a', { href: address(env, ...place) }, `Open this page in ${env}`)))),
+];
+
+/** @param {Page} page @param {string} section @param {string[]} rest */
+function sectionPage(page, section, [key, tab]) {
+  if (ADMIN_SECTIONS.includes(section) && !isAdmin()) return [heading(section), lackNotice('the admin role', 'This page')];
+  if (!page.env && ![...ADMIN_SECTIONS, 'Cluster'].includes(section)) return objectPage('environment')(page, '+');
+  const [list, one = list] = SECTIONS[section];
+  return (key ? one : list)(page, key, tab);
+}
 
 /** @param {AbortSignal} signal */
 async function route(signal) {
@@ -93,8 +113,8 @@ async function route(signal) {
   await loadSession();
   if (signal.aborted) return;
   const env = [wanted, sessionStorage.getItem('pennon-place') ?? '', ...environments.keys()].find((key) => environments.has(key)) ?? '';
-  if (wanted && env !== wanted && rest.length > 0) throw new Error(`The environment ${wanted} does not exist, or your token does not cover it.`);
-  const section = Object.keys(SECTIONS).find((one) => one.toLowerCase() === name) ?? 'Flags';
+  const section = name ? Object.keys(SECTIONS).find((one) => one.toLowerCase() === name) : 'Flags';
+  const isUnknown = Boolean(wanted) && env !== wanted;
   /** @type {Page} */
   const page = {
     store, env, environments, signal, refresh,
@@ -102,13 +122,12 @@ async function route(signal) {
     onChange: (listener) => store.addEventListener('change', listener, { signal }),
   };
   sessionStorage.setItem('pennon-place', env);
-  refill(menu, [paletteButton(page, Object.keys(SECTIONS)), live(page, () => navigation(page, section, rest))]);
-  const [list, one = list] = SECTIONS[section];
-  const isEmpty = !env && !['Tokens', 'Webhooks', 'Cluster'].includes(section);
-  const content = await (isEmpty ? objectPage('environment')(page, '+') : (rest[0] ? one : list)(page, rest[0], rest[1]));
+  refill(menu, [paletteButton(page, ownSections()), live(page, () => navigation(page, section ?? 'Flags', rest))]);
+  if (!section) throw new Error(`The console has no page named ${name}.`);
+  const content = isUnknown ? unknownEnvironment(page, wanted, [section.toLowerCase(), ...rest]) : await sectionPage(page, section, rest);
   if (signal.aborted) return;
   const title = fill(main, content).querySelector('h1');
-  document.title = `${title.textContent} · ${env} · Pennon`;
+  document.title = `${title.textContent} · ${wanted || env} · Pennon`;
   main.inert = false;
   if (document.activeElement?.tagName !== 'SELECT') (main.querySelector('.tabs [aria-current]') ?? title).focus();
 }

@@ -9,7 +9,7 @@ const STARTED = 'pennon-sign-in';
 
 const RANKS = ['viewer', 'editor', 'approver', 'admin'];
 
-/** @type {{name: string, id: string, is_sign_in: boolean, roles: Record<string, string>, limited_roles?: Record<string, string[]>}} */
+/** @type {import('./openapi.js').Session} */
 export let session = { name: '', id: '', is_sign_in: false, roles: {} };
 
 export async function loadSession() {
@@ -34,6 +34,16 @@ export const mayDisable = (env, project) => mayEdit(env, project) || limitedRole
 export const mayApprove = (env, project) => hasRole('approver', env, project);
 
 export const isAdmin = () => hasRole('admin', '*');
+
+/** Whether the user may skip an approval anywhere. */
+export const mayOverride = () => Object.values(session.roles).includes('admin');
+
+/** The user's roles in an environment, in words. @param {string} env */
+export const ownRoles = (env) => {
+  const limited = limitedRoles(env).map((role) => role.replace(':', ' of '));
+  const isImplied = session.roles[env] === 'viewer' && limited.length > 0;
+  return [...isImplied ? [] : [session.roles[env]], ...limited].join(', ');
+};
 
 /** The projects that a limited role may edit. @param {string} env */
 export const ownProjects = (env) => [...new Set(limitedRoles(env).flatMap((role) => role.split(':').slice(1)))].sort();
@@ -68,7 +78,7 @@ export async function finishSignIn() {
   history.replaceState(null, '', redirectUri() + place);
   if (!state || query.get('state') !== state) throw new Error('This sign-in was not started in this tab. Sign in again.');
   if (!query.has('code')) throw new Error(`The identity provider refused: ${query.get('error_description') ?? query.get('error')}`);
-  const { token } = await api.evaluate(api.path('sign-in'), { ...secrets, code: query.get('code'), iss: query.get('iss') ?? undefined, redirect_uri: redirectUri() });
+  const { token = '' } = await api.evaluate(api.path('sign-in'), { ...secrets, code: query.get('code'), iss: query.get('iss') ?? undefined, redirect_uri: redirectUri() });
   api.token.share(token);
 }
 

@@ -5,15 +5,17 @@
 
 import * as api from './api.js';
 import { collections as exported } from './kinds.js';
+/** @import { ValueOf } from './routes.js' */
+
+/** @template [V=any] @typedef {{key: string, version: number, value: V, updated_at: string, updated_by: string}} Item */
 
 /**
  * @typedef {Record<string, any>} Json A JSON object whose shape the node validates.
- * @typedef {{key: string, version: number, value: Json, updated_at: string, updated_by: string}} Item
  * @typedef {{kind: string, environment?: string, key: string}} Name
  * @typedef {object} Page
  * @property {Store} store
  * @property {string} env
- * @property {Map<string, Item>} environments
+ * @property {Map<string, Item<ValueOf<'environment'>>>} environments
  * @property {AbortSignal} signal Aborted when the user leaves the page.
  * @property {(...parts: string[]) => string} link
  * @property {() => Promise<void>} refresh
@@ -38,7 +40,10 @@ export class Store extends EventTarget {
 
   #following = Promise.resolve();
 
-  /** A map that stays current. @param {string} kind @param {string} [environment] */
+  /**
+   * A map that stays current.
+   * @template {string} K @param {K} kind @param {string} [environment] @returns {Promise<Map<string, Item<ValueOf<K>>>>}
+   */
   list(kind, environment) {
     const where = listPath(kind, environment);
     const list = this.#lists.get(where) ?? this.#load(where, new Map());
@@ -76,15 +81,15 @@ export class Store extends EventTarget {
       const map = await this.#lists.get(listPath(line.kind, line.environment));
       if (!map || (map.get(line.key)?.version ?? 0) >= line.version) continue;
       if (line.after === null) map.delete(line.key);
-      else map.set(line.key, { ...line, before: null, value: line.after });
+      else map.set(line.key, { key: line.key, version: line.version, updated_at: line.updated_at, updated_by: line.updated_by, value: line.after });
     }
     if (this.version === since) this.version = Math.max(since, version);
     if (next || items.length > 0) this.dispatchEvent(new Event('change'));
   }
 }
 
-/** @param {Map<string, Item>} map */
+/** @type {<V>(map: Map<string, Item<V>>) => Item<V>[]} */
 export const sorted = (map) => [...map.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
 
-/** Responses keep numbers such as 1.0 as raw text. This converts them for arithmetic. @param {unknown} value */
+/** Responses keep numbers such as 1.0 as raw text. This converts them for arithmetic. @type {<T>(value: T) => T} */
 export const withPlainNumbers = (value) => JSON.parse(JSON.stringify(value));

@@ -5,11 +5,12 @@ import { path } from '../api.js';
 import { counted, h } from '../dom.js';
 import { badge, card, heading, hint, pagedTable, polled } from '../ui/layout.js';
 import { snippet } from '../ui/snippet.js';
-/** @import { Json, Page } from '../store.js' */
+/** @import { ClientList, ClientStatus } from '../openapi.js' */
+/** @import { Page } from '../store.js' */
 
 const DOTS_MAX = 500;
 
-/** @param {string} node @param {Json[]} clients */
+/** @param {string} node @param {ClientStatus[]} clients */
 const nodeCard = (node, clients) => card(node, h(
   'div', { role: 'img', 'aria-label': `${clients.filter((one) => one.lag > 0).length} of ${clients.length} behind` },
   clients.slice(0, DOTS_MAX).map(({ id, lag }) => h('span', { class: lag > 0 ? 'dot warn' : 'dot yes', title: id })),
@@ -18,7 +19,7 @@ const nodeCard = (node, clients) => card(node, h(
 /** @param {Page} page */
 export async function clientsPage(page) {
   const position = { at: 0 };
-  /** @param {{items: Json[], total: number, changed_at: number}} found */
+  /** @param {ClientList} found */
   const draw = ({ items, total, changed_at: version }) => (total === 0 ? [hint('No clients are connected.'), snippet(page)] : [
     h('p', null, `Version ${version} has reached ${total - items.filter((one) => one.lag > 0).length} of ${counted(total, 'client')}.`),
     h('div', { class: 'columns' }, [...Map.groupBy(items, (one) => one.node)].sort().map(([node, clients]) => nodeCard(node, clients))),

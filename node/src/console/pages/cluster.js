@@ -4,9 +4,10 @@
 import { path } from '../api.js';
 import { h, seconds } from '../dom.js';
 import { heading, hint, notice, polled, table } from '../ui/layout.js';
-/** @import { Json, Page } from '../store.js' */
+/** @import { Cluster, Member } from '../openapi.js' */
+/** @import { Page } from '../store.js' */
 
-/** @param {Json} one */
+/** @param {Member} one */
 const cells = ({ name, answers, role, lag, staleness_ms: staleness, streams, release, api }) => [
   name, answers ? role : h('span', { class: 'no' }, 'unreachable'),
   typeof lag === 'number' ? (lag === 0 ? 'up to date' : `${lag} versions behind`) : '–',
@@ -14,7 +15,7 @@ const cells = ({ name, answers, role, lag, staleness_ms: staleness, streams, rel
   streams ?? '–', release ?? '–', h('code', null, api),
 ];
 
-/** @param {Json} status */
+/** @param {Cluster} status */
 function draw({ verdict, failure_tolerance: spare, members, version, cluster_id: id, changing }) {
   const tolerance = ['no node', 'one node'][spare] ?? `${spare} nodes`;
   return [

@@ -4,25 +4,29 @@
 import { path, read } from '../api.js';
 import { problem } from '../change.js';
 import { fill, h } from '../dom.js';
+import { mayEdit } from '../session.js';
 import { sorted, withPlainNumbers } from '../store.js';
 import { KEY, button, choices, field, form, numberField, select, submit } from '../ui/controls.js';
 import { unsavedNotice } from '../ui/draft.js';
-import { badge, card, createLink, heading, hint, linkTo, notice, objectTable, refill, row } from '../ui/layout.js';
+import { badge, card, createLink, environmentBadge, heading, hint, linkTo, notice, objectTable, refill, row } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
 import { act, proceed } from '../ui/review.js';
+import { lackNotice, lackedCreator, lackedRole } from '../ui/rights.js';
 import { figures, outlook } from './results.js';
+/** @import { ExperimentConfig, ExperimentResults } from '../openapi.js' */
 /** @import { Json, Page } from '../store.js' */
 
-/** @param {Json} value */
+/** @param {ExperimentConfig} value */
 const stateOf = ({ shipped, phases = [] }) => {
   if (shipped) return `shipped ${shipped}`;
   if (phases.at(-1)?.sums) return 'stopped';
-  return phases.length > 0 && !phases.at(-1).ended_ms ? 'running' : 'ended';
+  return phases.length > 0 && !phases.at(-1)?.ended_ms ? 'running' : 'ended';
 };
 
 /** @param {Page} page */
 export const experimentsPage = async (page) => [
-  heading('Experiments', createLink(page, 'experiment')), hint('Compare the variants of a flag by their metrics.'),
+  heading('Experiments', createLink(page, 'experiment')), hint(`Compare the variants of a flag in ${page.env} by their metrics.`),
+  lackNotice(lackedCreator(page.env)),
   objectTable(page, await page.store.list('experiment', page.env), ['Experiment', 'State', 'Flag', 'Metrics'], ({ key, value }) => [
     [linkTo(page, 'experiments', key), hint(value.description)], badge(stateOf(value)), linkTo(page, 'flags', value.flag), value.metrics.join(', '),
   ]),
@@ -31,14 +35,16 @@ export const experimentsPage = async (page) => [
 /** @param {Page} page */
 async function creation(page) {
   const [flags, metrics, segments] = await Promise.all([page.store.list('flag'), page.store.list('metric'), page.store.list('segment', page.env)]);
-  if (flags.size === 0 || metrics.size === 0) {
-    return [hint('An experiment needs a flag and a metric.'), createLink(page, flags.size === 0 ? 'flag' : 'metric')];
+  if (lackedCreator(page.env)) return lackNotice(lackedCreator(page.env), 'Creating an experiment');
+  const keys = sorted(flags).filter(({ value }) => mayEdit(page.env, value.project)).map(({ key }) => key);
+  if (keys.length === 0 || metrics.size === 0) {
+    return [hint('An experiment needs a metric, and a flag that you may edit.'), createLink(page, keys.length === 0 ? 'flag' : 'metric')];
   }
   /** @type {Json} */
   const values = { primary: sorted(metrics)[0].key, metrics: [] };
   const arms = h('div');
   const choose = (/** @type {string} */ flag) => {
-    const { variants, off_variant: off } = flags.get(flag)?.value ?? {};
+    const { variants = {}, off_variant: off = '' } = flags.get(flag)?.value ?? {};
     // An off variant of null serves the default in the code, which is neither a control nor a treatment.
     const used = Object.keys(variants).filter((name) => name !== off || variants[off] !== null);
     const control = used.includes(off) ? off : used.find((name) => variants[name] === false) ?? used[0] ?? off;
@@ -62,9 +68,8 @@ async function creation(page) {
       unsavedNotice(page.env, body.flag),
     ];
     const where = `${path('environments', page.env, 'experiments', key)}:start`;
-    proceed(page, await act(page, page.env, where, { title: `Start ${key}?`, about, label: 'Start', body }), page.link('experiments', key));
+    proceed(page, await act(page, page.env, where, { title: `Start ${key} in ${page.env}?`, about, label: 'Start', body }), page.link('experiments', key));
   };
-  const keys = sorted(flags).map(({ key }) => key);
   return form(
     start, row(field('Key', values, 'key', KEY), field('Hypothesis', values, 'description')),
     card('Variants', row(picker('Flag', keys[0], keys, choose)), choose(keys[0])),
@@ -84,38 +89,40 @@ async function creation(page) {
   );
 }
 
-/** @param {Page} page @param {string} where @param {Json} results */
+/** @param {Page} page @param {string} where @param {ExperimentResults} results */
 function decision(page, where, { state, verdict, control, variants, flag }) {
   const body = { variant: verdict.winner ?? control };
   return ['running', 'stopped'].includes(state) && row(
     select('Variant to ship', body.variant, [...variants].map((one) => one.variant), (name) => { body.variant = name; }),
     button('Ship', () => act(page, page.env, `${where}:ship`, {
-      title: `Ship ${body.variant}?`, about: `The experiment ends, and ${flag} serves ${body.variant} to its audience.`, label: 'Ship', body,
+      title: `Ship ${body.variant} in ${page.env}?`, about: `The experiment ends, and ${flag} serves ${body.variant} to its audience.`, label: 'Ship', body,
     }), { class: 'primary' }),
     state === 'running' && button('Stop', () => act(page, page.env, `${where}:stop`, {
-      title: 'Stop the experiment?', about: `Its rule is removed from ${flag}. The results become final two days after the last window has closed.`, label: 'Stop',
-    })),
+      title: `Stop the experiment in ${page.env}?`, danger: true,
+      about: `Its rule is removed from ${flag}. The results become final two days after the last window has closed.`, label: 'Stop',
+    }), { class: 'destructive' }),
   );
 }
 
 /** @param {Page} page @param {string} key */
 export async function experimentPage(page, key) {
-  if (key === '+') return [heading('Create experiment'), await creation(page)];
+  if (key === '+') return [heading('Create experiment', environmentBadge(page, page.env)), await creation(page)];
   const [where, element] = [path('environments', page.env, 'experiments', key), h('div')];
   const experiments = await page.store.list('experiment', page.env);
+  const lacked = await lackedRole(page, { kind: 'experiment', environment: page.env, key });
   let shown = experiments.get(key);
-  const draw = (/** @type {Json} */ results) => [
+  const draw = (/** @type {ExperimentResults} */ results) => [
     hint(badge(results.state), `Phase ${results.phase} on `, linkTo(page, 'flags', results.flag), '. ', results.description),
     results.srm.mismatch && notice(h('b', null, 'Sample ratio mismatch. '), 'The subject counts do not fit the split, so do not trust these results.'),
     [...results.warnings].map((text) => notice(text)),
-    card('Verdict', h('p', null, results.verdict.text), outlook(results), decision(page, where, results)),
+    card('Verdict', h('p', null, results.verdict.text), outlook(results), lackNotice(lacked, 'Shipping or stopping') || decision(page, where, results)),
     figures(results),
   ];
   const load = async () => {
     shown = experiments.get(key);
-    refill(element, await read(`${where}/results`).then((found) => draw(withPlainNumbers(found)), problem));
+    refill(element, await read(path('environments', page.env, 'experiments', key, 'results')).then((found) => draw(withPlainNumbers(found)), problem));
   };
   await load();
   page.onChange(() => shown !== experiments.get(key) && load());
-  return [heading(key, button('Refresh', load)), element];
+  return [heading(key, environmentBadge(page, page.env), button('Refresh', load)), element];
 }

@@ -5,36 +5,39 @@ import { ask, path } from '../api.js';
 import { definition } from '../builder/definition.js';
 import { targeting } from '../builder/policy.js';
 import { problem } from '../change.js';
-import { counted, fill, h } from '../dom.js';
+import { counted, fill, h, moment } from '../dom.js';
 import { receipts } from '../receipts.js';
+import { mayDisable, mayEdit } from '../session.js';
 import { button, option, select } from '../ui/controls.js';
 import { activityList, describe } from '../ui/description.js';
 import { unsavedNotice } from '../ui/draft.js';
+import { policyDeletions } from '../ui/followers.js';
 import { badge, card, heading, hint, live, notice, row, tabs, watch } from '../ui/layout.js';
 import { diffLines, diffView, reviewButton } from '../ui/review.js';
+import { lackNotice, lackedEditor, lackedRole } from '../ui/rights.js';
 import { snippet } from '../ui/snippet.js';
 import { tester } from '../ui/subject.js';
 import { archiveButton, flagSwitch } from '../ui/switch.js';
 import { changeList } from './history.js';
 import { flagReleases } from './releases.js';
-/** @import { Json, Page } from '../store.js' */
+/** @import { FlagConfig, FlagDescription, PromoteEdit } from '../openapi.js' */
+/** @import { Page } from '../store.js' */
 
-/** @param {Page} page @param {string} key */
-async function comparison(page, key) {
+/** @param {Page} page @param {string} key @param {string} [project] */
+async function comparison(page, key, project) {
   const compared = await watch(page, () => Promise.all([...new Set([page.env, ...page.environments.keys()])].map(
     async (to) => ({ to, ...(await describe(page, page.env, [key], { compare_with: to }))[0] }),
   )));
-  /** @type {Json} */
+  /** @type {Omit<PromoteEdit, 'to'>} */
   const edit = { flag: key, from: page.env };
-  /** @param {{to: string, enabled: boolean | null, differences: any[]}} description */
+  /** @param {FlagDescription & {to: string}} description */
   const column = ({ to, enabled, differences = [] }) => {
-    /** @type {string[]} */
     const lines = differences.flatMap((diff) => diff.lines);
     if (to === page.env) return card(to, enabled === null ? hint('No targeting.') : diffLines(lines));
     const differs = lines.some((line) => line[0] !== ' ');
     return card(
       to, differs ? [hint(`- only in ${to}, + only in ${page.env}`), differences.map(diffView)] : hint('No differences.'),
-      enabled !== null && reviewButton(page, `Promote to ${to}`, () => ({ promote: { ...edit, to } })),
+      enabled !== null && (lackNotice(lackedEditor(to, project), 'Promoting') || reviewButton(page, `Promote to ${to}`, () => ({ promote: { ...edit, to } }))),
     );
   };
   const segments = [['', 'Overwrite unless other flags use them'], ['keep', 'Keep'], ['overwrite', 'Overwrite']];
@@ -42,8 +45,8 @@ async function comparison(page, key) {
     unsavedNotice(page.env, key),
     hint(`Differences from ${page.env} are highlighted. Promotion copies its targeting and the segments that it needs.`),
     live(compared, () => (compared.error ? problem(compared.error) : h('div', { class: 'columns' }, compared.result?.map(column)))),
-    card('Promotion options', row(
-      select('Segments that differ', '', segments, (word) => { edit.segments = word || undefined; }),
+    [...page.environments.keys()].some((to) => to !== page.env && mayEdit(to, project)) && card('Promotion options', row(
+      select('Segments that differ', '', segments, (word) => { edit.segments = /** @type {PromoteEdit['segments']} */ (word || undefined); }),
       option('Leave the flag on or off as it is', edit, 'keep_state'),
     )),
   ];
@@ -53,20 +56,36 @@ async function comparison(page, key) {
 async function delivery(page, key) {
   const element = h('div');
   const load = () => ask(path('environments', page.env, 'status', key)).then((status) => fill(
-    element, receipts(status), [...status.exposures ?? []].map((one) => hint(`${one.variant}: ${counted(one.count, 'exposure')}`)),
+    element, receipts(status), status.exposures?.map((one) => hint(`${one.variant}: ${counted(one.count, 'exposure')}`)),
   ), (why) => fill(element, hint(why.message)));
   await load();
   page.onChange(load);
   return [card('Latest change', element, button('Refresh', load)), snippet(page, key)];
 }
 
-/** Why a flag's targeting does not apply. @type {(env: string, off: string, description: Json) => string | undefined} */
+/** Why a flag's targeting does not apply. @type {(env: string, off: string, description: FlagDescription) => string | undefined} */
 const idleText = (env, off, { state, default: first }) => ({
   archived: 'This flag is archived. All subjects get the default in the code.',
   off: `This flag is off in ${env}. Targeting applies once you turn it on. All subjects get the variant "${off}".`,
   unconfigured: `This flag has no targeting in ${env}, so all subjects get the default in the code. Turning it on now gives them all `
     + `the variant ${first}. If you save targeting first, its default is ${off} unless you choose another.`,
 })[String(state)];
+
+/** Whose a flag is, and how old. @type {(page: Page, flag: FlagConfig, description?: FlagDescription, action?: unknown) => HTMLElement} */
+const facts = (page, { project, owner, remove_by: removeBy }, description, action) => {
+  const { created_at: at, created_by: by } = description ?? {};
+  /** @type {(name: string, value?: string) => unknown} */
+  const filterLink = (name, value) => (value ? h('a', { href: `${page.link('flags')}?${new URLSearchParams({ [name]: value })}` }, value) : 'None');
+  const isOverdue = removeBy && removeBy < new Date().toISOString().slice(0, 10);
+  const rows = {
+    Project: filterLink('project', project),
+    Owner: filterLink('owner', owner),
+    Created: at ? [moment(at), by && ` by ${by}`] : 'Unknown',
+    'Remove by': [removeBy ?? 'No date', ' ', isOverdue && badge('overdue', 'no')],
+  };
+  const pairs = Object.entries(rows).map(([name, value]) => h('div', null, h('dt', null, name), h('dd', null, value)));
+  return h('div', { class: 'facts' }, h('dl', null, pairs), action);
+};
 
 /** @param {Page} page @param {string} key @param {string} [tab] */
 export async function flagPage(page, key, tab) {
@@ -75,18 +94,31 @@ export async function flagPage(page, key, tab) {
   const flag = flags.get(key);
   if (!flag) return [heading(key), hint('This flag does not exist.')];
   const now = () => flags.get(key) ?? flag;
-  const described = await watch(page, async () => (await describe(page, page.env, [key], { detailed: true }))[0]);
+  const object = /** @type {const} */ ({ kind: 'flag', key });
+  const [described, lacked] = await Promise.all([
+    watch(page, async () => (await describe(page, page.env, [key], { detailed: true }))[0]), lackedRole(page, object),
+  ]);
+  const deletion = async () => ({ drafts: [...await policyDeletions(page, key), { object, base: now().value }] });
+  const deleteButton = reviewButton(page, 'Delete flag', deletion, page.link('flags'));
   const header = live(page, () => [
-    heading(key, flagSwitch(page, page.env, now(), policies), archiveButton(page, now())),
+    heading(key, flagSwitch(page, page.env, now(), policies), !lacked && [archiveButton(page, now()), deleteButton]),
     hint(badge(now().value.type), now().value.server_only && badge('server-only', 'warn'), now().value.description),
   ]);
+  // The other tabs name the missing role beside their own controls.
+  const hasOwnNotice = !['test', 'compare', 'delivery', 'history'].includes(tab ?? '');
+  const rights = () => {
+    const { project } = now().value;
+    if (mayDisable(page.env, project) && !mayEdit(page.env, project)) return hint('As on-call, you can turn this flag off.');
+    return !hasOwnNotice && lackNotice(lackedEditor(page.env, project));
+  };
   const status = live(described, () => {
     const { result, error } = described;
     if (error) return notice(`Cannot show the rollouts, experiments and pending changes of this flag: ${error.message}`);
     const idle = result && idleText(page.env, policies.get(key)?.value.off_variant ?? now().value.off_variant, result);
     return [result && activityList(page.env, result), idle && notice(idle)];
   });
-  return [header, status, await tabs(page, ['flags', key], {
+  const edit = !lacked && h('a', { href: page.link('flags', key, 'variants') }, 'Edit details');
+  return [header, live(described, () => [facts(page, now().value, described.result, edit), rights()]), status, await tabs(page, ['flags', key], {
     Targeting: () => targeting(described, flag),
     Variants: async () => {
       const own = policies.get(key)?.value.off_variant;
@@ -94,7 +126,7 @@ export async function flagPage(page, key, tab) {
     },
     Releases: () => flagReleases(page, flag),
     Test: () => [unsavedNotice(page.env, key), tester(page, key)],
-    Compare: () => comparison(page, key),
+    Compare: () => comparison(page, key, flag.value.project),
     Delivery: () => delivery(page, key),
     History: () => changeList(page, { key }, (line) => line.kind === 'flag' || (line.kind === 'policy' && line.environment === page.env)),
   }, tab)];

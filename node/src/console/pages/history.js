@@ -15,7 +15,7 @@ import { diffLines, reviewButton } from '../ui/review.js';
 const diffOf = (object, version, isLarge) => {
   const place = h('div', { class: 'difference', tabindex: 0 });
   const show = async () => {
-    const { items: [{ before, lines }] } = await read(path('audit'), { ...object, before: Number(version) + 1, limit: 1, diff: 'lines' });
+    const { items: [{ before, lines = [] }] } = await read(path('audit'), { ...object, before: Number(version) + 1, limit: 1, diff: 'lines' });
     fill(place, before === undefined && hint('The previous value is no longer retained.'), lines.length > 0 ? diffLines(lines) : hint('No difference.'));
   };
   if (isLarge) fill(place, form(show, h('button', null, 'Show the change')));

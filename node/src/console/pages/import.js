@@ -6,13 +6,9 @@ import { change } from '../change.js';
 import { counted, fill, h } from '../dom.js';
 import { button, choices, field, form, option, select, submit } from '../ui/controls.js';
 import { badge, card, heading, hint, notice, pagedTable, row } from '../ui/layout.js';
+import { firstProject, lackNotice, lackedCreator, projectField } from '../ui/rights.js';
+/** @import { ImportChange, ImportReport, ImportedObject } from '../openapi.js' */
 /** @import { Json, Page } from '../store.js' */
-
-/**
- * @typedef {{key: string, status: string, details: string[], differs: boolean}} Result
- * @typedef {{kind: string, key: string, environment?: string, op: string}} Write
- * @typedef {{source: string, flags: Result[], segments: Result[], notes: string[], changes: Write[], in_sync: boolean, plan: string}} Report
- */
 
 const VENDORS = [['launchdarkly', 'LaunchDarkly'], ['unleash', 'Unleash'], ['flagd', 'flagd']];
 
@@ -35,17 +31,17 @@ async function readText(file) {
   }
 }
 
-/** `3 flags: 2 exact, 1 refused`. @type {(results: Result[], kind: string) => string} */
+/** `3 flags: 2 exact, 1 refused`. @type {(results: ImportedObject[], kind: string) => string} */
 const tally = (results, kind) => {
   const statuses = [...new Set(results.map(({ status }) => status))].sort();
   const counts = statuses.map((status) => `${results.filter((one) => one.status === status).length} ${status}`);
   return `${counted(results.length, kind)}: ${counts.join(', ')}`;
 };
 
-/** What needs attention comes first. @param {Result} result */
+/** What needs attention comes first. @param {ImportedObject} result */
 const rank = ({ differs, status, details }) => [differs, status !== 'exact', details.length > 0, true].indexOf(true);
 
-/** @type {(results: Result[], title: string) => unknown} */
+/** @type {(results: ImportedObject[], title: string) => unknown} */
 const resultTable = (results, title) => results.length > 0 && [
   h('h3', null, tally(results, title.toLowerCase())),
   pagedTable([title, 'Result', 'Details'], [...results].sort((a, b) => rank(a) - rank(b)), ({ key, status, details, differs }) => [
@@ -55,16 +51,16 @@ const resultTable = (results, title) => results.length > 0 && [
   ]),
 ];
 
-/** @param {Report} report */
+/** @param {ImportReport} report */
 const differences = ({ in_sync: inSync, flags, segments }) => !inSync && notice(
   `${counted([...flags, ...segments].filter(({ differs }) => differs).length, 'object')} may still differ from the vendor after this import. The preview says why.`,
 );
 
-/** @param {Write[]} changes */
+/** @param {ImportChange[]} changes */
 const writeCounts = (changes) => [...new Set(changes.map(({ op }) => op))]
   .map((op) => `${changes.filter((one) => one.op === op).length} to ${op}`).join(', ');
 
-/** @type {(page: Page, request: Json, report: Report) => Promise<Json | null>} */
+/** @type {(page: Page, request: Json, report: ImportReport) => Promise<api.Outcome | null>} */
 const apply = (page, request, report) => {
   // A flag's definition is shared by all environments.
   const scopes = report.changes.flatMap(({ environment, op }) => environment ?? (op === 'create' ? [] : [...page.environments.keys()]));
@@ -74,6 +70,7 @@ const apply = (page, request, report) => {
     about: [h('p', null, `Objects: ${writeCounts(report.changes)}.`), differences(report)],
     after: differences(report),
     label: 'Import',
+    needsApproval: environments.some((env) => page.environments.get(env)?.value.require_approval),
     guarded: environments.filter((env) => page.environments.get(env)?.value.protected),
     // With the digest, the node refuses a plan that is no longer the one shown.
     request: { method: 'POST', where: api.path('import'), text: JSON.stringify({ ...request, plan: report.plan }) },
@@ -81,7 +78,7 @@ const apply = (page, request, report) => {
   });
 };
 
-/** @type {(report: Report, action: HTMLElement) => unknown} */
+/** @type {(report: ImportReport, action: HTMLElement) => unknown} */
 const reportView = (report, action) => [
   h('h2', null, `Preview of ${report.source}`),
   differences(report),
@@ -97,9 +94,10 @@ const reportView = (report, action) => [
 ];
 
 /** @param {Page} page */
-export function importPage(page) {
+export async function importPage(page) {
+  if (lackedCreator(page.env)) return [heading('Import'), lackNotice(lackedCreator(page.env), 'Importing')];
   /** @type {Json} */
-  const values = { from: VENDORS[0][0], environment: page.env };
+  const values = { from: VENDORS[0][0], environment: page.env, project: firstProject(page.env) };
   const file = h('input', { type: 'file', required: true, 'aria-label': 'File' });
   const sdks = h('div');
   const result = h('div', { role: 'region', 'aria-label': 'Preview' });
@@ -128,8 +126,8 @@ export function importPage(page) {
     row(h('label', null, 'File', file)),
     sdks,
     row(
-      field('Source', values, 'source', { placeholder: 'A project name' }),
-      field('Prefix', values, 'prefix'),
+      field('Source', values, 'source', { placeholder: 'The vendor\'s project' }),
+      field('Prefix', values, 'prefix'), projectField(page.env, values, await page.store.list('flag')),
       field('Vendor\'s environment', values, 'from_environment', { placeholder: 'If the file has several' }),
     ),
     row(

@@ -5,9 +5,13 @@ import { moment } from '../dom.js';
 import { field, numberField, option, select, tagsField } from '../ui/controls.js';
 import { deleteButton, editor } from '../ui/draft.js';
 import { badge, card, createLink, heading, hint, linkTo, objectTable, row } from '../ui/layout.js';
+import { lackNotice, lackedEditor } from '../ui/rights.js';
+/** @import { ValueOf } from '../routes.js' */
 /** @import { Json, Page } from '../store.js' */
 
-/** @type {Record<string, {about: string, initial: Json, cell: (value: Json) => unknown, fields: (value: Json) => unknown}>} */
+/** @template V @typedef {{about: string, initial: V, cell: (value: V) => unknown, fields: (value: V) => unknown}} Kind */
+
+/** @type {{[K in 'environment' | 'application' | 'metric']: Kind<ValueOf<K>>}} */
 const KINDS = {
   environment: {
     about: 'Each environment has its own targeting and segments. A protected one asks for a reason with every change.',
@@ -21,7 +25,7 @@ const KINDS = {
   application: {
     about: 'An application receives only the flags with its tags.',
     initial: { tags: [] },
-    cell: (value) => [...value.tags].map((tag) => badge(tag)),
+    cell: (value) => value.tags.map((tag) => badge(tag)),
     fields: tagsField,
   },
   metric: {
@@ -29,8 +33,8 @@ const KINDS = {
     initial: { kind: 'conversion' },
     cell: (value) => `${value.kind}${value.event ? ` of ${value.event}` : ''}${value.denominator ? ` per ${value.denominator}` : ''}, should ${value.direction ?? 'increase'}`,
     fields: (value) => [
-      select('Kind', value.kind, ['conversion', 'count', 'sum'], (kind) => { value.kind = kind; }),
-      select('Goal', value.direction ?? 'increase', ['increase', 'decrease'], (direction) => { value.direction = direction; }),
+      select('Kind', value.kind, ['conversion', 'count', 'sum'], (kind) => { Object.assign(value, { kind }); }),
+      select('Goal', value.direction ?? 'increase', ['increase', 'decrease'], (direction) => { Object.assign(value, { direction }); }),
       field('Event', value, 'event', { placeholder: 'The key' }), field('Denominator', value, 'denominator', { placeholder: 'Another metric' }),
       numberField('Delay (seconds)', value, 'delay_seconds'), numberField('Window (seconds)', value, 'window_seconds'),
       numberField('Floor per subject', value, 'floor'), numberField('Cap per subject', value, 'cap'),
@@ -39,9 +43,10 @@ const KINDS = {
   },
 };
 
-/** @type {(kind: string) => (page: Page, key?: string) => Promise<unknown>} */
+/** @type {(kind: keyof typeof KINDS) => (page: Page, key?: string) => Promise<unknown>} */
 export const objectPage = (kind) => async (page, key) => {
-  const { about, initial, cell, fields } = KINDS[kind];
+  const { about, initial, cell, fields } = /** @type {Kind<Json>} */ (KINDS[kind]);
+  if (key && key !== '+' && !(await page.store.list(kind)).has(key)) return [heading(key), hint(`This ${kind} does not exist.`)];
   if (key) {
     return [
       heading(key === '+' ? `Create ${kind}` : key, await deleteButton(page, { kind, key })), hint(about),
@@ -49,7 +54,7 @@ export const objectPage = (kind) => async (page, key) => {
     ];
   }
   return [
-    heading(`${kind[0].toUpperCase()}${kind.slice(1)}s`, createLink(page, kind)), hint(about),
+    heading(`${kind[0].toUpperCase()}${kind.slice(1)}s`, createLink(page, kind)), hint(about), lackNotice(lackedEditor('*')),
     objectTable(page, await page.store.list(kind), ['Key', 'Settings', 'Updated'], (item) => [
       [linkTo(page, `${kind}s`, item.key), hint(item.value.description)], cell(item.value), moment(item.updated_at),
     ]),

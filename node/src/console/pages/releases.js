@@ -5,12 +5,15 @@ import * as api from '../api.js';
 import { change, problem, warningList } from '../change.js';
 import { fill, h, moment } from '../dom.js';
 import { pretty } from '../json.js';
+import { session } from '../session.js';
 import { withPlainNumbers } from '../store.js';
 import { button } from '../ui/controls.js';
 import { badge, card, heading, hint, live, notice, pagedTable, polled, row, table, watch } from '../ui/layout.js';
 import { diffView } from '../ui/review.js';
+import { lackNotice, lackedForPending } from '../ui/rights.js';
 import { rolloutForm } from './rollout.js';
-/** @import { Item, Json, Page } from '../store.js' */
+/** @import { FlagConfig, PendingChange, PendingWrite } from '../openapi.js' */
+/** @import { Item, Page } from '../store.js' */
 
 const OPEN = ['awaiting_approval', 'active', 'paused', 'suspended'];
 
@@ -28,26 +31,26 @@ const time = (ms) => new Date(Number(ms)).toLocaleString(undefined, { dateStyle:
 /** @param {string} name */
 const words = (name) => name.replace('_', ' ');
 
-/** @param {Json} value */
+/** @param {PendingChange} value */
 function status({ state, step, held, blind, rollout, timeline: events, due_ms: due, at_ms: at }) {
   if (blind) return [state !== 'active' && badge(words(state), TONES[state]), badge('guard is blind', 'no'), blind];
   if (['suspended', 'lapsed'].includes(state)) return [badge(state, TONES[state]), [...events].findLast(({ event }) => event === state)?.detail];
   if (state !== 'active') return [badge(words(state), TONES[state]), at && !step && OPEN.includes(state) && `for ${time(at)}`];
   if (held) return [badge('held', 'warn'), held];
-  if (step > 0 && step === rollout.steps.length) return [badge('watching the last step', 'yes'), `until ${time(due)}`];
+  if (step > 0 && step === rollout?.steps.length) return [badge('watching the last step', 'yes'), `until ${time(due)}`];
   return step > 0 ? [badge('running', 'yes'), `next step ${time(due)}`] : [badge('scheduled'), time(due)];
 }
 
-/** @param {Json} value */
+/** @param {PendingChange} value */
 function summary({ writes: [{ op, kind, key, environment }, ...more] }) {
-  const verb = /** @type {Json} */ ({ enable: 'Turn on', disable: 'Turn off', rollout: 'Roll out', delete: `Delete ${kind}` })[op] ?? `Change ${kind}`;
+  const verb = /** @type {Record<string, string>} */ ({ enable: 'Turn on', disable: 'Turn off', rollout: 'Roll out', delete: `Delete ${kind}` })[op] ?? `Change ${kind}`;
   return `${verb} ${key}${environment ? ` in ${environment}` : ''}${more.length > 0 ? `, and ${more.length} more` : ''}`;
 }
 
-/** Newest first. @param {Map<string, Item>} all @param {(value: Json) => boolean} fits */
+/** Newest first. @param {Map<string, Item<PendingChange>>} all @param {(value: PendingChange) => boolean} fits */
 const matching = (all, fits) => [...all.values()].filter(({ value }) => fits(value)).sort((a, b) => b.value.timeline[0].version - a.value.timeline[0].version);
 
-/** @param {Page} page @param {Item[]} items */
+/** @param {Page} page @param {Item<PendingChange>[]} items */
 const list = (page, items) => (items.length === 0 ? hint('None.') : pagedTable(['Change', 'State', 'Author', 'Updated'], items, ({ key, value, updated_at: at }) => [
   [h('a', { href: page.link('releases', key) }, summary(value)), hint(value.reason)], status(value), value.authors.at(-1)?.actor, moment(at),
 ]));
@@ -70,9 +73,20 @@ const reviewOf = (key) => api.read(api.path('pending-changes', key, 'review')).t
   ({ warnings, diffs }) => [warningList(warnings), diffs.map(diffView)], problem,
 );
 
-/** @param {Page} page @param {Item} item */
-function actions(page, { key, value, version }) {
-  /** @type {(label: string, verb: string, more?: Json) => HTMLElement} */
+/** Without authentication, the name is only known once the user has typed it. @param {PendingChange} value */
+const isAuthor = ({ authors }) => Boolean(api.token.get()) && authors.some(({ id }) => id === session.id);
+
+/** @typedef {{editor?: string, approver?: string}} Lacked The roles that the user lacks. */
+
+/** Why an open change has fewer buttons for this user. @param {PendingChange} value @param {Lacked} lacked */
+function limits(value, lacked) {
+  if (value.state !== 'awaiting_approval') return OPEN.includes(value.state) && lackNotice(lacked.editor, 'Pausing, resuming or stopping it');
+  return isAuthor(value) ? hint('You requested this change, so another person must approve it.') : lackNotice(lacked.approver, 'Approving');
+}
+
+/** @param {Page} page @param {Item<PendingChange>} item @param {Lacked} lacked */
+function actions(page, { key, value, version }, lacked) {
+  /** @type {(label: string, verb: string, more?: {class: string}) => HTMLElement} */
   const action = (label, verb, more) => button(label, async () => {
     const request = { method: 'POST', where: `${api.path('pending-changes', key)}:${verb}`, at: verb === 'approve' ? version : undefined };
     const about = h('div');
@@ -81,19 +95,20 @@ function actions(page, { key, value, version }) {
     await page.refresh();
   }, more);
   const isWaiting = value.state === 'awaiting_approval';
-  const stop = (value.step > 0 && 'Abort') || (isWaiting ? 'Reject' : 'Cancel change');
-  if (value.state === 'lapsed') return action('Dismiss', 'cancel');
+  const stop = (value.step > 0 && 'Cancel rollout') || (isWaiting ? 'Reject' : 'Cancel change');
+  const mayStop = !lacked.editor || !lacked.approver;
+  if (value.state === 'lapsed') return mayStop && action('Dismiss', 'cancel');
   return OPEN.includes(value.state) && [
-    isWaiting && action('Approve', 'approve', { class: 'primary' }),
-    value.state === 'active' && action('Pause', 'pause'),
-    ['paused', 'suspended'].includes(value.state) && action('Resume', 'resume'),
-    action(stop, 'cancel'),
+    isWaiting && !lacked.approver && !isAuthor(value) && action('Approve', 'approve', { class: 'primary' }),
+    !lacked.editor && value.state === 'active' && action('Pause', 'pause'),
+    !lacked.editor && ['paused', 'suspended'].includes(value.state) && action('Resume', 'resume'),
+    mayStop && action(stop, 'cancel', { class: 'destructive' }),
   ];
 }
 
-/** @param {Json} value */
+/** @param {PendingChange} value */
 const progress = ({ rollout, step, state, evidence, receipt }) => [
-  rollout && h('ol', { class: 'ramp', 'aria-label': 'Steps' }, withPlainNumbers(rollout.steps).map((/** @type {number} */ percent, /** @type {number} */ at) => h(
+  rollout && h('ol', { class: 'ramp', 'aria-label': 'Steps' }, withPlainNumbers(rollout.steps).map((percent, at) => h(
     'li', { class: at < step && (['rolled_back', 'cancelled'].includes(state) ? 'undone' : 'done'), 'aria-current': at === step - 1 && 'step' }, `${percent}%`,
   ))),
   evidence && !OPEN.includes(state) && (state === 'rolled_back' ? notice : hint)(`Guard: ${evidence.summary}`),
@@ -103,10 +118,10 @@ const progress = ({ rollout, step, state, evidence, receipt }) => [
 
 /** What the guards of a rollout see now. @type {(page: Page, key: string) => Promise<HTMLElement>} */
 const guards = (page, key) => polled(page, api.path('pending-changes', key, 'guards'), GUARDS_EVERY_MS, ({ items }) => items.length > 0 && table(
-  ['Guard', 'State', 'Evidence'], [...items].map(({ guard, verdict, text }) => [h('code', null, guard), badge(words(verdict), GUARD_TONES[verdict]), text]),
+  ['Guard', 'State', 'Evidence'], items.map(({ guard, verdict, text }) => [h('code', null, guard), badge(words(verdict), GUARD_TONES[verdict]), text]),
 ));
 
-/** The guards of the rollout that `current` names, while it is open. @type {(page: Page, current: () => Item | undefined) => HTMLElement} */
+/** The guards of the rollout that `current` names, while it is open. @type {(page: Page, current: () => Item<PendingChange> | undefined) => HTMLElement} */
 const openGuards = (page, current) => {
   const element = h('div');
   let ended = new AbortController();
@@ -127,35 +142,36 @@ const openGuards = (page, current) => {
   return element;
 };
 
-/** @param {Json} value */
-const timeline = (value) => table(['Time', 'Event', 'By', 'Detail'], value.timeline.map((/** @type {Json} */ one) => [time(one.at_ms), words(one.event), one.by, one.detail]));
+/** @param {PendingChange} value */
+const timeline = (value) => table(['Time', 'Event', 'By', 'Detail'], value.timeline.map((one) => [time(one.at_ms), words(one.event), one.by, one.detail]));
 
 /** @param {Page} page @param {string} key */
 export async function releasePage(page, key) {
   const all = await page.store.list('pending');
   const first = all.get(key);
   if (!first) return [heading(key), hint('This pending change does not exist. Old ones are in the history.')];
-  const review = await watch(page, () => reviewOf(key));
+  const [review, lacked] = await Promise.all([watch(page, () => reviewOf(key)), lackedForPending(page, first.value)]);
   const now = () => all.get(key) ?? first;
   return [
-    live(page, () => [heading(summary(first.value), actions(page, now())), hint(status(now().value)), progress(now().value)]),
+    live(page, () => [heading(summary(first.value), actions(page, now(), lacked)), hint(status(now().value)), limits(now().value, lacked), progress(now().value)]),
     openGuards(page, now),
     card('Change', live(review, () => review.result), h('details', null, h('summary', null, 'JSON'), h('pre', null, pretty(first.value.writes)))),
     h('h2', null, 'Timeline'), live(page, () => timeline(now().value)),
   ];
 }
 
-/** The pending changes of one flag. @param {Page} page @param {Item} flag */
+/** The pending changes of one flag. @param {Page} page @param {Item<FlagConfig>} flag */
 export async function flagReleases(page, flag) {
   const [all, metrics] = await Promise.all([page.store.list('pending'), page.store.list('metric')]);
-  const isIt = (/** @type {Json} */ { kind, key, environment }) => key === flag.key && (kind === 'flag' || (kind === 'policy' && environment === page.env));
+  const isIt = (/** @type {PendingWrite} */ { kind, key, environment }) => key === flag.key && (kind === 'flag' || (kind === 'policy' && environment === page.env));
   const own = () => matching(all, ({ writes }) => writes.some(isIt));
-  const starter = rolloutForm(page, flag, metrics);
+  const lacked = await lackedForPending(page, { writes: [{ kind: 'policy', environment: page.env, key: flag.key }], environments: [page.env] });
+  const starter = lacked.editor ? h('div', null, lackNotice(lacked.editor, 'Starting a rollout')) : rolloutForm(page, flag, metrics);
   const latestRollout = () => own().find(({ value }) => value.rollout);
   const readings = openGuards(page, latestRollout);
   return [live(page, () => {
     const latest = latestRollout();
-    starter.hidden = OPEN.includes(latest?.value.state);
-    return latest && card('Latest rollout', hint(status(latest.value)), progress(latest.value), readings, row(actions(page, latest)), timeline(latest.value));
+    starter.hidden = OPEN.includes(latest?.value.state ?? '');
+    return latest && card('Latest rollout', hint(status(latest.value)), progress(latest.value), readings, row(actions(page, latest, lacked)), timeline(latest.value));
   }), starter, h('h2', null, 'Pending and finished changes'), live(page, () => list(page, own()))];
 }

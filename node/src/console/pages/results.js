@@ -4,80 +4,82 @@
 import { h } from '../dom.js';
 import { badge, card, hint, table } from '../ui/layout.js';
 import { intervalPlot, signed, timePlot } from '../ui/plots.js';
-/** @import { Json } from '../store.js' */
+/** @import { Breakdown, Comparison, ExperimentResults, OutcomeCounts } from '../openapi.js' */
 
 /** @param {number} count */
 const grouped = (count) => count.toLocaleString();
 
-/** @param {Json} comparison @returns {Json} */
+/** @param {Comparison} comparison */
 const liftOf = ({ relative_interval: interval }) => interval && { interval, estimate: (interval[0] + interval[1]) / 2 };
 
-/** @param {Json[]} comparisons */
+/** @param {Comparison[]} comparisons */
 const limitOf = (comparisons) => Math.max(0.001, ...comparisons.flatMap((one) => one.relative_interval?.map(Math.abs) ?? []));
 
-/** The cells of the lift, its plot and the result. @param {Json} comparison @param {number} limit */
+/** The cells of the lift, its plot and the result. @param {Comparison} comparison @param {number} limit */
 function judged(comparison, limit) {
   const { outcome, detail, interval, variance_reduction: reduction } = comparison;
   const [lift, tone] = [liftOf(comparison), { better: 'yes', worse: 'no' }[String(outcome)] ?? ''];
   // Without a mean in the control, there is only the difference.
-  const difference = interval?.map((/** @type {number} */ bound) => bound.toPrecision(3)).join(' to ');
+  const difference = interval?.map((bound) => bound.toPrecision(3)).join(' to ');
   const figures = lift ? [h('b', null, signed(lift.estimate)), hint(lift.interval.map(signed).join(' to '))] : difference;
   const cuped = reduction !== undefined && `CUPED removes ${Math.round(100 * Math.max(0, reduction))}% of the variance`;
   return [figures, lift && intervalPlot(lift, limit, tone), [badge(outcome.replaceAll('_', ' '), tone), hint(detail ?? cuped)]];
 }
 
-/** What the data can show, and when the results become final. @param {Json} results */
+/** What the data can show, and when the results become final. @param {ExperimentResults} results */
 export function outlook({ plan, verdict, unit, final_at: finalAt }) {
   const percent = (/** @type {number} */ effect) => `${Number((100 * effect).toFixed(1))}%`;
   const isOpen = plan && verdict.outcome === 'inconclusive';
-  const time = plan?.days_left <= 1 ? 'less than a day more' : `${Math.ceil(plan?.days_left)} more days`;
-  const days = plan?.days_left === undefined ? '' : `: ${time} at the current rate`;
+  const left = plan?.days_left;
+  const days = left === undefined ? '' : `: ${left <= 1 ? 'less than a day more' : `${Math.ceil(left)} more days`} at the current rate`;
   return [
     isOpen && hint(
       `The data so far can detect an effect of ${percent(plan.detectable_effect)}.`,
-      plan.units_needed && plan.target_effect < plan.detectable_effect
+      plan.units_needed && plan.target_effect !== undefined && plan.target_effect < plan.detectable_effect
         && ` One of ${percent(plan.target_effect)} needs about ${grouped(plan.units_needed)} ${unit ? `values of ${unit}` : 'subjects'}${days}.`,
     ),
     finalAt && hint(`The results are not final before ${finalAt}.`),
   ];
 }
 
-/** @param {Json} results */
+/** @param {ExperimentResults} results */
 function variantTable({ variants, control, unit }) {
-  const titles = [...variants[0].metrics].map((one) => (one.denominator ? `${one.metric} per ${one.denominator}` : `Mean of ${one.metric}`));
-  return table(['Variant', 'Subjects', ...titles], [...variants].map((arm) => [
+  const titles = variants[0].metrics.map((one) => (one.denominator ? `${one.metric} per ${one.denominator}` : `Mean of ${one.metric}`));
+  return table(['Variant', 'Subjects', ...titles], variants.map((arm) => [
     [arm.variant, ' ', arm.variant === control && badge('control')],
-    [grouped(arm.subjects), unit && hint(`${grouped(arm.units)} values of ${unit}`)],
-    ...[...arm.metrics].map((one) => [
+    [grouped(arm.subjects), unit && hint(`${grouped(arm.units ?? 0)} values of ${unit}`)],
+    ...arm.metrics.map((one) => [
       one.matured_mean?.toPrecision(4) ?? '–',
-      one.matured < (arm.units ?? arm.subjects) && hint(`of ${grouped(one.matured)} whose window has closed`),
+      one.matured !== undefined && one.matured < (arm.units ?? arm.subjects) && hint(`of ${grouped(one.matured)} whose window has closed`),
     ]),
   ]));
 }
 
-/** The first metric by the values of an attribute. @param {Json} breakdown */
+/** The first metric by the values of an attribute. @param {Breakdown} breakdown */
 function breakdownCard({ attribute, groups, omitted_subjects: omitted }) {
   const metric = groups[0].comparisons[0]?.metric;
-  const rows = [...groups].flatMap((group) => [...group.comparisons].filter((one) => one.metric === metric).map((one) => ({ group, one })));
+  const rows = groups.flatMap((group) => group.comparisons.filter((one) => one.metric === metric).map((one) => ({ group, one })));
   const limit = limitOf(rows.map(({ one }) => one));
   return card(`${metric} by ${attribute}`, table(['Value', 'Subjects', 'Variant', 'Lift', '95% interval', 'Result'], rows.map(({ group, one }) => [
-    group.value ?? '(none)', grouped([...group.variants].reduce((sum, arm) => sum + arm.subjects, 0)), one.variant, ...judged(one, limit),
+    group.value ?? '(none)', grouped(group.variants.reduce((sum, arm) => sum + arm.subjects, 0)), one.variant, ...judged(one, limit),
   ])), omitted > 0 && hint(`Subjects with rarer values: ${grouped(omitted)}`));
 }
 
-/** @param {Json[]} outcomes */
+/** @param {OutcomeCounts[]} outcomes */
 const outcomeCard = (outcomes) => card('Outcomes', table(
   ['Metric', 'Used', 'Too early', 'Too late', 'Matching no subject', 'Of excluded subjects'],
   outcomes.map((one) => [one.metric, ...[one.used, one.too_early, one.too_late, one.unmatched, one.excluded].map(grouped)]),
 ));
 
-/** @param {Json} results */
+/** @param {ExperimentResults} results */
 export function figures(results) {
-  /** @type {Record<string, Json[]>} */
   const { comparisons, daily, breakdowns = [], outcomes } = results;
   const limit = limitOf(comparisons);
   const timelines = comparisons.map(({ metric, variant }, at) => {
-    const days = daily.map((day) => ({ date: day.date, lift: liftOf(day.comparisons[at]) })).filter((day) => day.lift);
+    const days = daily.flatMap(({ date, comparisons: all }) => {
+      const lift = liftOf(all[at]);
+      return lift ? [{ date, lift }] : [];
+    });
     return days.length > 0 && card(`${metric}: ${variant} over time`, timePlot(days));
   });
   return [

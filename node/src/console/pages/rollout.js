@@ -8,33 +8,37 @@ import { button, field, form, iconButton, numberField, select, submit } from '..
 import { unsavedNotice } from '../ui/draft.js';
 import { card, hint, refill, row } from '../ui/layout.js';
 import { act } from '../ui/review.js';
+/** @import { FlagConfig, Metric, RolloutGuard } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
+
+/** @typedef {RolloutGuard & {loss?: number, unit?: string}} Guard As the form holds it. */
+/** @typedef {Map<string, Item<Metric>>} Metrics */
 
 const UNITS = [['percent', '% of the metric'], ['points', 'percentage points'], ['amount', 'per subject']];
 
-/** A guard as the API takes it. @param {Json} guard */
-function requested({ loss, unit, ...guard }) {
+/** A guard as the API takes it. @param {Guard} guard @returns {RolloutGuard} */
+function requested({ loss = 0, unit, ...guard }) {
   if (!guard.metric) return guard;
   return unit === 'percent' ? { ...guard, tolerate_percent: loss } : { ...guard, tolerate_absolute: unit === 'points' ? loss / 100 : loss };
 }
 
-/** @param {Json} guard @param {Map<string, Item>} metrics */
+/** @param {Guard} guard @param {Metrics} metrics */
 function sentence({ metric, query, min, max }, metrics) {
   if (metric) return `It rolls back if ${metric} ${metrics.get(metric)?.value.direction === 'decrease' ? 'rises' : 'falls'}.`;
   const bounds = [min !== undefined && `is below ${min}`, max !== undefined && `exceeds ${max}`];
   return `It rolls back if ${query} ${bounds.filter(Boolean).join(' or ')}.`;
 }
 
-/** @param {Json[]} guards @param {Map<string, Item>} metrics */
+/** @param {Guard[]} guards @param {Metrics} metrics */
 function guardList(guards, metrics) {
   const list = h('div');
-  const fields = (/** @type {Json} */ guard) => (guard.unit ? [
-    select('Guard metric', guard.metric, [...metrics.keys()], (metric) => { guard.metric = metric; }),
+  const fields = (/** @type {Guard} */ guard) => (guard.unit ? [
+    select('Guard metric', guard.metric ?? '', [...metrics.keys()], (metric) => { guard.metric = metric; }),
     numberField('Tolerated loss', guard, 'loss', { required: true, min: 0 }), select('Unit', guard.unit, UNITS, (unit) => { guard.unit = unit; }),
   ] : [
     field('Prometheus query', guard, 'query', { required: true }), numberField('Minimum', guard, 'min'), numberField('Maximum', guard, 'max'),
   ]);
-  /** @type {(start: number, removed: number, ...added: Json[]) => void} */
+  /** @type {(start: number, removed: number, ...added: Guard[]) => void} */
   const splice = (...edit) => {
     guards.splice(...edit);
     refill(list, guards.map((guard, at) => row(fields(guard), iconButton('×', 'Remove guard', () => splice(at, 1)))));
@@ -46,12 +50,12 @@ function guardList(guards, metrics) {
   )];
 }
 
-/** @param {Page} page @param {Item} flag @param {Map<string, Item>} metrics */
+/** @param {Page} page @param {Item<FlagConfig>} flag @param {Metrics} metrics */
 export function rolloutForm(page, { key, value }, metrics) {
   const variants = Object.keys(value.variants);
   /** @type {Json} */
   const typed = { steps: '1, 5, 25, 50, 100', minutes: 60, variant: suggested(value) };
-  /** @type {Json[]} */
+  /** @type {Guard[]} */
   const guards = [];
   const start = () => {
     const { steps, minutes, hours, ...rest } = typed;

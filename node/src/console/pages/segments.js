@@ -5,15 +5,18 @@ import { rulesCard } from '../builder/rules.js';
 import { ruleSuggestions } from '../builder/suggestions.js';
 import { h, moment } from '../dom.js';
 import { KEY, field, form, input, select, submit } from '../ui/controls.js';
-import { deleteButton, editor } from '../ui/draft.js';
-import { card, createLink, heading, hint, linkTo, live, objectTable, pagedTable, refill, row, tabs } from '../ui/layout.js';
+import { deleteButton, editor, keptForm } from '../ui/draft.js';
+import { card, createLink, environmentBadge, heading, hint, linkTo, live, objectTable, pagedTable, refill, row, tabs } from '../ui/layout.js';
 import { proceed, review } from '../ui/review.js';
+import { firstProject, lackNotice, lackedCreator, lackedRole, projectField } from '../ui/rights.js';
 import { changeList } from './history.js';
-/** @import { Json, Page } from '../store.js' */
+/** @import { MembersEdit, SegmentPolicy, SegmentRule, TargetingPolicy } from '../openapi.js' */
+/** @import { Page } from '../store.js' */
 
-/** @param {Json} value @returns {string[]} */
-const segmentsOf = (value) => [...value.rules ?? []].flatMap((rule) => [
-  rule.serve?.rollout?.experiment?.holdout, ...[...rule.when ?? []].flatMap((clause) => (clause.op === 'in_segment' ? clause.values : [])),
+/** @param {TargetingPolicy | SegmentPolicy} value */
+const segmentsOf = ({ rules = [] }) => rules.flatMap((rule) => [
+  'serve' in rule && 'rollout' in rule.serve && rule.serve.rollout.experiment?.holdout,
+  ...(rule.when ?? []).flatMap((clause) => (clause.op === 'in_segment' ? clause.values : [])),
 ]);
 
 /** @param {Page} page */
@@ -29,9 +32,11 @@ async function load(page) {
 export async function segmentsPage(page) {
   const { segments, usedBy } = await load(page);
   return [
-    heading('Segments', createLink(page, 'segment')), hint('Groups of subjects that several flags can target.'),
-    objectTable(page, segments, ['Segment', 'Included', 'Excluded', 'Rules', 'Uses', 'Updated'], ({ key, value, updated_at: at }) => [
-      linkTo(page, 'segments', key), ...['included', 'excluded', 'rules'].map((name) => value[name]?.length ?? 0), usedBy(key).length, moment(at),
+    heading('Segments', createLink(page, 'segment')), hint(`Groups of subjects that several flags in ${page.env} can target.`),
+    lackNotice(lackedCreator(page.env)),
+    objectTable(page, segments, ['Segment', 'Project', 'Included', 'Excluded', 'Rules', 'Uses', 'Updated'], ({ key, value, updated_at: at }) => [
+      linkTo(page, 'segments', key), value.project ?? '–', ...[value.included, value.excluded, value.rules].map((list) => list?.length ?? 0),
+      usedBy(key).length, moment(at),
     ]),
   ];
 }
@@ -46,32 +51,51 @@ async function decode(file) {
   }
 }
 
+/** The file input of each form, which keeps its file across pages. @type {Map<string, HTMLInputElement>} */
+const uploads = new Map();
+
 /** @param {Page} page @param {string} key */
-function membersForm(page, key) {
-  /** @type {Json} */
-  const edit = { environment: page.env, segment: key === '+' ? '' : key, action: 'add' };
-  const upload = h('input', { type: 'file' });
+async function membersForm(page, key) {
+  const isNew = key === '+';
+  const lacked = await lackedRole(page, { kind: 'segment', environment: page.env, key });
+  if (lacked) return lackNotice(lacked);
+  const id = page.link('segments', key);
+  /** @type {MembersEdit} */
+  const initial = { environment: page.env, segment: isNew ? '' : key, action: 'add', project: isNew ? firstProject(page.env) : undefined };
+  const { values: edit, reset } = keptForm(id, initial);
+  const upload = uploads.get(id) ?? h('input', { type: 'file' });
+  uploads.set(id, upload);
+  const [flags, segments] = await Promise.all([page.store.list('flag'), page.store.list('segment', page.env)]);
   const actions = [['add', 'Include'], ['exclude', 'Exclude'], ['remove', 'Remove']];
-  const element = form(async () => {
+  const fields = h('div');
+  async function save() {
     const [file] = upload.files;
+    const { segment, project } = edit;
+    if (isNew && segments.has(segment)) throw new Error(`The segment ${segment} already exists. Open it to add members.`);
     if (file && edit.text) throw new Error('Paste subject keys or choose a file, not both.');
     const text = file ? await decode(file) : edit.text;
-    const empty = { draft: { object: { kind: 'segment', environment: page.env, key: edit.segment }, value: {} } };
-    const written = await review(page, 'Review changes', key === '+' && text === undefined ? empty : { members: { ...edit, text } });
+    const empty = { draft: { object: { kind: 'segment', environment: page.env, key: segment }, value: { project } } };
+    const written = await review(page, 'Review changes', isNew && text === undefined ? empty : { members: { ...edit, text } });
     if (!written) return;
-    element.reset();
-    Object.assign(edit, { text: undefined, column: undefined, action: 'add' });
-    if (key === '+') proceed(page, written, page.link('segments', edit.segment));
-  }, row(key === '+' ? field('Key', edit, 'segment', KEY) : select('Action', 'add', actions, (action) => { edit.action = action; })),
-  field('Subject keys', edit, 'text', { rows: 4, placeholder: 'Paste one per line' }),
-  row(h('label', null, 'Or a text or CSV file', upload), field('CSV column', edit, 'column', { placeholder: 'Optional' }), submit('Review and save')));
-  return card('Members', element);
+    reset();
+    upload.value = '';
+    draw();
+    if (isNew) proceed(page, written, page.link('segments', segment));
+  }
+  const draw = () => refill(fields, [
+    row(isNew
+      ? [field('Key', edit, 'segment', KEY), projectField(page.env, edit, flags)]
+      : select('Action', edit.action, actions, (action) => { edit.action = /** @type {MembersEdit['action']} */ (action); })),
+    field('Subject keys', edit, 'text', { rows: 4, placeholder: 'Paste one per line' }),
+    row(h('label', null, 'Or a text or CSV file', upload), field('CSV column', edit, 'column', { placeholder: 'Optional' }), submit('Review and save')),
+  ]);
+  return card('Members', form(save, draw()));
 }
 
-/** @param {Page} page @param {() => Json} current */
+/** @param {Page} page @param {() => SegmentPolicy} current */
 function memberList(page, current) {
   const state = { at: 0, text: '' };
-  const draw = () => pagedTable(['Subject key', 'List'], ['excluded', 'included'].flatMap(
+  const draw = () => pagedTable(['Subject key', 'List'], /** @type {const} */ (['excluded', 'included']).flatMap(
     (name) => [...current()[name] ?? []].filter((id) => id.includes(state.text)).map((id) => [id, name]),
   ), (cells) => cells, state);
   const list = live(page, draw);
@@ -81,7 +105,7 @@ function memberList(page, current) {
   }, { type: 'search' })), list];
 }
 
-/** @param {Json} rule @param {string} key */
+/** @param {Partial<SegmentRule>} rule @param {string} key */
 function shareField(rule, key) {
   const rollout = rule.rollout ?? { share: 100_000, of: 100_000, salt: `segment#${key.slice(0, 240)}#` };
   // Another total keeps the assignment, except with Unleash's bucketing.
@@ -93,14 +117,20 @@ function shareField(rule, key) {
 
 /** @param {Page} page @param {string} key @param {string} [tab] */
 export async function segmentPage(page, key, tab) {
-  if (key === '+') return [heading('Create segment'), hint('You can add rules afterwards.'), membersForm(page, key)];
+  if (key === '+') return [heading('Create segment', environmentBadge(page, page.env)), hint('You can add rules afterwards.'), await membersForm(page, key)];
   const { segments, usedBy } = await load(page);
+  if (!segments.has(key)) return [heading(key), hint(`This segment does not exist in ${page.env}.`)];
   const object = { kind: 'segment', environment: page.env, key };
   const others = [...segments.keys()].filter((other) => other !== key);
   const suggestions = await ruleSuggestions(page);
-  return [heading(key, await deleteButton(page, object)), await tabs(page, ['segments', key], {
-    Members: () => [membersForm(page, key), memberList(page, () => segments.get(key)?.value ?? {})],
+  const project = live(page, () => hint('Project: ', h('b', null, segments.get(key)?.value.project ?? 'None')));
+  return [heading(key, environmentBadge(page, page.env), await deleteButton(page, object)), project, await tabs(page, ['segments', key], {
+    Members: async () => [await membersForm(page, key), memberList(page, () => segments.get(key)?.value ?? {})],
     Rules: () => editor(page, object, {}, (value, redraw) => rulesCard(value, others, redraw, { outcome: (rule) => shareField(rule, key), suggestions })),
+    Project: async () => {
+      const flags = await page.store.list('flag');
+      return editor(page, object, {}, (value) => card('Project', hint('A move needs the editor role in both projects.'), row(projectField(page.env, value, flags))));
+    },
     Usage: () => live(page, () => pagedTable(['Used by', 'Kind'], usedBy(key), ([kind, user]) => [linkTo(page, kind, user), kind.slice(0, -1)])),
     History: () => changeList(page, object),
   }, tab)];

@@ -3,60 +3,137 @@
 
 import * as api from '../api.js';
 import { change } from '../change.js';
-import { h, moment } from '../dom.js';
+import { fill, h, moment } from '../dom.js';
 import { hasProvider, startSignIn } from '../session.js';
-import { field, form, numberField, select, submit } from '../ui/controls.js';
+import { choices, copyable, field, form, numberField, select, submit } from '../ui/controls.js';
 import { card, heading, hint, notice, objectTable, row } from '../ui/layout.js';
 import { reviewButton } from '../ui/review.js';
-/** @import { Json, Page } from '../store.js' */
+/** @import { Token } from '../openapi.js' */
+/** @import { Page } from '../store.js' */
 
-const ROLES = [['admin', 'Admin: everything'], ['writer', 'Writer: edit flags'], ['server', 'Server: stream rules'], ['browser', 'Browser: values only']];
+/**
+ * @typedef {object} TokenForm
+ * @property {string} role
+ * @property {string[]} environments Of a writer. None stands for all.
+ * @property {string} environment Of a server or browser token.
+ * @property {string} [projects]
+ * @property {string} [days]
+ * @property {string} [name]
+ * @property {string} [description]
+ * @property {string} [application]
+ * @property {number} [rate_limit]
+ */
+
+const ROLES = [
+  ['viewer', 'Viewer: read'], ['editor', 'Editor: change flags'], ['approver', 'Approver: edit and approve'], ['on-call', 'On-call: turn flags off'],
+  ['admin', 'Admin: everything'], ['server', 'Server: stream rules'], ['browser', 'Browser: values only'],
+];
+
+/** @param {string} role */
+const isForClients = (role) => role === 'server' || role === 'browser';
+
+/** @param {string} role */
+const takesProjects = (role) => role === 'editor' || role === 'approver';
 
 /** @param {Uint8Array} bytes */
 const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 
-/** @param {Json} values */
-async function create({ kind, environment, days, ...fields }) {
+/** The fields that give a token its rights. @type {(values: TokenForm) => Omit<Token, 'sha256'>} */
+const rightsOf = ({ role, environments, environment, projects, application }) => {
+  if (role === 'admin') return { kind: role };
+  if (isForClients(role)) return { kind: role, environments: [environment], application };
+  /** @type {Omit<Token, 'sha256'>} */
+  const writer = { kind: 'writer', environments: environments.length > 0 ? environments : ['*'] };
+  if (role === 'on-call') return { ...writer, limited_roles: { '*': [role] } };
+  const names = takesProjects(role) ? new Set(projects?.match(/[^\s,]+/g)) : new Set();
+  if (names.size > 0) return { ...writer, limited_roles: { '*': [...names].map((name) => `${role}:${name}`) } };
+  return role === 'editor' ? writer : { ...writer, roles: { '*': role } };
+};
+
+/** A token's roles in words. @type {(token: Omit<Token, 'sha256'>) => string[]} */
+const rolesOf = ({ kind, roles, limited_roles: limited }) => {
+  if (!roles && !limited) return [kind === 'writer' ? 'editor' : kind];
+  const pairs = [...Object.entries(roles ?? {}), ...Object.entries(limited ?? {}).flatMap(([env, list]) => list.map((role) => [env, role]))];
+  return pairs.map(([env, role]) => `${role.replace(':', ' of ')}${env === '*' ? '' : ` in ${env}`}`);
+};
+
+/** @param {{environments?: string[]}} token */
+const scopeOf = ({ environments = ['*'] }) => (environments.includes('*') ? 'all environments' : environments.join(', '));
+
+/** @param {TokenForm} values */
+async function create(values) {
   if (!crypto.subtle) throw new Error('Creating a token needs HTTPS or localhost. Use pennon token create instead.');
+  const { name, description, days, rate_limit: rateLimit } = values;
+  const rights = rightsOf(values);
   const [id, random] = [6, 32].map((length) => hex(crypto.getRandomValues(new Uint8Array(length))));
-  const secret = `pn_${kind}_${id}_${random}`;
+  const secret = `pn_${rights.kind}_${id}_${random}`;
   const sha256 = hex(new Uint8Array(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(secret))));
-  const text = JSON.stringify({
-    kind, sha256, ...fields, environments: kind === 'admin' ? undefined : [environment],
-    expires_at: days && new Date(Date.now() + days * 86_400_000).toISOString(),
-  });
+  /** @type {Token} */
+  const token = {
+    ...rights, sha256, name, description, rate_limit: rateLimit, expires_at: days && new Date(Date.now() + Number(days) * 86_400_000).toISOString(),
+  };
   // The first token is needed from the moment it exists, even to retry its own creation.
   const isFirst = !api.token.get();
   if (isFirst) api.token.set(secret);
-  const copy = () => [hint('Copy the token now. It cannot be shown again.'), h('pre', null, secret)];
+  const copy = () => [hint('Copy the token now. It cannot be shown again.'), copyable('token', secret)];
   const written = await change({
-    title: `Create this ${kind} token?`,
-    about: [isFirst && notice('Creating the first token turns on authentication for all clients.'), copy()],
+    title: 'Create this token?',
+    about: [
+      h('p', null, 'Role: ', h('b', null, rolesOf(rights).join(', ')), `, in ${scopeOf(rights)}.`),
+      isFirst && notice('Creating the first token turns on authentication for all clients.'), copy(),
+    ],
     after: copy(),
     label: 'Create',
-    request: { method: 'PUT', where: api.path('tokens', id), text, at: 0 },
+    request: { method: 'PUT', where: api.path('tokens', id), text: JSON.stringify(token), at: 0 },
     environments: [],
   });
-  if (isFirst && !written) api.token.set(null);
+  if (isFirst && !written) api.token.forget();
 }
+
+/** The fields that depend on the role. @type {(page: Page, values: TokenForm) => unknown} */
+const scopeFields = (page, values) => {
+  const environments = [...page.environments.keys()];
+  if (isForClients(values.role)) {
+    return row(
+      select('Token environment', values.environment, [...environments, ['*', 'All environments']], (env) => { values.environment = env; }),
+      field('Application', values, 'application', { placeholder: 'All flags' }),
+    );
+  }
+  return values.role !== 'admin' && [
+    choices('Environments (all, if none is chosen)', environments, values.environments),
+    takesProjects(values.role) && row(field('Projects', values, 'projects', { placeholder: 'All projects, or a list: checkout, search' })),
+  ];
+};
 
 /** @param {Page} page */
 export async function tokensPage(page) {
-  const values = { kind: api.token.get() ? 'server' : 'admin', environment: page.env };
+  const tokens = await page.store.list('token');
+  /** @type {TokenForm} */
+  const values = { role: tokens.size > 0 ? 'server' : 'admin', environment: page.env, environments: page.env ? [page.env] : [] };
+  const scope = h('div', null, scopeFields(page, values));
+  const role = select('Role', values.role, ROLES, (chosen) => {
+    values.role = chosen;
+    fill(scope, scopeFields(page, values));
+  });
+  const creation = form(
+    () => create(values).then(page.refresh),
+    row(role, field('Name', values, 'name'), field('Description', values, 'description')),
+    scope,
+    row(
+      field('Expires after (days)', values, 'days', { type: 'number', min: 1, max: 36_500 }),
+      numberField('Requests per second', values, 'rate_limit'), submit('Create token'),
+    ),
+  );
   const columns = ['Token', 'Role', 'Environments', 'Restrictions', 'Updated', 'Action'];
-  return [heading('Tokens'), card('New token', form(() => create(values).then(page.refresh), row(
-    select('Role', values.kind, ROLES, (kind) => { values.kind = kind; }),
-    select('Scope (except admins)', page.env, [...page.environments.keys(), ['*', 'All environments']], (env) => { values.environment = env; }),
-    field('Name', values, 'name'), field('Description', values, 'description'),
-  ), row(
-    field('Expires after (days)', values, 'days', { type: 'number', min: 1, max: 36_500 }),
-    field('Application (server and browser)', values, 'application'), numberField('Requests per second', values, 'rate_limit'), submit('Create token'),
-  ))), objectTable(page, await page.store.list('token'), columns, ({ key, value, updated_at: at }) => [
+  return [heading('Tokens'), card('New token', creation), objectTable(page, tokens, columns, ({ key, value, updated_at: at }) => [
     [key, (value.person ?? value).name && ` (${(value.person ?? value).name})`, hint(value.description)],
-    [value.kind, Object.entries(value.roles ?? {}).map(([env, role]) => hint(`${role} in ${env}`))], value.environments?.join(', ') ?? 'All',
-    [value.application && hint(`Application ${value.application}`), value.expires_at && hint(`Until ${value.expires_at}`), value.rate_limit && hint(`${value.rate_limit} requests per second`)],
+    rolesOf(value).join(', '), scopeOf(value),
+    [
+      value.application && hint(`Application ${value.application}`), value.expires_at && hint(`Until ${value.expires_at}`),
+      value.rate_limit && hint(`${value.rate_limit} requests per second`),
+    ],
     moment(at),
-    reviewButton(page, 'Revoke', () => ({ draft: { object: { kind: 'token', key }, base: value } })),
+    reviewButton(page, 'Revoke token', () => ({ draft: { object: { kind: 'token', key }, base: value } })),
   ])];
 }
 

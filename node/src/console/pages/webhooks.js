@@ -4,21 +4,23 @@
 import * as api from '../api.js';
 import { change } from '../change.js';
 import { fill, h } from '../dom.js';
-import { KEY, choices, field, form, option, submit } from '../ui/controls.js';
+import { KEY, choices, copyable, field, form, option, submit } from '../ui/controls.js';
 import { badge, card, heading, hint, linkTo, notice, objectTable, pagedTable, polled, row } from '../ui/layout.js';
 import { reviewButton } from '../ui/review.js';
-/** @import { Json, Page } from '../store.js' */
+/** @import { Webhook, WebhookDelivery, WebhookStatus } from '../openapi.js' */
+/** @import { Action } from '../ui/review.js' */
+/** @import { Page } from '../store.js' */
 
 const POLL_MS = 2000;
 const OVERLAP_MS = 24 * 3_600_000;
 const DEFAULT_GROUPS = ['change', 'approval', 'rollout', 'pending'];
 
-/** Writes a webhook with a new secret, and shows that. @type {(key: string, value: Json, at: number, plan: Json) => Promise<unknown>} */
+/** Writes a webhook with a new secret, and shows that. @type {(key: string, value: Omit<Webhook, 'secret'>, at: number, plan: Action) => Promise<unknown>} */
 const saveWithNewSecret = (key, value, at, plan) => {
   const secret = `whsec_${btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(32))))}`;
   return change({
     ...plan,
-    after: [hint('The receiver verifies signatures with this secret.'), h('pre', null, secret)],
+    after: [hint('The receiver verifies signatures with this secret.'), copyable('secret', secret)],
     request: { method: 'PUT', where: api.path('webhooks', key), text: JSON.stringify({ ...value, secret }), at },
     environments: [],
   });
@@ -34,7 +36,7 @@ async function rotateSecret(key) {
   });
 }
 
-/** @param {Json} status */
+/** @param {WebhookStatus} status */
 const summary = (status) => [
   h('p', null, `Version ${status.delivered_version} of ${status.version}`),
   status.disabled && h('p', { class: 'no' }, 'Disabled after 410 Gone. Events wait until it is enabled.'),
@@ -53,8 +55,8 @@ function delivery(key) {
 
 /** @param {Page} page */
 export async function webhooksPage(page) {
-  /** @type {Json} */
-  const values = { events: [], environments: [] };
+  /** @type {{key: string, url: string, slack?: boolean, events: string[], environments: string[]}} */
+  const values = { key: '', url: '', events: [], environments: [] };
   const create = () => {
     const { key, ...fields } = values;
     return saveWithNewSecret(key, fields, 0, { title: `Create the webhook ${key}?`, label: 'Create' }).then(page.refresh);
@@ -70,7 +72,7 @@ export async function webhooksPage(page) {
     objectTable(page, await page.store.list('webhook'), ['Webhook', 'Events', 'Delivered', 'Action'], ({ key, value }) => [
       [linkTo(page, 'webhooks', key), hint(value.url)],
       [...value.events ?? DEFAULT_GROUPS, ...value.environments ?? []].map((name) => badge(name)), delivery(key),
-      reviewButton(page, 'Delete', () => ({ draft: { object: { kind: 'webhook', key }, base: value } })),
+      reviewButton(page, 'Delete webhook', () => ({ draft: { object: { kind: 'webhook', key }, base: value } })),
     ]),
   ];
 }
@@ -82,7 +84,7 @@ export async function webhookPage(page, key) {
   const outcome = h('div', { role: 'status' });
   const position = { at: 0 };
   /** @type {(text: string, run: () => unknown) => HTMLElement} */
-  const action = (text, run) => form(run, h('button', null, text));
+  const action = (text, run) => form(run, h('button', { class: text.startsWith('Discard') && 'destructive' }, text));
   /** @type {(text: string, verb: string, done: string, id?: string) => HTMLElement} */
   const command = (text, verb, done, id) => action(text, async () => {
     if (verb === 'discard' && !window.confirm(`${text}? This cannot be undone.`)) return;
@@ -93,22 +95,22 @@ export async function webhookPage(page, key) {
     const { node, error } = await api.evaluate(`${where}:test`);
     fill(outcome, h('p', { class: error ? 'no' : 'yes' }, error ? `${node} could not deliver a test event: ${error}` : `${node} delivered a test event.`));
   };
-  /** @param {Json} item */
+  /** @param {WebhookDelivery} item */
   const cells = (item) => [
     [item.event, hint(`Version ${item.version}`), h('details', null, h('summary', null, 'Request'), h('pre', null, `webhook-id: ${item.id}\n\n${item.body}`))],
-    [badge(item.state, item.state === 'queued' ? '' : 'warn'), item.next_attempt_ms > 0 && hint(`Next attempt: ${new Date(item.next_attempt_ms).toLocaleString()}`)],
+    [badge(item.state, item.state === 'queued' ? '' : 'warn'), item.next_attempt_ms !== undefined && item.next_attempt_ms > 0 && hint(`Next attempt: ${new Date(item.next_attempt_ms).toLocaleString()}`)],
     String(item.attempts), item.error ?? '',
     row(command('Redeliver', 'redeliver', 'Events queued', item.id), command('Discard', 'discard', 'Events discarded', item.id)),
   ];
   return [
     heading(key), hint(value.url),
     row(action('Send test event', test), action('Rotate secret', () => rotateSecret(key).then(page.refresh))), outcome,
-    card('Delivery', await polled(page, `${where}/status`, POLL_MS, (status) => [summary(status), row(
+    card('Delivery', await polled(page, api.path('webhooks', key, 'status'), POLL_MS, (status) => [summary(status), row(
       status.disabled && command('Enable', 'enable', 'Enabled. Events to send'),
       status.waiting + status.failed > 0 && command('Redeliver all', 'redeliver', 'Events queued'),
       status.failed + status.dropped + status.history_gaps > 0 && command('Discard failed events', 'discard', 'Events discarded'),
     )])),
-    card('Undelivered events', await polled(page, `${where}/deliveries`, POLL_MS, ({ items }) => (
+    card('Undelivered events', await polled(page, api.path('webhooks', key, 'deliveries'), POLL_MS, ({ items }) => (
       items.length > 0 ? pagedTable(['Event', 'State', 'Attempts', 'Error', 'Actions'], items, cells, position) : h('p', { class: 'nothing' }, 'None.')
     ))),
   ];

@@ -90,5 +90,20 @@ export const form = (action, ...children) => {
   return element;
 };
 
+/** Text that is shown once, with a button that copies it. @type {(what: string, text: string) => unknown} */
+export const copyable = (what, text) => {
+  const [shown, outcome] = [h('pre', null, text), h('span', { class: 'about', role: 'status' })];
+  const copy = async () => {
+    try {
+      await navigator.clipboard.writeText(text);
+      fill(outcome, 'Copied.');
+    } catch {
+      getSelection()?.selectAllChildren(shown);
+      fill(outcome, 'The browser did not allow that. The text is selected; copy it with the keyboard.');
+    }
+  };
+  return [shown, h('div', { class: 'heading copy' }, button(`Copy ${what}`, copy), outcome)];
+};
+
 /** @param {string} text */
 export const submit = (text) => h('button', { class: 'primary', 'aria-label': text }, text);

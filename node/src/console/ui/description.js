@@ -4,30 +4,31 @@
 import { path, read } from '../api.js';
 import { address, h } from '../dom.js';
 import { hint, refill } from './layout.js';
-/** @import { Json, Page } from '../store.js' */
+/** @import { DescribeRequest, FlagDescription } from '../openapi.js' */
+/** @import { Page } from '../store.js' */
 
-/** @type {(page: Page, env: string, flags: string[], options?: Json) => Promise<Json[]>} */
+/** @type {(page: Page, env: string, flags: string[], options?: Omit<DescribeRequest, 'flags'>) => Promise<FlagDescription[]>} */
 export const describe = async (page, env, flags, options) => (
   await read(path('environments', env, 'describe'), {}, page.signal, { flags, ...options })
 ).items;
 
-/** The address of the pending change or experiment that a description names. @type {(env: string, named: Json) => string} */
+/** The address of the pending change or experiment that a description names. @type {(env: string, named: {pending?: string, rollout?: string, experiment?: string}) => string} */
 export const addressOf = (env, { pending, rollout, experiment }) => address(env, experiment ? 'experiments' : 'releases', experiment ?? pending ?? rollout);
 
-/** What is happening to a flag. @type {(env: string, description: Json) => unknown} */
-export const activityList = (env, { activity }) => activity.length > 0 && h(
-  'ul', { class: 'activity' }, [...activity].map((one) => h('li', null, h(
+/** What is happening to a flag. @type {(env: string, description: Partial<FlagDescription>) => unknown} */
+export const activityList = (env, { activity = [] }) => activity.length > 0 && h(
+  'ul', { class: 'activity' }, activity.map((one) => h('li', null, h(
     'a', { href: addressOf(env, one) }, one.text, one.reason && h('small', null, one.reason),
   ))),
 );
 
 /**
  * Makes cells that fill themselves with a flag's description. The cells of the `shown` flags share one request.
- * @type {(page: Page, env: string, draw: (description: Json) => unknown) => (key: string, shown: string[]) => HTMLElement}
+ * @type {(page: Page, env: string, draw: (description: FlagDescription) => unknown) => (key: string, shown: string[]) => HTMLElement}
  */
 export const describedCells = (page, env, draw) => {
   const known = new Map();
-  /** @type {{id: string, request: Promise<Json[]>} | undefined} */
+  /** @type {{id: string, request: Promise<FlagDescription[]>} | undefined} */
   let last;
   return (key, shown) => {
     const id = `${page.store.version} ${shown}`;

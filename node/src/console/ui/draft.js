@@ -4,23 +4,35 @@
 // Controls change only their own field, so whatever a form does not show is kept. A draft survives navigation, conflicts
 // and errors, until it is saved or discarded.
 
-import { fill, h } from '../dom.js';
+import { address, fill, h } from '../dom.js';
 import { parse, pretty } from '../json.js';
 import { KEY, button, checkbox, field, form, input, submit } from './controls.js';
-import { notice, refill, row } from './layout.js';
+import { environmentBadge, notice, refill, row } from './layout.js';
 import { proceed, review, reviewButton } from './review.js';
+import { lackNotice, lackedRole } from './rights.js';
+/** @import { DraftEdit } from '../openapi.js' */
 /** @import { Json, Name, Page } from '../store.js' */
 
 /**
  * @typedef {(value: Json, redraw: () => void, base: Json) => unknown} Fields
- * @typedef {{key: string, base?: Json, value: Json, original: string}} Draft
+ * @typedef {object} Draft
+ * @property {string} key
+ * @property {Json} [base]
+ * @property {Json} value
+ * @property {string} original
+ * @property {boolean} [asJson]
+ * @property {{at: number, label: string | null, text: string}[]} [invalid] What was typed, but could not be read into the value.
+ * @typedef {object} Hooks
+ * @property {(value: Json) => void} [keep] Restores in a draft what overwriting must spare.
+ * @property {() => unknown} [dependsOn] The fields are drawn again when its result changes.
+ * @property {(base: any, value: any) => Promise<{drafts: DraftEdit[], about?: unknown}>} [followers] Further edits for the same review.
  */
 
 /** @type {Map<string, Draft>} */
 const drafts = new Map();
 
 /** @param {Draft} draft */
-const isDirty = (draft) => JSON.stringify(draft.value) !== draft.original;
+const isDirty = (draft) => JSON.stringify(draft.value) !== draft.original || Boolean(draft.invalid?.length);
 
 /** @param {Name} name */
 const idOf = ({ kind, environment, key }) => JSON.stringify([kind, environment, key]);
@@ -30,6 +42,18 @@ export function unsavedNotice(environment, key) {
   const own = [{ kind: 'policy', environment, key }, { kind: 'flag', key }].map((name) => drafts.get(idOf(name)));
   return own.some((draft) => draft && isDirty(draft)) && notice(`You have unsaved changes to ${key}. They do not apply until you save them.`);
 }
+
+/** The values of a form that edits no object. They last like a draft until `reset`. @type {<T extends Json>(id: string, initial: T) => {values: T, reset: () => void}} */
+export const keptForm = (id, initial) => {
+  const draft = drafts.get(id);
+  const values = /** @type {typeof initial} */ (draft && isDirty(draft) ? draft.value : { ...initial });
+  drafts.set(id, { key: '', value: values, original: JSON.stringify(initial) });
+  const reset = () => {
+    for (const name of Object.keys(values)) delete values[name];
+    Object.assign(values, initial);
+  };
+  return { values, reset };
+};
 
 addEventListener('beforeunload', (event) => {
   if ([...drafts.values()].some(isDirty)) event.preventDefault();
@@ -42,30 +66,48 @@ const jsonField = (draft) => input('JSON', pretty(parse(JSON.stringify(draft.val
 }, { rows: 20, spellcheck: 'false' });
 
 /**
- * With the key `+`, it creates an object. `keep` restores in a draft what overwriting must spare. The fields are drawn again
- * when the result of `dependsOn` changes.
- * @type {(page: Page, name: Name, initial: Json, fields: Fields, hooks?: {keep?: (value: Json) => void, dependsOn?: () => unknown}) => Promise<HTMLElement>}
+ * With the key `+`, it creates an object. A user who may not write the object can only read the form.
+ * @type {(page: Page, name: Name, initial: Json, fields: Fields, hooks?: Hooks) => Promise<HTMLElement>}
  */
-export const editor = async (page, name, initial, fields, { keep, dependsOn } = {}) => {
-  const objects = await page.store.list(name.kind, name.environment);
+export const editor = async (page, name, initial, fields, { keep, dependsOn, followers } = {}) => {
+  const [objects, lacked] = await Promise.all([page.store.list(name.kind, name.environment), lackedRole(page, name)]);
   const [id, isNew] = [idOf(name), name.key === '+'];
+  if (isNew && lacked) return h('div', null, lackNotice(lacked, `Creating this ${name.kind}`));
   const stored = () => objects.get(name.key)?.value;
+  /** @returns {Draft} */
   const fresh = () => {
     const original = JSON.stringify(stored() ?? initial);
-    return { key: isNew ? '' : name.key, base: stored(), value: parse(original), original };
+    return { key: isNew ? '' : name.key, base: stored(), value: parse(original), original, invalid: [] };
   };
-  const draft = drafts.get(id) ?? fresh();
-  drafts.set(id, draft);
-  const [body, status, conflict] = [h('div'), h('span', { class: 'about', role: 'status' }), h('div')];
-  let asJson = false;
+  const kept = lacked ? undefined : drafts.get(id);
+  const draft = kept && isDirty(kept) ? kept : fresh();
+  if (!lacked) drafts.set(id, draft);
+  const body = h('fieldset', { disabled: Boolean(lacked), class: lacked && 'read-only' });
+  const [status, conflict] = [h('span', { class: 'about', role: 'status' }), h('div')];
   let drawnFor = '';
 
-  const update = () => fill(status, isDirty(draft) && 'Unsaved changes', draft.base !== stored() && ' · The saved version has changed');
+  /** @returns {(HTMLInputElement | HTMLTextAreaElement)[]} */
+  const textControls = () => [...body.querySelectorAll('input, textarea')];
+  function update() {
+    draft.invalid = textControls().flatMap((one, at) => (one.validity.customError ? [{ at, label: one.ariaLabel, text: one.value }] : []));
+    fill(status, isDirty(draft) && 'Unsaved changes', draft.base !== stored() && ' · The saved version has changed');
+  }
+  /** Draws the fields with the invalid text that they had. */
+  function resume() {
+    const { invalid = [] } = draft;
+    redraw();
+    const controls = textControls();
+    for (const { at, text } of invalid.filter((one) => controls[one.at]?.ariaLabel === one.label)) {
+      controls[at].value = text;
+      controls[at].dispatchEvent(new Event('input'));
+    }
+    update();
+  }
   function redraw() {
     let content;
     drawnFor = JSON.stringify(dependsOn?.());
     try {
-      content = asJson ? jsonField(draft) : fields(draft.value, redraw, draft.base ?? initial);
+      content = draft.asJson ? jsonField(draft) : fields(draft.value, redraw, draft.base ?? initial);
     } catch {
       content = [notice('The form cannot show this JSON.'), jsonField(draft)];
     }
@@ -82,14 +124,16 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn } = 
     keep?.(draft.value);
     // The draft must share no part with the store.
     draft.value = parse(JSON.stringify(draft.value));
-    if (!asJson) redraw();
+    if (!draft.asJson) redraw();
     element.requestSubmit();
   }
   async function save() {
     const { key, base, value } = draft;
     fill(conflict);
     try {
-      const written = await review(page, 'Review changes', { draft: { object: { ...name, key }, base, value } });
+      const own = { object: { ...name, key }, base, value };
+      const { drafts: more = [], about } = base && followers ? await followers(base, value) : {};
+      const written = await review(page, 'Review changes', more.length > 0 ? { drafts: [own, ...more] } : { draft: own }, { about });
       if (written) reset();
       if (isNew) proceed(page, written, page.link(`${name.kind}s`, key));
     } catch (why) {
@@ -102,22 +146,24 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn } = 
   }
 
   /** @type {HTMLFormElement} */
-  const element = form(save, body, h(
+  const element = form(save, lackNotice(lacked), body, h(
     'div', { class: 'savebar' },
-    checkbox('Edit as JSON', false, (on) => {
-      asJson = on;
-      if (on || element.reportValidity()) redraw();
+    checkbox(lacked ? 'Show as JSON' : 'Edit as JSON', draft.asJson, (on) => {
+      // Invalid JSON stays in view until it is corrected or discarded.
+      draft.asJson = on || !element.reportValidity();
+      if (draft.asJson === on) redraw();
+      else /** @type {HTMLInputElement} */ (element.querySelector('.savebar input')).checked = true;
     }),
-    status, button('Discard', reset), submit('Review and save'),
+    status, !lacked && [name.environment && environmentBadge(page, name.environment), button('Discard', reset), submit('Review and save')],
   ), conflict);
   for (const type of ['input', 'change']) element.addEventListener(type, update);
   function follow() {
     if (!isDirty(draft) && draft.base !== stored() && !body.querySelector(':invalid')) reset();
-    else if (!asJson && drawnFor !== JSON.stringify(dependsOn?.())) redraw();
+    else if (!draft.asJson && drawnFor !== JSON.stringify(dependsOn?.())) resume();
     else update();
   }
   page.onChange(follow);
-  redraw();
+  resume();
   follow();
   return element;
 };
@@ -126,5 +172,7 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn } = 
 export async function deleteButton(page, object) {
   const objects = await page.store.list(object.kind, object.environment);
   const edit = () => ({ draft: { object, base: objects.get(object.key)?.value } });
-  return objects.has(object.key) && reviewButton(page, `Delete ${object.kind}`, edit, page.link(`${object.kind}s`));
+  // The address must not name an environment that is gone.
+  const next = object.kind === 'environment' && object.key === page.env ? address('', 'environments') : page.link(`${object.kind}s`);
+  return objects.has(object.key) && !await lackedRole(page, object) && reviewButton(page, `Delete ${object.kind}`, edit, next);
 }

@@ -4,9 +4,11 @@
 import { ask } from '../api.js';
 import { problem } from '../change.js';
 import { fill, h, keeper } from '../dom.js';
+import { mayCreate, mayEdit } from '../session.js';
 import { sorted } from '../store.js';
 import { button, input } from './controls.js';
-/** @import { Item, Json, Page } from '../store.js' */
+/** @import { Fetched } from '../routes.js' */
+/** @import { Item, Page } from '../store.js' */
 
 const PAGE_SIZE = 50;
 
@@ -28,11 +30,20 @@ export const notice = (...text) => h('p', { class: 'notice' }, text);
 /** @type {(text: string, tone?: string) => HTMLElement} */
 export const badge = (text, tone = '') => h('span', { class: `tag ${tone}` }, text);
 
+/** @type {(page: Page, env: string) => HTMLElement} */
+export const environmentBadge = (page, env) => {
+  const { protected: isProtected, require_approval: isGated } = page.environments.get(env)?.value ?? {};
+  return badge(env, isProtected || isGated ? 'environment guarded' : 'environment');
+};
+
 /** @type {(page: Page, collection: string, key: string) => HTMLElement} */
 export const linkTo = (page, collection, key) => h('a', { href: page.link(collection, key) }, key);
 
-/** No key can be `+`, so it names the page that creates one. @type {(page: Page, kind: string) => HTMLElement} */
-export const createLink = (page, kind) => h('a', { class: 'button primary', href: page.link(`${kind}s`, '+') }, `Create ${kind}`);
+/** No key can be `+`, so it names the page that creates one. @type {(page: Page, kind: string) => HTMLElement | false} */
+export const createLink = (page, kind) => {
+  const isAllowed = { flag: mayCreate('*'), segment: mayCreate(page.env), experiment: mayCreate(page.env) }[kind] ?? mayEdit('*');
+  return isAllowed && h('a', { class: 'button primary', href: page.link(`${kind}s`, '+') }, `Create ${kind}`);
+};
 
 /** Replaces the content of an element, and keeps the focus. @type {(element: HTMLElement, content: unknown) => HTMLElement} */
 export const refill = (element, content) => {
@@ -49,7 +60,7 @@ export const live = (page, draw) => {
   return element;
 };
 
-/** An element that shows a response, for what changes without a write. @type {(page: Page, where: string, everyMs: number, draw: (found: any) => unknown) => Promise<HTMLElement>} */
+/** An element that shows a response, for what changes without a write. @type {<W extends string>(page: Page, where: W, everyMs: number, draw: (found: Fetched<W>) => unknown) => Promise<HTMLElement>} */
 export const polled = async (page, where, everyMs, draw) => {
   const element = h('div');
   let shown = '';
@@ -64,10 +75,11 @@ export const polled = async (page, where, everyMs, draw) => {
   return element;
 };
 
+/** @template [T=any] @typedef {Page & {result?: T, error?: Error}} Watched */
+
 /**
  * A page with the latest result of a request, which is repeated when anything changes. Its `onChange` waits for the response.
- * @typedef {Page & {result?: Json, error?: Error}} Watched
- * @type {(page: Page, request: () => Promise<Json>) => Promise<Watched>}
+ * @type {<T>(page: Page, request: () => Promise<T>) => Promise<Watched<T>>}
  */
 export const watch = async (page, request) => {
   const events = new EventTarget();
@@ -117,7 +129,7 @@ export const pagedTable = (columns, items, cells, position = { at: 0 }) => {
   return turn(0);
 };
 
-/** A searchable list of objects. @type {(page: Page, map: Map<string, Item>, columns: string[], cells: (item: Item) => unknown[]) => unknown} */
+/** A searchable list of objects. @type {<V>(page: Page, map: Map<string, Item<V>>, columns: string[], cells: (item: Item<V>) => unknown[]) => unknown} */
 export const objectTable = (page, map, columns, cells) => {
   const state = { at: 0, text: '' };
   const draw = () => {
@@ -136,5 +148,6 @@ export const tabs = async (page, base, views, wanted) => {
   const names = Object.keys(views);
   const current = names.find((name) => name.toLowerCase() === wanted) ?? names[0];
   const links = names.map((name) => h('a', { href: page.link(...base, name.toLowerCase()), 'aria-current': name === current && 'page' }, name));
-  return [h('nav', { class: 'tabs', 'aria-label': 'Tabs' }, links), await views[current]()];
+  const isUnknown = Boolean(wanted) && wanted !== current.toLowerCase();
+  return [isUnknown && notice(`This page has no tab named ${wanted}.`), h('nav', { class: 'tabs', 'aria-label': 'Tabs' }, links), await views[current]()];
 };

@@ -1,12 +1,12 @@
 // @ts-check
 // Small SVG plots. Horizontal positions are percentages, so text keeps its size at any width.
 
-/** @import { Json } from '../store.js' */
+/** @typedef {{estimate: number, interval: number[]}} Lift */
 
-/** @type {(tag: string, attributes: Json, ...children: (Node | string)[]) => SVGElement} */
+/** @type {(tag: string, attributes: Record<string, unknown>, ...children: (Node | string)[]) => SVGElement} */
 const svg = (tag, attributes, ...children) => {
   const element = document.createElementNS('http://www.w3.org/2000/svg', tag);
-  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
   element.append(...children);
   return element;
 };
@@ -23,7 +23,7 @@ export function splitBar(shares) {
   }));
 }
 
-/** An estimate with its interval, on a scale from -limit to limit. @type {(lift: Json, limit: number, tone: string) => SVGElement} */
+/** An estimate with its interval, on a scale from -limit to limit. @type {(lift: Lift, limit: number, tone: string) => SVGElement} */
 export const intervalPlot = (lift, limit, tone) => {
   const x = (/** @type {number} */ ratio) => `${50 + (47 * ratio) / limit}%`;
   const [x1, x2] = lift.interval.map(x);
@@ -34,7 +34,7 @@ export const intervalPlot = (lift, limit, tone) => {
   );
 };
 
-/** The cumulative lift and its sequential interval by day. @param {{date: string, lift: Json}[]} days At least one. */
+/** The cumulative lift and its sequential interval by day. @param {{date: string, lift: Lift}[]} days At least one. */
 export function timePlot(days) {
   const [first, last] = [days[0], days[days.length - 1]];
   // Early intervals are very wide and would flatten the rest.

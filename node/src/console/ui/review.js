@@ -7,23 +7,36 @@ import { counted, fill, h } from '../dom.js';
 import { form } from './controls.js';
 import { row, table } from './layout.js';
 import { subjectFields, testSubject } from './subject.js';
-/** @import { Json, Name, Page } from '../store.js' */
+/** @import { Change, FlagEffect, ObjectDiff } from '../openapi.js' */
+/** @import { Edit } from '../routes.js' */
+/** @import { Page } from '../store.js' */
 
-/** @param {Json} edit */
+/** @typedef {{title: string, label: string, about?: unknown, body?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean}} Action */
+
+const DESTRUCTIVE = /^(Archive|Delete|Revoke|Undo)\b/;
+
+/** @param {Edit} edit */
 const dryRun = (edit) => api.evaluate('v1/changes:preview', edit);
+
+/**
+ * Asks the node whether a write needs an approval. If it cannot tell, the write itself reports that.
+ * @type {(page: Page, request: api.Request) => Promise<boolean>}
+ */
+const needsApproval = async (page, request) => [...page.environments.values()].some(({ value }) => value.require_approval)
+  && api.dryRun(request).then(({ warnings }) => warnings.some(({ code }) => code === 'approval-required'), () => false);
 
 /** @param {string[]} lines Each starts with `+`, `-` or a space. */
 export const diffLines = (lines) => h('div', { class: 'diff' }, lines.map((line) => h({ '+': 'ins', '-': 'del' }[line[0]] ?? 'span', null, line)));
 
-/** @param {{object: Name, lines: string[]}} diff */
+/** @param {ObjectDiff} diff */
 export const diffView = ({ object, lines }) => [
   h('h3', null, `${object.kind} ${object.key}`, object.environment && ` in ${object.environment}`), diffLines(lines),
 ];
 
-/** @param {Json} effect */
-const effectView = ({ lines: [first, ...details] }) => h('li', null, first, [...details].map((text) => h('div', null, text)));
+/** @param {FlagEffect} effect */
+const effectView = ({ lines: [first, ...details] }) => h('li', null, first, details.map((text) => h('div', null, text)));
 
-/** @param {Json} edit */
+/** @param {Edit} edit */
 function beforeAndAfter(edit) {
   const results = h('div', { role: 'status' });
   /** @type {unknown[][]} */
@@ -39,15 +52,17 @@ function beforeAndAfter(edit) {
 
 /**
  * Previews an edit and saves it once the user agrees. Returns the response, or null. Throws if the node refuses the preview.
- * @type {(page: Page, title: string, edit: Json, action?: {label?: string, danger?: boolean}) => Promise<Json | null>}
+ * @type {(page: Page, title: string, edit: Edit, action?: Partial<Action>) => Promise<api.Outcome | null>}
  */
-export const review = async (page, title, edit, action) => {
+export const review = async (page, title, edit, { about, ...action } = {}) => {
   const { changes, diffs, warnings, effects, effects_total: total, protected: guarded } = await dryRun(edit);
   if (changes.length === 0) throw new api.Problem('unchanged', 'Nothing would change.');
-  const scopes = changes.flatMap((/** @type {Name} */ one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
+  const scopes = /** @type {Change[]} */ (changes).flatMap((one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
+  const request = { method: 'POST', where: api.path('changes'), text: JSON.stringify(changes) };
   const written = await change({
     title,
     about: [
+      about,
       diffs.map(diffView),
       warningList(warnings),
       total > 0 && [h('h3', null, `Effect on ${counted(total, 'flag')}`), h('ul', null, effects.map(effectView)), beforeAndAfter(edit)],
@@ -55,28 +70,30 @@ export const review = async (page, title, edit, action) => {
     label: 'Save',
     ...action,
     guarded,
-    request: { method: 'POST', where: api.path('changes'), text: JSON.stringify(changes) },
+    request,
+    needsApproval: await needsApproval(page, request),
     environments: total > 0 ? [...new Set(scopes)] : [],
   });
   await page.refresh();
   return written;
 };
 
-/** Opens the page that follows a write, or its pending change if it has to wait. @type {(page: Page, written: Json | null, next: string) => void} */
+/** Opens the page that follows a write, or its pending change if it has to wait. @type {(page: Page, written: api.Outcome | null, next: string) => void} */
 export const proceed = (page, written, next) => {
   if (written) location.hash = written.pending ? page.link('releases', written.pending) : next;
 };
 
-/** A button that reviews an edit. @type {(page: Page, title: string, edit: () => Json, next?: string) => HTMLElement} */
+/** A button that reviews an edit. The review's button has the same name. @type {(page: Page, title: string, edit: () => Edit | Promise<Edit>, next?: string) => HTMLElement} */
 export const reviewButton = (page, title, edit, next) => form(async () => {
-  const written = await review(page, title, edit());
+  const written = await review(page, title, await edit(), { label: title, danger: DESTRUCTIVE.test(title) });
   if (next) proceed(page, written, next);
-}, h('button', null, title));
+}, h('button', { class: DESTRUCTIVE.test(title) && 'destructive' }, title));
 
-/** Confirms and posts an action in an environment. @type {(page: Page, env: string, where: string, plan: Json) => Promise<Json | null>} */
+/** Confirms and posts an action in an environment. @type {(page: Page, env: string, where: string, plan: Action) => Promise<api.Outcome | null>} */
 export const act = async (page, env, where, { body, ...plan }) => {
   const guarded = page.environments.get(env)?.value.protected ? [env] : [];
-  const written = await change({ ...plan, guarded, environments: [env], request: { method: 'POST', where, text: JSON.stringify(body) } });
+  const request = { method: 'POST', where, text: JSON.stringify(body) };
+  const written = await change({ ...plan, guarded, environments: [env], request, needsApproval: !plan.urgent && await needsApproval(page, request) });
   await page.refresh();
   return written;
 };

@@ -8,9 +8,10 @@ import { sorted } from '../store.js';
 import { button } from './controls.js';
 import { describe } from './description.js';
 import { unsavedNotice } from './draft.js';
-import { notice } from './layout.js';
+import { environmentBadge, notice } from './layout.js';
 import { act, reviewButton } from './review.js';
-/** @import { Item, Json, Page } from '../store.js' */
+/** @import { FlagConfig, TargetingPolicy } from '../openapi.js' */
+/** @import { Item, Page } from '../store.js' */
 
 /** What turning a flag on serves. The dialog does not wait for it. @type {(page: Page, env: string, key: string) => HTMLElement} */
 const forecast = (page, env, key) => {
@@ -22,16 +23,15 @@ const forecast = (page, env, key) => {
   return element;
 };
 
-/** @type {(page: Page, env: string, flag: Item, policies: Map<string, Item>) => HTMLElement} */
-export const flagSwitch = (page, env, { key, value }, policies) => {
+/** @type {(page: Page, env: string, flag: Item<FlagConfig>, policies: Map<string, Item<TargetingPolicy>>) => HTMLElement} */
+const control = (page, env, { key, value }, policies) => {
   const isOn = policies.get(key)?.value.enabled === true && !value.archived;
   if (!(isOn ? mayDisable : mayEdit)(env, value.project)) {
     const title = `Turning it ${isOn ? 'off' : 'on'} needs ${roleWords('editor', env, value.project)}.`;
-    return h('span', { class: `fixed-state ${isOn ? 'yes' : ''}`, title }, `${isOn ? 'On' : 'Off'} in ${env}`);
+    return h('span', { class: `fixed-state ${isOn ? 'yes' : ''}`, title }, isOn ? 'On' : 'Off');
   }
   return button(isOn ? 'On' : 'Off', () => {
-    const needsIt = (/** @type {Json} */ one) => one.flag === key;
-    const dependents = sorted(policies).filter((other) => other.value.prerequisites?.some(needsIt)).map((other) => other.key);
+    const dependents = sorted(policies).filter((other) => other.value.prerequisites?.some((one) => one.flag === key)).map((other) => other.key);
     const label = isOn ? 'Turn off' : 'Turn on';
     return act(page, env, `${path('environments', env, 'flags', key)}:${isOn ? 'disable' : 'enable'}`, {
       title: `${label} ${key} in ${env}?`,
@@ -43,11 +43,15 @@ export const flagSwitch = (page, env, { key, value }, policies) => {
       label,
       danger: isOn,
       urgent: isOn,
+      immediate: !mayEdit(env, value.project),
     });
   }, { role: 'switch', class: 'switch', 'aria-checked': String(isOn), 'aria-label': `${key} in ${env}`, disabled: value.archived === true });
 };
 
-/** @type {(page: Page, flag: Item) => HTMLElement | false} */
+/** The switch and its environment. A user who may not use it sees only the state. @type {typeof control} */
+export const flagSwitch = (page, env, flag, policies) => h('span', { class: 'switch-in' }, control(page, env, flag, policies), environmentBadge(page, env));
+
+/** @type {(page: Page, flag: Item<FlagConfig>) => HTMLElement | false} */
 export const archiveButton = (page, { key, value }) => mayEdit('*', value.project) && reviewButton(page, value.archived ? 'Restore' : 'Archive', () => (
   { draft: { object: { kind: 'flag', key }, base: value, value: { ...value, archived: !value.archived } } }
 ));

@@ -1,0 +1,69 @@
+// @ts-check
+// The policies that change together with a flag's definition.
+
+import { counted } from '../dom.js';
+import { parse } from '../json.js';
+import { hint } from './layout.js';
+/** @import { DraftEdit, FlagConfig, TargetingPolicy } from '../openapi.js' */
+/** @import { Page } from '../store.js' */
+
+/** Every policy that the user can see. @param {Page} page */
+async function allPolicies(page) {
+  const lists = await Promise.all([...page.environments.keys()].map(async (environment) => (
+    [...(await page.store.list('policy', environment)).values()].map(({ key, value }) => (
+      { object: { kind: /** @type {const} */ ('policy'), environment, key }, base: value }
+    ))
+  )));
+  return lists.flat();
+}
+
+/** The edits that delete a flag's policies. @type {(page: Page, key: string) => Promise<DraftEdit[]>} */
+export const policyDeletions = async (page, key) => (await allPolicies(page)).filter(({ object }) => object.key === key);
+
+/** New names by old ones. A variant is renamed if its value goes from a name that ends to one that is new. @type {(before: FlagConfig, after: FlagConfig) => Map<string, string>} */
+const renamedVariants = ({ variants: before }, { variants: after }) => {
+  const added = Object.keys(after ?? {}).filter((name) => !Object.hasOwn(before, name));
+  const names = new Map();
+  for (const old of Object.keys(before).filter((name) => !Object.hasOwn(after ?? {}, name))) {
+    const at = added.findIndex((name) => JSON.stringify(after[name]) === JSON.stringify(before[old]));
+    if (at >= 0) names.set(old, added.splice(at, 1)[0]);
+  }
+  return names;
+};
+
+/** @type {(policy: TargetingPolicy, rename: (name: string) => string) => void} */
+const renameServed = (policy, rename) => {
+  const serves = [policy.default, ...(policy.rules ?? []).map((rule) => rule.serve)];
+  /** @type {{variant: string}[]} */
+  const named = serves.flatMap((serve) => ('rollout' in serve ? serve.rollout.weights : [serve]));
+  for (const one of [...named, ...policy.targets ?? []]) one.variant = rename(one.variant);
+  for (const serve of serves) {
+    if ('rollout' in serve && serve.rollout.if_missing) serve.rollout.if_missing = rename(serve.rollout.if_missing);
+  }
+  if (policy.off_variant) policy.off_variant = rename(policy.off_variant);
+};
+
+/**
+ * The edits that carry renamed variants into the flag's policies, and into those that have it as a prerequisite.
+ * @type {(page: Page, key: string, before: FlagConfig, after: FlagConfig) => Promise<{drafts: DraftEdit[], about?: unknown}>}
+ */
+export const variantRenames = async (page, key, before, after) => {
+  const names = renamedVariants(before, after);
+  if (names.size === 0) return { drafts: [] };
+  const rename = (/** @type {string} */ name) => names.get(name) ?? name;
+  const needsIt = (/** @type {{flag: string}} */ one) => one.flag === key;
+  const users = (await allPolicies(page)).filter(({ object, base }) => object.key === key || base.prerequisites?.some(needsIt));
+  const drafts = users.flatMap(({ object, base }) => {
+    /** @type {TargetingPolicy} */
+    const value = parse(JSON.stringify(base));
+    if (object.key === key) renameServed(value, rename);
+    for (const needed of value.prerequisites?.filter(needsIt) ?? []) needed.variants = needed.variants.map(rename);
+    return JSON.stringify(value) === JSON.stringify(base) ? [] : [{ object, base, value }];
+  });
+  const pairs = [...names].map((pair) => pair.join(' to ')).join(' and ');
+  const about = drafts.length > 0 && hint(
+    `This renames ${pairs}, with ${counted(drafts.length, 'policy edit')}. Subjects get the same value under the new name, `
+    + 'which the effect below counts as another result. Code that compares variant names must change.',
+  );
+  return { drafts, about };
+};
