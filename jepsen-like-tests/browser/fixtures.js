@@ -7,6 +7,19 @@ import { Cluster } from './cluster.js';
 
 const { SHOTS, LIVE_ASSETS } = process.env;
 
+/** With LIVE_ASSETS, the working tree's files replace those in the node. */
+const serveAssets = (context) => LIVE_ASSETS && context.route(/\.(js|css)$/, (route) => {
+  const path = `.${new URL(route.request().url()).pathname}`;
+  return existsSync(path) ? route.fulfill({ path }) : route.continue();
+});
+
+/** A page in another person's browser. */
+export async function newPage(browser) {
+  const context = await browser.newContext();
+  await serveAssets(context);
+  return context.newPage();
+}
+
 export function user(page, cluster) {
   const ui = {
     field: (label) => page.getByLabel(label, { exact: true }).last(),
@@ -28,6 +41,13 @@ export function user(page, cluster) {
     async save() {
       await ui.click('Review and save');
       await ui.confirm();
+    },
+    /** Takes a picture for docs/console.md. */
+    async illustrate(name, height) {
+      if (!SHOTS) return;
+      await page.setViewportSize({ width: 1000, height });
+      await page.screenshot({ path: `${SHOTS}/guide/console-${name}.png` });
+      await page.setViewportSize({ width: 1280, height: 860 });
     },
     /** Checks accessibility and overflow: dark at 375 px, then light on a desktop. */
     async inspect(name) {
@@ -62,12 +82,7 @@ export const test = base.extend({
     const errors = [];
     page.on('pageerror', (error) => errors.push(error.stack));
     page.on('console', (line) => line.text().includes('Content Security Policy') && errors.push(line.text()));
-    if (LIVE_ASSETS) {
-      await page.route(/\.(js|css)$/, (route) => {
-        const path = `.${new URL(route.request().url()).pathname}`;
-        return existsSync(path) ? route.fulfill({ path }) : route.continue();
-      });
-    }
+    await serveAssets(page.context());
     await use(user(page, cluster));
     expect(errors).toEqual([]);
   },

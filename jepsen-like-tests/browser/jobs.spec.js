@@ -9,7 +9,7 @@ test('create flags, target one while it is off, and roll it out', async ({ page,
   await ui.fill('Key', 'staging');
   await ui.save();
   await ui.open('flags');
-  await ui.sees('Client::builder');
+  await ui.sees('pennon.Connect');
   await ui.inspect('empty');
   for (const [type, value] of [['number', 2.5], ['object', { a: 1 }], ['json', [1]], ['boolean', true], ['string', 'c']]) {
     await ui.open('flags/+');
@@ -81,7 +81,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await expect(page.locator('details[open] .diff')).toContainText('Default: serve');
   await ui.inspect('history');
   await ui.click('Undo');
-  await ui.confirm();
+  await ui.confirm('Undo');
   expect(await ada()).toBe('on');
   expect((await cluster.evaluate('eve')).reason).toBe('TARGET_MATCH');
 
@@ -123,11 +123,11 @@ test('fill a segment, and promote it with its flag to a protected environment', 
   await ui.open('flags/checkout/compare');
   await ui.inspect('compare');
   await ui.click('Promote to production');
-  await ui.click('Save');
+  await page.getByRole('dialog').getByRole('button', { name: 'Promote to production' }).click();
   await expect(page.locator('[name=reason]:invalid')).toBeFocused();
   await ui.fill('Reason', 'launch ✓');
   await ui.fill('Your name', 'Zoë');
-  await ui.confirm();
+  await ui.confirm('Promote to production');
   expect(await Promise.all(['ada', 'bob', 'zoë'].map((key) => cluster.variant(key, {}, 'checkout', 'production')))).toEqual(['on', 'off', 'on']);
   expect((await cluster.call('audit?limit=1')).items[0]).toMatchObject({ reason: 'launch ✓', updated_by: 'Zoë' });
 });
@@ -193,7 +193,7 @@ test('follow a change to clients, and archive a flag that none uses', async ({ p
   await expect(page.getByRole('button', { name: 'Archive' })).toHaveCount(0);
   await ui.open('flags/checkout');
   await ui.click('Archive');
-  await ui.confirm();
+  await ui.confirm('Archive');
   expect((await cluster.evaluate('u')).detail).toBe('ARCHIVED');
   await stream.body.cancel();
 });
@@ -210,7 +210,7 @@ test('manage applications and tokens', async ({ page, ui, cluster }) => {
     await ui.inspect(place.replace('/', '-'));
   }
   const secrets = {};
-  for (const role of ['admin', 'writer', 'browser']) {
+  for (const role of ['admin', 'editor', 'browser']) {
     await ui.choose('Role', role);
     await ui.click('Create token');
     secrets[role] = await page.locator('dialog pre').innerText();
@@ -220,17 +220,17 @@ test('manage applications and tokens', async ({ page, ui, cluster }) => {
   const evaluate = () => as('browser', 'environments/staging/evaluate/checkout', { subject_key: 'u' });
   expect((await evaluate()).variant).toBe('off');
   await page.getByRole('row', { name: /browser/ }).getByRole('button').click();
-  await ui.confirm();
+  await ui.confirm('Revoke token');
   await expect(evaluate()).rejects.toThrow('revoked');
   await ui.open('flags');
   await ui.click('Sign out');
   await ui.inspect('sign-in');
-  for (const [role, expected] of [['browser', 'invalid token'], ['writer', 'One-page checkout']]) {
+  for (const [role, expected] of [['browser', 'invalid token'], ['editor', 'One-page checkout']]) {
     await ui.fill('Token', secrets[role]);
     await ui.click('Sign in');
     await ui.sees(expected);
   }
-  await as('admin', 'changes', [{ op: 'delete', kind: 'token', key: secrets.writer.split('_')[2] }]);
+  await as('admin', 'changes', [{ op: 'delete', kind: 'token', key: secrets.editor.split('_')[2] }]);
   await ui.sees('invalid token');
   await expect(page.getByText('One-page checkout')).toHaveCount(0);
 });

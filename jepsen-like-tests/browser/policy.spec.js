@@ -49,7 +49,7 @@ test('an archived flag is not shown as on', async ({ page, ui, cluster }) => {
   await cluster.write(put('flag', 'checkout', { ...BOOLEAN, archived: true }));
   await ui.open('flags');
   await ui.choose('Status', 'archived');
-  await expect(page.locator('[data-label=staging]')).toHaveText('OffArchived');
+  await expect(page.locator('[data-label=staging]')).toHaveText('OffstagingArchived');
   await ui.open('flags/checkout');
   await expect(page.getByRole('switch')).not.toBeChecked();
 });

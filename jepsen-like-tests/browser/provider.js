@@ -6,7 +6,7 @@ import { createServer } from 'node:http';
 import { SignJWT, decodeJwt } from 'jose';
 import Provider from 'oidc-provider';
 
-const GROUPS = { alice: ['developers'], bob: ['leads'], root: ['platform'], guest: [] };
+const GROUPS = { alice: ['developers'], bob: ['leads'], root: ['platform'], guest: [], carol: ['checkout'], sam: ['search'] };
 
 export class IdentityProvider {
   /** Claims that replace those of the next ID tokens, and a key that signs them instead. */
@@ -18,7 +18,8 @@ export class IdentityProvider {
     await once(this.server, 'listening');
     this.issuer = `http://localhost:${this.server.address().port}`;
     return `issuer = "${this.issuer}"\nclient-id = "pennon"\n[groups]
-      platform = { "*" = "admin" }\nleads = { production = "approver" }\ndevelopers = { "*" = "editor", production = "approver" }`;
+      platform = { "*" = "admin" }\nleads = { production = "approver" }\ndevelopers = { "*" = "editor", production = "approver" }
+      checkout = { "*" = "editor:checkout" }\nsearch = { "*" = "editor:search" }`;
   }
 
   serve(...redirects) {

@@ -3,38 +3,14 @@
 import { execFile, spawn } from 'node:child_process';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
-import { statSync, writeFileSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { promisify } from 'node:util';
 import { expect } from '@playwright/test';
 import { put } from './cluster.js';
-import { test as base, user } from './fixtures.js';
-import { IdentityProvider, logIn } from './provider.js';
-
-const test = base.extend({
-  // eslint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
-  async provider({}, use) {
-    const provider = new IdentityProvider();
-    provider.settings = await provider.listen();
-    await use(provider);
-    provider.close();
-  },
-  async prepare({ provider }, use) {
-    await use((cluster) => {
-      cluster.token = 'a'.repeat(32);
-      writeFileSync(`${cluster.folder}/admin`, cluster.token);
-      writeFileSync(`${cluster.folder}/oidc.toml`, provider.settings);
-      cluster.options = ['--admin-token-file', 'admin', '--oidc-file', 'oidc.toml', '--webhook-allow', `${provider.issuer}/hooks`];
-      provider.serve(`${cluster.url}/console/`, `http://${cluster.addresses[6]}/callback`);
-    });
-  },
-});
-
-async function signIn(page, cluster, account) {
-  await page.goto(`${cluster.url}/console/`);
-  await page.getByRole('button', { name: 'Sign in with SSO' }).click();
-  if (account) await logIn(page, account);
-}
+import { newPage, user } from './fixtures.js';
+import { logIn } from './provider.js';
+import { signIn, test } from './sign-in.js';
 
 const tokenOf = (page) => page.evaluate(() => localStorage.getItem('pennon-session:/console/'));
 const statusOf = async (address, token) => (await fetch(`http://${address}/v1/session`, { headers: { authorization: `Bearer ${token}` } })).status;
@@ -50,21 +26,18 @@ test('one person requests a change, and only another approves it', async ({ page
   await page.goto(`${cluster.url}/console/#/production/flags/checkout`);
   await page.getByRole('switch', { name: 'checkout in production' }).click();
   await ui.fill('Reason', '<b>launch</b>');
-  await ui.click('Turn on');
-  await ui.sees('production requires approval');
+  await expect(page.getByRole('dialog').getByRole('button')).toHaveText(['Cancel', 'Request approval']);
   await ui.inspect('approval-required');
   await ui.click('Request approval');
   await page.getByRole('link', { name: 'View the pending change' }).click();
-  await ui.click('Approve');
-  await ui.click('Approve');
-  await ui.sees('cannot approve their own change');
-  await ui.click('Cancel');
+  await ui.sees('another person must approve it');
+  await expect(page.locator('main').getByRole('button')).toHaveText(['Reject']);
   await ui.open('releases');
   await ui.sees('<b>launch</b>');
   await ui.inspect('releases');
   expect(await cluster.evaluate('u', {}, 'checkout', 'production')).toMatchObject({ reason: 'FLAG_NOT_FOUND', detail: expect.stringContaining('has no policy in production') });
 
-  const other = await (await browser.newContext()).newPage();
+  const other = await newPage(browser);
   const bob = user(other, cluster);
   await signIn(other, cluster, 'bob');
   await other.getByRole('link', { name: 'Releases' }).click();

@@ -98,7 +98,7 @@ test('opening and saving any policy of the decision catalogue changes nothing', 
       const found = new Set();
       for (const { kind, key } of writes.filter((one) => one.environment)) {
         document.querySelector('main').replaceChildren();
-        location.hash = `#/staging/${kind === 'policy' ? 'flags' : 'segments'}/${encodeURIComponent(key)}/rules/${Math.random()}`;
+        location.hash = `#/staging/${kind === 'policy' ? 'flags' : 'segments'}/${encodeURIComponent(key)}/${kind === 'policy' ? 'targeting' : 'rules'}/${Math.random()}`;
         (await find('.savebar .primary')).click();
         found.add((await find('.problem, dialog, :invalid, [aria-label=JSON]')).textContent);
       }
@@ -111,11 +111,12 @@ test('opening and saving any policy of the decision catalogue changes nothing', 
 
 test('the code snippet names the node, the environment and the flag in every language', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  await ui.open('flags/checkout/clients');
+  await ui.open('flags/checkout/delivery');
   const code = page.locator('.card', { hasText: 'Connect an application' }).locator('pre').first();
   const calls = { Java: 'Subject.of', 'Node.js': 'Client.connect', Python: 'pennon.Client', Rust: 'Subject::new', Go: 'pennon.Connect' };
   for (const [language, call] of Object.entries(calls)) {
     await ui.choose('Language', language);
     for (const text of [call, `"${new URL(page.url()).origin}"`, '"staging"', '"checkout"']) await expect(code).toContainText(text);
+    if (language === 'Java') await ui.inspect('snippet');
   }
 });

@@ -1,0 +1,97 @@
+// Edits that span several objects, unsaved input, and links that lead nowhere.
+
+import { expect } from '@playwright/test';
+import { BOOLEAN, put } from './cluster.js';
+import { test } from './fixtures.js';
+
+test('a variant is renamed, and a flag deleted, together with the policies', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  const weights = [{ variant: 'on', weight: 1 }, { variant: 'off', weight: 1 }];
+  await cluster.call('changes?reason=test', [
+    put('policy', 'checkout', { enabled: true, targets: [{ variant: 'on', subjects: ['ada'] }], default: { rollout: { weights } } }),
+    put('policy', 'checkout', { enabled: true, default: { variant: 'on' } }, 'production'),
+    put('flag', 'wallet', BOOLEAN),
+    put('policy', 'wallet', { enabled: true, prerequisites: [{ flag: 'checkout', variants: ['on'] }], default: { variant: 'on' } }),
+  ]);
+  const keys = ['ada', ...Array.from({ length: 20 }, (_, n) => `u${n}`)];
+  const values = () => Promise.all(['checkout', 'wallet'].flatMap((flag) => keys.map(async (key) => (await cluster.evaluate(key, {}, flag)).value)));
+  const before = await values();
+  const dialog = page.getByRole('dialog');
+  await ui.open('flags/checkout/variants');
+  await page.getByLabel('Name', { exact: true }).first().fill('enabled');
+  await ui.click('Review and save');
+  await ui.sees('This renames on to enabled, with 3 policy edits.');
+  await ui.inspect('rename');
+  await ui.fill('Reason', 'clearer');
+  await ui.confirm();
+  expect(await cluster.variant('u', {}, 'checkout', 'production')).toBe('enabled');
+  expect(await values()).toEqual(before);
+
+  await ui.click('Delete flag');
+  await expect(page.locator('main .problem')).toContainText('wallet');
+  await ui.inspect('delete-refused');
+  await cluster.write({ op: 'delete', kind: 'policy', environment: 'staging', key: 'wallet' });
+  await ui.click('Delete flag');
+  await expect(dialog.locator('h3').filter({ hasText: 'checkout' })).toHaveCount(3);
+  await expect(dialog.getByRole('button', { name: 'Delete flag' })).toHaveClass('danger');
+  await ui.inspect('delete');
+  await ui.fill('Reason', 'done');
+  await ui.confirm('Delete flag');
+  await expect(page.locator('h1')).toHaveText('Flags');
+  expect((await cluster.call('flags')).items.map(({ key }) => key)).toEqual(['wallet']);
+  expect((await cluster.call('environments/production/policies')).items).toEqual([]);
+});
+
+test('pasted members and invalid drafts survive a tab change', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('segment', 'beta', { project: 'shop' }), put('flag', 'limits', { type: 'object', variants: { none: {} }, off_variant: 'none' }));
+  const leaveAndReturn = async (other, tab) => {
+    for (const name of [other, tab]) {
+      await page.locator('.tabs').getByRole('link', { name }).click();
+      await expect(page.locator('.tabs [aria-current]')).toHaveText(name);
+    }
+  };
+  await ui.open('segments/beta');
+  await ui.choose('Action', 'exclude');
+  await ui.fill('Subject keys', 'ada\nbob');
+  await leaveAndReturn('Usage', 'Members');
+  await ui.save();
+  expect((await cluster.call('environments/staging/segments/beta')).value).toEqual({ project: 'shop', excluded: ['ada', 'bob'] });
+  await expect(ui.field('Subject keys')).toHaveValue('');
+
+  await ui.open('flags/checkout');
+  await ui.field('Edit as JSON').check();
+  await ui.fill('JSON', '{"enabled": tr');
+  await leaveAndReturn('Test', 'Targeting');
+  await expect(page.locator('textarea:invalid')).toHaveValue('{"enabled": tr');
+  await ui.sees('Unsaved changes');
+  await ui.click('Discard');
+  await expect(ui.field('JSON')).toHaveValue(/"enabled": true/);
+
+  await ui.open('flags/limits/variants');
+  await ui.fill('Value', '{"seats": ');
+  await leaveAndReturn('Test', 'Variants');
+  await expect(page.locator('textarea:invalid')).toHaveValue('{"seats": ');
+});
+
+test('a link to something that does not exist says so', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await page.goto(`${cluster.url}/console/#/prod/flags`);
+  await ui.sees('The environment prod does not exist');
+  await expect(page.getByRole('switch')).toHaveCount(0);
+  await ui.inspect('unknown-environment');
+  await page.getByRole('link', { name: 'Open this page in production' }).click();
+  await expect(page.locator('.switch-in')).toHaveText(['Offproduction', 'Onstaging']);
+  for (const [place, text] of [
+    ['segments/gone', 'This segment does not exist in staging.'], ['metrics/gone', 'This metric does not exist.'],
+    ['flags/checkout/clients', 'no tab named clients'], ['flag', 'no page named flag'],
+  ]) {
+    await ui.open(place);
+    await ui.sees(text);
+  }
+  await cluster.write(put('environment', 'test', {}));
+  await page.goto(`${cluster.url}/console/#/test/environments/test`);
+  await ui.click('Delete environment');
+  await ui.confirm('Delete environment');
+  await expect(page.locator('h1')).toHaveText('Environments');
+});

@@ -1,0 +1,132 @@
+// Projects and roles: what each person can do, and what the console tells them about the rest.
+
+import { expect } from '@playwright/test';
+import { BOOLEAN, put } from './cluster.js';
+import { newPage, user } from './fixtures.js';
+import { signIn, test } from './sign-in.js';
+
+const ON = { enabled: true, default: { variant: 'on' } };
+
+/** The controls of a page that a user could operate. */
+const controlsOf = (page) => page.locator('main :is(button, input, select, textarea, a.button):enabled:visible, main a.button');
+const namesOf = (controls) => controls.evaluateAll((all) => all.map((one) => one.ariaLabel ?? one.textContent));
+
+test('two teams edit their own flags, and are refused on each other\'s', async ({ page, ui, cluster, browser }) => {
+  await cluster.furnish();
+  const other = await newPage(browser);
+  const sam = user(other, cluster);
+  const teams = [
+    { page, ui, name: 'carol', project: 'checkout', flag: 'one-page' },
+    { page: other, ui: sam, name: 'sam', project: 'search', flag: 'ranking' },
+  ];
+  for (const { page: own, ui: person, name, project, flag } of teams) {
+    await signIn(own, cluster, name);
+    await person.sees(`editor of ${project} in`);
+    await person.open('flags/+');
+    for (const [label, text] of [['Key', flag], ['Owner', `${project} team`], ['Remove by', '2999-03-31']]) await person.fill(label, text);
+    await person.save();
+    await expect(own.locator('.facts dd')).toHaveText([project, `${project} team`, new RegExp(`by .*${name}@example.com`), '2999-03-31']);
+    await own.getByRole('switch').click();
+    await person.confirm('Turn on');
+    expect(await cluster.variant('u', {}, flag)).toBe('on');
+  }
+  await ui.inspect('team-flag');
+  await ui.illustrate('flag', 640);
+
+  for (const [at, { page: own, ui: person }] of teams.entries()) {
+    const { flag, project } = teams[1 - at];
+    await person.open(`flags/${flag}`);
+    await person.sees(`Editing needs the editor role for project ${project} in staging.`);
+    expect(await namesOf(controlsOf(own))).toEqual(['Show as JSON']);
+  }
+  await ui.inspect('other-team-flag');
+
+  // A segment is created in the editor's project, keeps it, and names the other project that uses it.
+  await ui.open('segments/+');
+  await ui.fill('Key', 'buyers');
+  await ui.save();
+  await ui.sees('Project: checkout');
+  await cluster.write(put('policy', 'ranking', { ...ON, rules: [{ when: [{ op: 'in_segment', values: ['buyers'] }], serve: { variant: 'off' } }] }));
+  await ui.fill('Subject keys', 'ada');
+  await ui.click('Review and save');
+  await expect(page.locator('dialog .notice')).toContainText([/project search/]);
+  await ui.inspect('other-project');
+  await ui.illustrate('review', 640);
+  await ui.confirm();
+  expect((await cluster.call('environments/staging/segments/buyers')).value).toEqual({ project: 'checkout', included: ['ada'] });
+  await sam.open('segments/buyers');
+  await sam.sees('Editing needs the editor role for project checkout in staging.');
+
+  // The node refuses a page that is out of date.
+  await ui.open('flags/one-page');
+  await page.getByRole('switch').click();
+  await cluster.write(put('flag', 'one-page', { ...BOOLEAN, project: 'search' }));
+  await ui.click('Turn off');
+  await expect(page.getByRole('dialog').getByRole('alert')).toContainText('needs the editor role for project search in staging');
+  expect(await cluster.variant('u', {}, 'one-page')).toBe('on');
+  await other.context().close();
+});
+
+test('tokens get roles, and their holders see only the controls that work', async ({ page, ui, cluster, context }) => {
+  await cluster.furnish();
+  await cluster.write(put('segment', 'beta', { project: 'shop' }), put('metric', 'orders', { kind: 'conversion' }), put('flag', 'search', BOOLEAN));
+  await cluster.call('environments/staging/experiments/layout:start', { flag: 'checkout', control: 'off', metrics: ['orders'] });
+  const { pending } = await cluster.call('environments/staging/flags/search:enable?approval=request&reason=launch', {});
+  await context.grantPermissions(['clipboard-read', 'clipboard-write']);
+  const enter = async (token) => {
+    await ui.fill('Token', token);
+    await ui.click('Sign in');
+    await ui.sees('Sign out');
+  };
+  await ui.open('tokens');
+  await enter(cluster.token);
+  const secrets = {};
+  for (const role of ['viewer', 'on-call', 'approver']) {
+    await ui.choose('Role', role);
+    if (role === 'approver') await ui.fill('Projects', 'shop, search');
+    await ui.click('Create token');
+    await ui.click('Copy token');
+    await ui.sees('Copied.');
+    if (role === 'approver') await ui.inspect('new-token');
+    secrets[role] = await page.evaluate(() => navigator.clipboard.readText());
+    await ui.confirm('Create');
+  }
+  await ui.inspect('token-roles');
+  const sessionOf = (role) => cluster.call('session', undefined, { authorization: `Bearer ${secrets[role]}` });
+  expect((await sessionOf('viewer')).roles).toEqual({ staging: 'viewer' });
+  expect((await sessionOf('approver')).limited_roles).toEqual({ staging: ['approver:search', 'approver:shop'] });
+
+  await ui.open('segments/beta/project');
+  await ui.fill('Project', '');
+  await ui.click('Review and save');
+  await expect(page.locator('dialog .notice')).toContainText([/project shop/]);
+  await ui.click('Cancel');
+  await ui.click('Discard');
+
+  await ui.click('Sign out');
+  await enter(secrets.viewer);
+  const editor = 'needs the editor role';
+  for (const [place, text, controls] of [
+    ['flags/checkout', editor, ['Show as JSON']], ['flags/checkout/variants', editor, ['Show as JSON']], ['flags/checkout/releases', editor, []],
+    ['flags/+', editor, []], ['segments', editor, []], ['segments/beta', editor, ['Search']], ['experiments', editor, []],
+    ['experiments/layout', editor, ['Refresh']], ['metrics', editor, []], ['metrics/orders', editor, ['Show as JSON']],
+    ['environments/staging', editor, ['Show as JSON']], ['import', editor, []], [`releases/${pending}`, 'needs the approver role', []],
+    ['tokens', 'needs the admin role', []], ['webhooks', 'needs the admin role', []],
+  ]) {
+    await ui.open(place);
+    await ui.sees(text);
+    expect(await namesOf(controlsOf(page)), place).toEqual(controls);
+  }
+  await ui.open('flags');
+  await expect(page.locator('.switch-in')).toHaveText(['Onstaging', 'Offstaging']);
+  await expect(page.getByRole('switch')).toHaveCount(0);
+  await ui.inspect('viewer');
+
+  await ui.click('Sign out');
+  await enter(secrets['on-call']);
+  await ui.field('checkout in staging').click();
+  await expect(ui.field('Apply later')).toHaveCount(0);
+  await ui.confirm('Turn off');
+  expect((await cluster.evaluate('u')).reason).toBe('DISABLED');
+  await expect(page.getByRole('switch')).toHaveCount(0);
+});
