@@ -29,8 +29,8 @@ test('a guard says what it lacks, and a stopped change says why', async ({ page,
   await ui.sees(/could still be .* worse, and 100% of traffic allows 12%; about .* more subjects/);
   await ui.inspect('guard-waiting');
 
-  await ui.click('Abort');
-  await ui.confirm('Abort');
+  await ui.click('Cancel rollout');
+  await ui.confirm('Cancel rollout');
   await expect(page.locator('.activity')).toContainText(/Suspended: enable checkout.*was taken back/);
   await ui.inspect('stopped-change');
 });

@@ -163,8 +163,8 @@ test('schedule a change, run a rollout and add a webhook', async ({ page, ui, cl
   await ui.click('Close');
   await ui.sees('Jan 5, 2999');
   await ui.inspect('rollout');
-  await ui.click('Abort');
-  await ui.confirm('Abort');
+  await ui.click('Cancel rollout');
+  await ui.confirm('Cancel rollout');
   await ui.sees('0 of 0 clients have the rollback');
   expect((await cluster.call('environments/staging/policies/checkout')).value).toEqual({ enabled: true, default: { variant: 'off' }, rules: [] });
 

@@ -81,7 +81,7 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await ui.open('tokens');
   await enter(cluster.token);
   const secrets = {};
-  for (const role of ['viewer', 'on-call', 'approver']) {
+  for (const role of ['admin', 'viewer', 'on-call', 'approver']) {
     await ui.choose('Role', role);
     if (role === 'approver') await ui.fill('Projects', 'shop, search');
     await ui.click('Create token');

@@ -11,12 +11,13 @@ import { numberNotices, subjectFields, testSubject } from '../ui/subject.js';
 
 /** @type {(env: string, subject: Json) => Promise<Json[]>} */
 const evaluateAll = async (env, subject) => {
+  /** @type {Json[]} */
   const pages = [];
   const query = new URLSearchParams({ limit: '10000' });
   do {
     pages.push(await evaluate(`${path('environments', env, 'evaluate')}?${query}`, subject));
-    query.set('after', pages.at(-1).next);
-  } while (pages.at(-1).next);
+    query.set('after', pages.at(-1)?.next);
+  } while (pages.at(-1)?.next);
   return pages;
 };
 
