@@ -1,7 +1,6 @@
 package pennon
 
 import (
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"sync/atomic"
@@ -11,6 +10,7 @@ import (
 	"pennon/internal/eval"
 	"pennon/internal/host"
 	"pennon/internal/live"
+	"pennon/internal/rawjson"
 	"pennon/internal/session"
 )
 
@@ -95,15 +95,16 @@ func (f *Flags) String(flag string, subject Subject, fallback string) string {
 }
 
 // JSON decodes a flag's value into what target points to, and reports whether it did. If the flag is missing or its
-// value does not fit, the target keeps its contents, which serve as the default.
+// value does not fit, the target keeps its contents, which serve as the default. In an `any`, an integer beyond 2^53
+// becomes an int64 or uint64, and other numbers are float64.
 func (f *Flags) JSON(flag string, subject Subject, target any) bool {
 	value, pointer := f.value(flag, subject), reflect.ValueOf(target)
 	if !value.Exists() || pointer.Kind() != reflect.Pointer || pointer.IsNil() {
 		return false
 	}
-	// json.Unmarshal writes part of a value even if it fails.
+	// Decoding writes part of a value even if it fails.
 	decoded := reflect.New(pointer.Type().Elem())
-	if json.Unmarshal([]byte(value.JSON()), decoded.Interface()) != nil {
+	if rawjson.Unmarshal(value.JSON(), decoded.Interface()) != nil {
 		return false
 	}
 	pointer.Elem().Set(decoded.Elem())

@@ -53,6 +53,19 @@ func TestJSONLeavesTheDefaultUnlessTheWholeValueFits(t *testing.T) {
 	expect(t, c.JSON("good", ada, nil), false)
 }
 
+func TestJSONKeepsLargeIntegersInUntypedTargets(t *testing.T) {
+	c, _ := offline(t, serving("f", `{"ID":9007199254740993,"Rest":{"ids":[18446744073709551615,2]}}`))
+	var typed struct {
+		ID   any
+		Rest map[string]any
+	}
+	var untyped any
+	expect(t, c.JSON("f", ada, &typed) && c.JSON("f", ada, &untyped), true)
+	want := object{"ID": int64(9007199254740993), "Rest": object{"ids": []any{uint64(math.MaxUint64), 2.0}}}
+	expect[any](t, untyped, want)
+	expect(t, object{"ID": typed.ID, "Rest": typed.Rest}, want)
+}
+
 func TestStaleResults(t *testing.T) {
 	c, _ := offline(t, flagState("plain", 1, nil), flagState("careful", 1, object{"on_stale": "default", "track": true}))
 	c.shared.Held.Store(session.Fixed(c.snapshot(), false, 0))

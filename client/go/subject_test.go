@@ -1,6 +1,7 @@
 package pennon
 
 import (
+	"database/sql"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -226,6 +227,12 @@ func TestGoValues(t *testing.T) {
 		{"v", [2]int16{1, 2}, 2},
 		{"v", uint8(7), 7},
 		{"v", float32(1.5), 1.5},
+		{"v", float32(0.1), 0.1},
+		{"v", []float32{0.1}, 0.1},
+		{"v", sql.NullString{String: "pro", Valid: true}, "pro"},
+		{"v", &sql.NullInt64{Int64: 7, Valid: true}, 7},
+		{"v", sql.NullTime{Time: time.UnixMilli(7), Valid: true}, 7},
+		{"v", sql.NullString{}, nil},
 		{"v", big.NewFloat(1.5), 1.5},
 		{"v", net.IPv4(10, 0, 0, 1), "10.0.0.1"},
 		{"v", netip.MustParseAddr("::1"), "::1"},

@@ -3,8 +3,6 @@ package pennonprovider
 
 import (
 	"context"
-	"encoding/json"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,6 +10,7 @@ import (
 	"github.com/open-feature/go-sdk/openfeature"
 
 	"pennon"
+	"pennon/internal/rawjson"
 )
 
 const name = "pennon"
@@ -151,32 +150,6 @@ func describe(found pennon.Details) openfeature.ProviderResolutionDetail {
 
 func structure(value pennon.Value) (decoded any, ok bool) {
 	text := value.JSON()
-	decoder := json.NewDecoder(strings.NewReader(text))
-	decoder.UseNumber()
-	ok = (text[0] == '{' || text[0] == '[') && decoder.Decode(&decoded) == nil
-	return withNativeNumbers(decoded), ok
-}
-
-func withNativeNumbers(value any) any {
-	switch typed := value.(type) {
-	case map[string]any:
-		for name, field := range typed {
-			typed[name] = withNativeNumbers(field)
-		}
-	case []any:
-		for i, item := range typed {
-			typed[i] = withNativeNumbers(item)
-		}
-	case json.Number:
-		const exactMax = 1 << 53
-		if signed, err := typed.Int64(); err == nil && (signed > exactMax || signed < -exactMax) {
-			return signed
-		}
-		if unsigned, err := strconv.ParseUint(string(typed), 10, 64); err == nil && unsigned > exactMax {
-			return unsigned
-		}
-		number, _ := typed.Float64() // Nodes store only finite numbers.
-		return number
-	}
-	return value
+	ok = (text[0] == '{' || text[0] == '[') && rawjson.Unmarshal(text, &decoded) == nil
+	return decoded, ok
 }

@@ -182,6 +182,9 @@ func state(key string, definition any, version uint64) (rawjson.Value, error) {
 	if err := eval.CheckKey("flag", key); err != nil {
 		return "", err
 	}
+	if pointer, ok := definition.(*Flag); ok && pointer != nil {
+		definition = *pointer
+	}
 	flag, ok := definition.(Flag)
 	if !ok {
 		flag.Value = definition

@@ -27,6 +27,11 @@ func TestValuesBySubject(t *testing.T) {
 	expect(t, flags.Int("rows", ada, 20), 20)
 }
 
+func TestAPointerToAFlagIsThatFlag(t *testing.T) {
+	flags := pennontest.New(t, map[string]any{"f": &pennontest.Flag{Value: true}})
+	expect(t, flags.IsEnabled("f", ada), true)
+}
+
 func TestEventsAreKept(t *testing.T) {
 	flags := pennontest.New(t, map[string]any{"tracked": pennontest.Flag{Value: true, Track: true}, "plain": true})
 	for range 2 {

@@ -5,6 +5,7 @@ package host
 
 import (
 	"bytes"
+	"database/sql/driver"
 	"encoding"
 	"encoding/json"
 	"fmt"
@@ -149,7 +150,7 @@ func readOther(raw any, depth int) (Value, any) {
 			return Value{Kind: Unusable}, nil
 		}
 		return OfText(operator.View(typed)), nil
-	case bigNumber, decimalNumber, json.Marshaler, encoding.TextMarshaler, fmt.Stringer:
+	case bigNumber, decimalNumber, json.Marshaler, encoding.TextMarshaler, fmt.Stringer, driver.Valuer:
 		return Read(ownForm(raw))
 	}
 	switch kind := reflected.Kind(); {
@@ -178,6 +179,11 @@ func readBasic(value reflect.Value) Value {
 		return OfInt(value.Int())
 	case value.CanUint():
 		return Value{Kind: Unsigned, bits: value.Uint()}
+	case value.Kind() == reflect.Float32:
+		// float32(19.99) means 19.99, not 19.989999771118164.
+		var digits [32]byte
+		number, _ := strconv.ParseFloat(string(strconv.AppendFloat(digits[:0], value.Float(), 'g', -1, 32)), 64)
+		return OfFloat(number)
 	case value.CanFloat():
 		return OfFloat(value.Float())
 	}
@@ -219,7 +225,7 @@ type (
 // unusable stands for the form of a value whose method failed.
 type unusable struct{}
 
-// ownForm calls the application's method. The result has none of these methods, or is a json.Number.
+// ownForm calls the application's method. Reading the result does not call that method again.
 func ownForm(raw any) (form any) {
 	defer func() {
 		if recover() != nil {
@@ -249,6 +255,11 @@ func ownForm(raw any) (form any) {
 		}
 	case fmt.Stringer:
 		return typed.String()
+	case driver.Valuer:
+		value, err := typed.Value()
+		if _, isEndless := value.(driver.Valuer); err == nil && !isEndless {
+			return value
+		}
 	}
 	return unusable{}
 }
