@@ -75,7 +75,7 @@ public final class Subject {
       builder = new AttributesBuilder(key, UnusableValues.LOG);
     }
 
-    /** Sets an attribute. A null value is ignored. */
+    /** Sets an attribute. With null, it is missing. */
     public Builder set(String name, Object value) {
       builder.set(name, value);
       return this;

@@ -3,9 +3,12 @@ package pennon;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.net.InetAddress;
+import java.nio.ByteBuffer;
 import java.time.LocalDate;
 import java.time.OffsetDateTime;
 import java.util.ArrayList;
@@ -19,6 +22,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.TimeZone;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.Collectors;
@@ -146,6 +150,71 @@ class SubjectTest {
         reported.key
             && reported.names.containsAll(List.of("failing", "huge"))
             && reported.names.size() > 2);
+  }
+
+  @Test
+  void aRecordWithItsOwnTextIsThatTextAndItsFields() {
+    Subject subject =
+        Subject.of("u", Map.of("id", new UserId("a"), "org", new Org(new UserId("b"), 1)));
+    assertEquals(
+        Map.of("id", "a", "id.value", "a", "org.plan", "b", "org.plan.value", "b", "org.seats", 1),
+        subject.attributes());
+  }
+
+  @Test
+  void jsonTreesAreTheirValues() throws Exception {
+    JsonNode claims =
+        new ObjectMapper()
+            .readTree("{\"sub\": \"ada\", \"seats\": 7, \"roles\": [\"a\"], \"no\": null}");
+    Subject subject =
+        Subject.builder(claims.get("sub"))
+            .set("claims", claims)
+            .set("null", claims.get("no"))
+            .set("absent", claims.path("absent"))
+            .build();
+    assertEquals("ada", subject.key());
+    assertEquals(
+        Map.of("claims.sub", "ada", "claims.seats", 7L, "claims.roles", List.of("a")),
+        subject.attributes());
+  }
+
+  @Test
+  void buffersAndSqlDatesAreTheirContents() {
+    ByteBuffer bytes = ByteBuffer.wrap(new byte[] {'a'});
+    TimeZone zone = TimeZone.getDefault();
+    TimeZone.setDefault(TimeZone.getTimeZone("Europe/Berlin"));
+    try {
+      Subject subject = Subject.of(bytes, Map.of("day", java.sql.Date.valueOf("1970-01-02")));
+      assertEquals(Subject.of("a", Map.of("day", 86_400_000L)), subject);
+    } finally {
+      TimeZone.setDefault(zone);
+    }
+    assertEquals(1, bytes.remaining());
+  }
+
+  @Test
+  void endlessAndDebuggingTextsAreReported() {
+    Object endless =
+        new Object() {
+          @Override
+          public String toString() {
+            return "[" + this + "]";
+          }
+        };
+    Reported reported = new Reported();
+    AttributesBuilder builder = new AttributesBuilder(Subject.of("inner"), reported);
+    builder.set("endless", endless);
+    assertEquals(Map.of(), builder.build().toMap());
+    assertEquals(Set.of("endless"), reported.names);
+    assertTrue(reported.key);
+  }
+
+  @Test
+  void nullRemovesAnEarlierValue() {
+    Subject.Builder builder = Subject.builder("u").set("a", 1).set("b", Map.of("c", 2)).set("d", 3);
+    Subject first = builder.build();
+    assertEquals(Map.of("d", 3), builder.set("a", null).set("b", null).build().attributes());
+    assertEquals(Map.of("a", 1, "b.c", 2, "d", 3), first.attributes());
   }
 
   @Test

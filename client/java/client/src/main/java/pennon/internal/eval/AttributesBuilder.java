@@ -31,7 +31,7 @@ public final class AttributesBuilder {
   private final Reporter reporter;
   private final String key;
 
-  /** Append only, so that built attributes can share it. */
+  /** Built attributes share it, so it is appended to or copied. */
   private Object[] entries = NONE;
 
   private int length;
@@ -77,11 +77,24 @@ public final class AttributesBuilder {
         records = new LinkedHashMap<>();
       }
       records.put(name, value);
-      return;
+    } else if (records != null) {
+      records.remove(name);
     }
     Object converted = convert(name, value);
-    if (converted != null) {
+    if (converted == null) {
+      remove(name);
+    } else {
       append(name, converted);
+    }
+  }
+
+  private void remove(String name) {
+    for (int at = length - 2; at >= 0; at -= 2) {
+      if (name.equals(entries[at])) {
+        entries = entries.clone();
+        length -= 2;
+        System.arraycopy(entries, at + 2, entries, at, length - at);
+      }
     }
   }
 
@@ -125,9 +138,8 @@ public final class AttributesBuilder {
     Object value = HostValues.unwrap(given);
     if (isRecord(value)) {
       enqueue(queue, new Nested(name, value, parent.level + 1));
-    } else {
-      dotted.computeIfAbsent(name, unused -> convert(name, value));
     }
+    dotted.computeIfAbsent(name, unused -> convert(name, value));
   }
 
   private void enqueue(List<Nested> queue, Nested nested) {
@@ -155,9 +167,11 @@ public final class AttributesBuilder {
     return fields;
   }
 
-  /** Null if the value is missing or unusable. */
+  /** Null if the value is missing or unusable, or has only fields. */
   private Object convert(String name, Object value) {
-    if (value == null) {
+    if (value == null
+        || value instanceof Map<?, ?>
+        || (value instanceof Record && !HostValues.hasOwnText(value))) {
       return null;
     }
     boolean isList =

@@ -15,6 +15,7 @@ import java.time.OffsetDateTime;
 import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.time.ZonedDateTime;
+import java.util.Arrays;
 import java.util.Calendar;
 import java.util.Collection;
 import java.util.Date;
@@ -23,6 +24,8 @@ import java.util.Optional;
 import java.util.OptionalDouble;
 import java.util.OptionalInt;
 import java.util.OptionalLong;
+import java.util.Set;
+import pennon.internal.json.Json;
 import pennon.internal.operators.Numbers;
 import pennon.internal.operators.Texts;
 
@@ -46,7 +49,44 @@ public final class HostValues {
         }
       };
 
+  /** The trees of JSON libraries, whose text is JSON. Names avoid depending on them. */
+  private static final ClassValue<Boolean> IS_JSON =
+      subtypesOf(
+          "com.fasterxml.jackson.databind.JsonNode",
+          "tools.jackson.databind.JsonNode",
+          "com.google.gson.JsonElement",
+          "jakarta.json.JsonValue",
+          "javax.json.JsonValue",
+          "org.json.JSONArray",
+          "org.json.JSONObject");
+
+  /** Wrappers that get passed by mistake, and whose text is only for debugging. */
+  private static final ClassValue<Boolean> IS_WRAPPER =
+      subtypesOf(
+          "pennon.Subject",
+          "dev.openfeature.sdk.Value",
+          "dev.openfeature.sdk.Structure",
+          "java.nio.Buffer");
+
+  private static final Object UNUSABLE = new Object();
+
   private HostValues() {}
+
+  private static ClassValue<Boolean> subtypesOf(String... names) {
+    Set<String> known = Set.of(names);
+    return new ClassValue<>() {
+      @Override
+      protected Boolean computeValue(Class<?> type) {
+        return known.contains(type.getName())
+            || (type.getSuperclass() != null && get(type.getSuperclass()))
+            || Arrays.stream(type.getInterfaces()).anyMatch(this::get);
+      }
+    };
+  }
+
+  static boolean hasOwnText(Object value) {
+    return HAS_OWN_TEXT.get(value.getClass());
+  }
 
   /** A subject key or the key of a map as text; null if it is unusable. */
   public static String key(Object given) {
@@ -68,13 +108,20 @@ public final class HostValues {
 
   static Object unwrap(Object value) {
     if (value instanceof Optional<?> optional) {
-      return optional.orElse(null);
+      return unwrap(optional.orElse(null));
     } else if (value instanceof OptionalInt optional) {
       return optional.isPresent() ? optional.getAsInt() : null;
     } else if (value instanceof OptionalLong optional) {
       return optional.isPresent() ? optional.getAsLong() : null;
     } else if (value instanceof OptionalDouble optional) {
       return optional.isPresent() ? optional.getAsDouble() : null;
+    } else if (value != null && IS_JSON.get(value.getClass())) {
+      try {
+        String json = value.toString();
+        return json.isEmpty() ? null : Json.read(json);
+      } catch (RuntimeException | StackOverflowError e) {
+        return UNUSABLE;
+      }
     }
     return value;
   }
@@ -91,8 +138,9 @@ public final class HostValues {
     }
     try {
       return value instanceof Number number ? number(number) : object(value);
-    } catch (RuntimeException | CharacterCodingException e) {
-      // For example, the toString of a detached entity. The caller reports it.
+    } catch (RuntimeException | CharacterCodingException | StackOverflowError e) {
+      // For example, the toString of a detached entity, or of two that refer to each other. The
+      // caller reports it.
       return null;
     }
   }
@@ -132,16 +180,24 @@ public final class HostValues {
     } else if (value instanceof LocalDate date) {
       return object(date.atStartOfDay(ZoneOffset.UTC));
     } else if (value instanceof Date time) {
-      return time.getTime();
+      // A java.sql.Date is midnight in the JVM's zone, and its text is the date.
+      boolean isDate = time.getClass().getName().equals("java.sql.Date");
+      return isDate ? object(LocalDate.parse(time.toString())) : time.getTime();
     } else if (value instanceof Calendar time) {
       return time.getTimeInMillis();
     } else if (value instanceof InetAddress address) {
       return address.getHostAddress();
     } else if (value instanceof byte[] bytes) {
-      return StandardCharsets.UTF_8.newDecoder().decode(ByteBuffer.wrap(bytes)).toString();
-    } else if (value instanceof Map<?, ?> || value instanceof Collection<?>) {
+      return object(ByteBuffer.wrap(bytes));
+    } else if (value instanceof ByteBuffer bytes) {
+      return StandardCharsets.UTF_8.newDecoder().decode(bytes.duplicate()).toString();
+    } else if (value instanceof CharSequence text) {
+      return Texts.wellFormed(text.toString());
+    } else if (value instanceof Map<?, ?>
+        || value instanceof Collection<?>
+        || IS_WRAPPER.get(value.getClass())) {
       return null;
     }
-    return HAS_OWN_TEXT.get(value.getClass()) ? Texts.wellFormed(value.toString()) : null;
+    return hasOwnText(value) ? Texts.wellFormed(value.toString()) : null;
   }
 }
