@@ -1,5 +1,7 @@
 //! Applies the rule for subjects in `docs/policies.md` to JSON, so that nodes read a subject as the clients do.
 
+use std::borrow::Cow;
+
 use pennon_evaluator::{KEY_LEN_MAX, SUBJECT_KEY};
 use serde_json::{Map, Value};
 
@@ -72,6 +74,33 @@ pub(crate) fn key_text(value: &Value) -> Option<String> {
             is_whole.then(|| (float as i64).to_string())
         }
     }
+}
+
+/// Replaces the escapes of unpaired surrogates with that of U+FFFD, so that the JSON parses.
+///
+/// JavaScript writes one for a name that was cut inside an emoji.
+pub(crate) fn well_formed(json: &[u8]) -> Cow<'_, [u8]> {
+    let unit = |at: usize| {
+        let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;
+        u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
+    };
+    let mut replaced = Cow::Borrowed(json);
+    let mut at = 0;
+    while at < json.len() {
+        if json[at] != b'\\' {
+            at += 1;
+            continue;
+        }
+        at += match (unit(at), unit(at + 6)) {
+            (Some(0xd800..0xdc00), Some(0xdc00..0xe000)) => 12,
+            (Some(0xd800..0xe000), _) => {
+                replaced.to_mut()[at + 2..at + 6].copy_from_slice(b"fffd");
+                6
+            }
+            _ => 2,
+        };
+    }
+    replaced
 }
 
 #[cfg(test)]

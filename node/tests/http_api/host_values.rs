@@ -107,3 +107,32 @@ async fn a_numeric_key_is_bucketed_by_its_digits() {
     }
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn an_unpaired_surrogate_is_the_replacement_character() {
+    let (node, api) = furnished().await;
+    let expected = "\u{fffd}😀\\ud83d\u{fffd}";
+    on_when(
+        &api,
+        vec![json!({"attribute": "name", "op": "in", "values": [expected]})],
+    )
+    .await;
+    let attributes = r#"{"name": "\uD83D\ud83d\ude00\\ud83d\ude00"}"#;
+    for (route, body) in [
+        (
+            "evaluate/a",
+            format!(r#"{{"subject_key": "u", "attributes": {attributes}}}"#),
+        ),
+        (
+            "ofrep/v1/evaluate/flags/a",
+            format!(r#"{{"context": {attributes}}}"#),
+        ),
+    ] {
+        let headers = [("content-type", "application/json")];
+        let reply = api
+            .raw("POST", &format!("{PROD}/{route}"), &headers, body)
+            .await;
+        assert_eq!(reply.ok().json["variant"], "on", "{route}");
+    }
+    node.shutdown().await;
+}

@@ -23,7 +23,7 @@ use serde_json::{Map, Value, json};
 
 use crate::auth::Caller;
 use crate::exposures::recorder::Recorder;
-use crate::host_values::Ignored;
+use crate::host_values::{Ignored, well_formed};
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -164,7 +164,7 @@ async fn answer<T: Serialize>(
     decide: impl FnOnce(Asked<'_>, Option<Vec<String>>) -> T + Send + 'static,
 ) -> Result<Answer, Problem> {
     let limits = *call.core()?.view().limits();
-    let mut body = json::parse(&call.body)?;
+    let mut body = json::parse(&well_formed(&call.body))?;
     let ignored = convert(&mut body).into_names();
     let subject = subject(body, &limits).map_err(|faults| Problem::faults(&faults))?;
     let (decided, text) = decided(&call, Consistency::Bounded, subject, |asked| {

@@ -21,7 +21,7 @@ use serde_json::{Map, Value};
 
 use super::evaluate::{self, Asked};
 use super::ofrep_stream;
-use crate::host_values::Ignored;
+use crate::host_values::{Ignored, well_formed};
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -141,7 +141,7 @@ async fn decided<T: Send + 'static>(
     call: &Call,
     decide: impl FnOnce(Asked<'_>, Option<String>) -> T + Send + 'static,
 ) -> Result<(Decided, T), Problem> {
-    let body = json::parse(&call.body).map_err(|why| coded(why, "PARSE_ERROR"))?;
+    let body = json::parse(&well_formed(&call.body)).map_err(|why| coded(why, "PARSE_ERROR"))?;
     let limits = *call.core()?.view().limits();
     let subject = subject(body, &limits);
     let (subject, ignored) =
