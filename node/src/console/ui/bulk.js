@@ -117,6 +117,7 @@ export async function bulkSelection(page, flags, redrawList, { actions = Object.
   }
   function clear() {
     selected.clear();
+    bar.querySelector('.problem')?.remove();
     redrawList();
     update();
   }
@@ -159,12 +160,11 @@ export async function bulkSelection(page, flags, redrawList, { actions = Object.
       listed = new Set(found.filter(mayChange).map(({ key }) => key));
       update();
       const refused = found.length - listed.size;
-      return listed.size > 0 && [refused > 0 && hint(`Your roles do not cover ${refused} of them.`), button(
-        `Select all ${listed.size}`, () => {
-          for (const key of listed) selected.add(key);
-          redrawList();
-        },
-      )];
+      const label = listed.size > FLAGS_MAX ? `Select the first ${FLAGS_MAX}` : `Select all ${listed.size}`;
+      return listed.size > 0 && [refused > 0 && hint(`Your roles do not cover ${refused} of them.`), button(label, () => {
+        for (const key of [...listed].slice(0, FLAGS_MAX)) selected.add(key);
+        redrawList();
+      })];
     },
   };
 }
