@@ -70,7 +70,8 @@ test('the clean-up page archives only what is unused everywhere', async ({ page,
   await cluster.write(
     put('flag', 'late', { ...BOOLEAN, project: 'shop', remove_by: '2020-01-31' }),
     put('flag', 'done', BOOLEAN), put('policy', 'done', on), put('policy', 'done', on, 'production'),
-    put('flag', 'base', BOOLEAN), put('policy', 'checkout', { ...on, prerequisites: [{ flag: 'base', variants: ['on'] }] }),
+    put('flag', 'base', BOOLEAN),
+    put('policy', 'checkout', { ...on, prerequisites: [{ flag: 'base', variants: ['on'] }] }),
   );
   await ui.open('cleanup');
   await ui.sees('Usage is unknown');
@@ -79,7 +80,8 @@ test('the clean-up page archives only what is unused everywhere', async ({ page,
   await ui.open('cleanup?period=soon');
   await expect(page.getByRole('alert')).toContainText('soon');
 
-  await expect.poll(async () => (await cluster.call('cleanup?period=1s')).items.filter((item) => item.can_archive).length).toBe(3);
+  const archivable = async () => (await cluster.call('cleanup?period=1s')).items.filter((item) => item.can_archive);
+  await expect.poll(archivable).toHaveLength(3);
   await ui.open('cleanup?period=1s');
   await expect(keysOf(page)).toHaveText(['base', 'checkout', 'done', 'late']);
   await expect(page.getByRole('row', { name: 'base' })).toContainText('Another flag or a pending change needs it');
@@ -89,7 +91,8 @@ test('the clean-up page archives only what is unused everywhere', async ({ page,
   await ui.choose('Listed as', 'rolled_out');
   await expect(keysOf(page)).toHaveText(['done']);
 
-  await cluster.write(put('policy', 'checkout', { ...on, prerequisites: [{ flag: 'late', variants: ['on'] }] }, 'production'));
+  const prerequisites = [{ flag: 'late', variants: ['on'] }];
+  await cluster.write(put('policy', 'checkout', { ...on, prerequisites }, 'production'));
   await ui.click('Archive selected');
   await ui.sees('No longer safe to archive: late.');
   await ui.click('Clear selection');

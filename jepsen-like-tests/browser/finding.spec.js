@@ -17,13 +17,14 @@ const suggestionsOf = async (input) => {
 test('the flag list keeps its filters, order and page in the address', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(
-    put('flag', 'cart', { ...BOOLEAN, project: 'shop', owner: OWNER, remove_by: '2020-01-31', tags: ['shop', 'mobile'] }),
+    put('flag', 'cart', { ...BOOLEAN, project: 'shop', owner: OWNER, remove_by: '2020-01-31', tags: ['shop'] }),
     put('flag', 'pay', { ...BOOLEAN, project: 'shop', owner: 'ada', remove_by: '2999-01-31' }),
     put('flag', 'rank', { ...BOOLEAN, project: 'search', owner: 'ada' }),
     put('policy', 'pay', { enabled: true, default: { variant: 'on' } }),
   );
   await ui.open('flags');
-  await expect(page.locator('[data-label=Ownership]').first()).toHaveText(`shopOwner: ${OWNER}Overdue since 2020-01-31`);
+  await expect(page.locator('[data-label=Ownership]').first())
+    .toHaveText(`shopOwner: ${OWNER}Overdue since 2020-01-31`);
   await ui.inspect('flag-filters');
   for (const [query, keys] of [
     ['project=(none)', ['checkout']],
@@ -67,7 +68,8 @@ test('the flag list keeps its filters, order and page in the address', async ({ 
   await page.goBack();
   await expect(keysOf(page)).toHaveText(['cart', 'pay']);
 
-  await cluster.write(...Array.from({ length: 50 }, (_, n) => put('flag', `more-${n}`, { ...BOOLEAN, project: 'shop' })));
+  const more = Array.from({ length: 50 }, (_, n) => put('flag', `more-${n}`, { ...BOOLEAN, project: 'shop' }));
+  await cluster.write(...more);
   await ui.click('Next');
   await page.getByRole('link', { name: 'pay', exact: true }).click();
   await expect(page.locator('h1')).toHaveText('pay');
@@ -123,15 +125,19 @@ test('the palette, pickers and suggestions find what exists', async ({ page, ui,
   expect(await ui.field('Required flag').evaluate((input) => input.validationMessage)).toContain('does not exist');
   await ui.click('Remove prerequisite');
   await ui.save();
-  for (const [key, city, variant] of [['bob', 'Washington, DC', 'on'], ['bob', 'Paris', 'on'], ['bob', 'pa', 'off'], ['ada', 'Paris', 'off']]) {
+  for (const [key, city, variant] of [
+    ['bob', 'Washington, DC', 'on'], ['bob', 'Paris', 'on'], ['bob', 'pa', 'off'], ['ada', 'Paris', 'off'],
+  ]) {
     expect(await cluster.variant(key, { city }), `${key} in ${city}`).toBe(variant);
   }
 });
 
 test('the subject page evaluates all flags without counting as use', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  const rules = [{ id: 'germany', when: [{ attribute: 'country', op: 'in', values: ['DE'] }], serve: { variant: 'on' } }];
-  await cluster.write(put('flag', 'pay', BOOLEAN), put('policy', 'pay', { enabled: true, rules, default: { variant: 'off' } }));
+  const when = [{ attribute: 'country', op: 'in', values: ['DE'] }];
+  await cluster.write(put('flag', 'pay', BOOLEAN), put('policy', 'pay', {
+    enabled: true, rules: [{ id: 'germany', when, serve: { variant: 'on' } }], default: { variant: 'off' },
+  }));
   await ui.open('subject');
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'country=DE');
@@ -149,7 +155,9 @@ test('the subject page evaluates all flags without counting as use', async ({ pa
 
 test('the history is searched by text, actor, key and time, and says how far', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  const write = (actor, reason, ...changes) => cluster.call(`changes?reason=${reason}`, changes, { 'pennon-actor': actor });
+  const write = (actor, reason, ...changes) => (
+    cluster.call(`changes?reason=${reason}`, changes, { 'pennon-actor': actor })
+  );
   await write('ada', 'Ticket-7', put('flag', 'pay', BOOLEAN), put('flag', 'cart', BOOLEAN));
   await write('bob', 'tidy', put('flag', 'pay', { ...BOOLEAN, owner: 'bob' }));
   const entries = page.locator('.changes summary');

@@ -62,7 +62,8 @@ test('the flag list at 10,000 flags', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   const keys = Array.from({ length: 9999 }, (_, n) => `flag-${n}`);
   await cluster.write(...keys.map((key, n) => put('flag', key, {
-    ...BOOLEAN, description: `What ${key} is for`, project: `team-${n % 30}`, owner: `user-${n % 200}`, tags: [`tag-${n % 50}`],
+    ...BOOLEAN, description: `What ${key} is for`,
+    project: `team-${n % 30}`, owner: `user-${n % 200}`, tags: [`tag-${n % 50}`],
   })));
   for (const env of ['staging', 'production']) {
     const policies = keys.map((key) => put('policy', key, { enabled: true, default: { variant: 'on' } }, env));

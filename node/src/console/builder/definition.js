@@ -2,12 +2,13 @@
 // The form for a flag definition.
 
 import { parse } from '../json.js';
-import { mayEdit, ownProjects } from '../session.js';
 import { button, checkbox, field, input, option, select, tagsField } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
 import { labelsIn } from '../ui/filters.js';
+import { variantRenames } from '../ui/followers.js';
 import { card, hint, row } from '../ui/layout.js';
 import { suggesting } from '../ui/picker.js';
+import { firstProject, projectField } from '../ui/rights.js';
 import { removeButton } from './rules.js';
 /** @import { Item, Json, Page } from '../store.js' */
 
@@ -55,13 +56,10 @@ function variantFields(flag, redraw) {
 
 /** @type {(flag: Json, flags: Map<string, Item>) => HTMLElement} */
 const ownershipFields = (flag, flags) => {
-  const known = (/** @type {string} */ name) => () => labelsIn([...flags.values()].map(({ value }) => value), name);
-  const rules = { maxlength: 64, pattern: '[A-Za-z0-9._\\-]+', title: 'Letters, digits and . _ -' };
+  const owners = () => labelsIn([...flags.values()].map(({ value }) => value), 'owner');
   return row(
-    mayEdit('*')
-      ? suggesting(field('Project', flag, 'project', { ...rules, placeholder: 'Optional' }), known('project'))
-      : select('Project', flag.project ?? '', ownProjects('*'), (project) => { flag.project = project || undefined; }),
-    suggesting(field('Owner', flag, 'owner', { placeholder: 'A person or team' }), known('owner')),
+    projectField('*', flag, flags),
+    suggesting(field('Owner', flag, 'owner', { placeholder: 'A person or team' }), owners),
     field('Remove by', flag, 'remove_by', { type: 'date', max: '9999-12-31' }),
   );
 };
@@ -69,17 +67,21 @@ const ownershipFields = (flag, flags) => {
 /** @type {(page: Page, key: string) => Promise<HTMLElement>} */
 export const definition = async (page, key) => {
   const flags = await page.store.list('flag');
-  const project = mayEdit('*') ? undefined : ownProjects(page.env)[0] ?? ownProjects('*')[0];
+  // Of several projects, one that the user can also target here comes first.
+  const project = firstProject('*') && (firstProject(page.env) ?? firstProject('*'));
   return editor(page, { kind: 'flag', key }, { ...start('boolean'), project }, (flag, redraw) => [
     card(
       'Flag definition', hint('Shared by all environments.'),
       row(field('Description', flag, 'description'), tagsField(flag)),
       ownershipFields(flag, flags),
-      row(option('Record exposures outside experiments', flag, 'track'), option('Server-only: hide from browser tokens', flag, 'server_only')),
+      row(
+        option('Record exposures outside experiments', flag, 'track'),
+        option('Server-only: hide from browser tokens', flag, 'server_only'),
+      ),
     ),
-    card('Variants', key === '+' && row(select('Type', flag.type, Object.keys(STARTS), (type) => {
+    card('Variants', key === '+' ? row(select('Type', flag.type, Object.keys(STARTS), (type) => {
       Object.assign(flag, start(type));
       redraw();
-    })), variantFields(flag, redraw)),
-  ]);
+    })) : hint('Policies follow a renamed variant. Change its value in a separate save.'), variantFields(flag, redraw)),
+  ], { followers: (before, after) => variantRenames(page, key, before, after) });
 };

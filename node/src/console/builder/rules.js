@@ -35,7 +35,8 @@ export function valueWords({ op, values: list = [] }) {
   const typed = new Set(values.filter((one) => typeof one !== 'string').map((one) => JSON.stringify(one)));
   const needsQuotes = (/** @type {string} */ text) => /^$|^["\s]|\s$|[\r\n]/.test(text)
     || (op !== 'matches' && text.includes(',')) || (op === 'in' && /^(-?[\d.]+|true|false)$/.test(text));
-  return values.filter((one) => !typed.has(one)).map((one) => (typeof one === 'string' && !needsQuotes(one) ? one : JSON.stringify(one)));
+  return values.filter((one) => !typed.has(one))
+    .map((one) => (typeof one === 'string' && !needsQuotes(one) ? one : JSON.stringify(one)));
 }
 
 /** @param {Json} clause */
@@ -76,7 +77,10 @@ function setOperator(clause, op) {
   for (const [name, , operators] of OPTIONS) if (!operators.includes(op)) delete clause[name];
 }
 
-/** @type {(clause: Json, segments: string[], redraw: () => void, remove: HTMLElement, known?: Suggestions) => HTMLElement} */
+/**
+ * @param {Json} clause @param {string[]} segments @param {() => void} redraw @param {HTMLElement} remove
+ * @param {Suggestions} [known]
+ */
 const clauseFields = (clause, segments, redraw, remove, known) => {
   const { op } = clause;
   const options = OPTIONS.filter(([, , operators]) => operators.includes(op));
@@ -85,7 +89,9 @@ const clauseFields = (clause, segments, redraw, remove, known) => {
   const values = isChoice
     ? picker('Segment', clause.values[0] ?? '', segments, (key) => { clause.values = [key]; })
     : input('Values', valuesText(clause), (text) => { clause.values = text; }, { rows: 1, placeholder: placeholder ?? 'Separate with commas' });
-  const attribute = field('Attribute', clause, 'attribute', { required: true, placeholder: 'email, subject_key or $now' });
+  const attribute = field('Attribute', clause, 'attribute', {
+    required: true, placeholder: 'email, subject_key or $now',
+  });
   const control = values.querySelector('textarea');
   const suggested = h('div', { class: 'suggested' });
   const suggest = () => control && op !== 'exists' && refill(

@@ -9,14 +9,15 @@ import { button } from '../ui/controls.js';
 import { Filters, labelsIn } from '../ui/filters.js';
 import { badge, heading, hint, linkTo, notice, pagedTable, refill, row } from '../ui/layout.js';
 import { ownership } from './flags.js';
-/** @import { Item, Json, Page } from '../store.js' */
+/** @import { CleanupItem, CleanupList } from '../openapi.js' */
+/** @import { Item, Page } from '../store.js' */
 
 const REASONS = [['', 'Any reason'], ['overdue', 'Overdue'], ['unused', 'Unused'], ['rolled_out', 'Rolled out']];
 
 /** The address may hold any other period that the node accepts. */
 const PERIODS = [['7d', '7 days'], ['', '30 days'], ['90d', '90 days']];
 
-/** @param {Json} item */
+/** @param {CleanupItem} item */
 function advice({ can_archive: canArchive, usage, variant }) {
   if (canArchive) return 'It can be archived.';
   if (usage === 'unused') return 'Another flag or a pending change needs it.';
@@ -27,14 +28,16 @@ function advice({ can_archive: canArchive, usage, variant }) {
 
 /** @param {Page} page */
 export async function cleanupPage(page) {
-  const filters = new Filters(page, 'cleanup', { project: null, owner: null, reason: REASONS, period: null, page: null });
+  const allowed = { project: null, owner: null, reason: REASONS, period: null, page: null };
+  const filters = new Filters(page, 'cleanup', allowed);
   const flags = await page.store.list('flag');
   const definitions = () => [...flags.values()].map(({ value }) => value);
   const list = h('div');
-  /** @type {{items: Json[], unknown_because: string[]} | Error | undefined} */
+  /** @type {CleanupList | Error | undefined} */
   let survey;
   let latest = 0;
 
+  /** @returns {Promise<CleanupList | Error>} */
   async function load() {
     latest += 1;
     const mine = latest;
@@ -54,14 +57,14 @@ export async function cleanupPage(page) {
   async function check(keys) {
     const found = await load();
     if (found instanceof Error) throw found;
-    const allowed = new Set([...found.items].filter((item) => item.can_archive).map(({ key }) => key));
-    const refused = keys.filter((key) => !allowed.has(key));
+    const safe = new Set(found.items.filter((item) => item.can_archive).map(({ key }) => key));
+    const refused = keys.filter((key) => !safe.has(key));
     if (refused.length === 0) return;
     throw new Error(`Nothing was changed. No longer safe to archive: ${refused.join(', ')}. Clear the selection.`);
   }
   const selection = await bulkSelection(page, flags, redraw, { actions: ['Archive'], check });
 
-  /** @param {{item: Json, flag: Item}} entry */
+  /** @param {{item: CleanupItem, flag: Item}} entry */
   const cells = ({ item, flag }) => [
     [selection.box(flag), linkTo(page, 'flags', flag.key),
       item.created_at && hint('Created ', moment(item.created_at), ` by ${item.created_by}`)],

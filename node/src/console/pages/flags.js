@@ -3,13 +3,13 @@
 
 import { problem } from '../change.js';
 import { counted, fill, h } from '../dom.js';
-import { mayCreate } from '../session.js';
 import { sorted } from '../store.js';
 import { bulkSelection } from '../ui/bulk.js';
 import { input } from '../ui/controls.js';
 import { activityList, describedCells } from '../ui/description.js';
 import { Filters, labelsIn } from '../ui/filters.js';
 import { badge, createLink, heading, hint, linkTo, pagedTable, refill, row } from '../ui/layout.js';
+import { lackNotice, lackedCreator } from '../ui/rights.js';
 import { snippet } from '../ui/snippet.js';
 import { flagSwitch } from '../ui/switch.js';
 /** @import { Item, Json, Page } from '../store.js' */
@@ -78,7 +78,7 @@ export async function flagsPage(page) {
   const policies = new Map([[page.env, here]]);
   const definitions = () => [...flags.values()].map(({ value }) => value);
   const [controls, errors, list] = [h('div', { class: 'filters' }), h('div'), h('div')];
-  const summaries = environments.map((env) => describedCells(page, env, (description) => summaryCell(env, description)));
+  const summaries = environments.map((env) => describedCells(page, env, (found) => summaryCell(env, found)));
   /** @type {(flag: Item, index: number, shown: Item[]) => unknown[]} */
   const cells = (flag, _, shown) => [
     [selection.box(flag), linkTo(page, 'flags', flag.key), ' ', flag.value.server_only && badge('server-only', 'warn'),
@@ -95,7 +95,8 @@ export async function flagsPage(page) {
     const selectAll = selection.offer(found);
     if (fault) return fault;
     if (flags.size === 0) {
-      return [h('p', { class: 'nothing' }, 'No flags yet. Create one, or bring yours with pennon import.'), snippet(page)];
+      const text = 'No flags yet. Create one, or bring yours with pennon import.';
+      return [h('p', { class: 'nothing' }, text), snippet(page)];
     }
     return [
       h('div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()), selectAll),
@@ -126,5 +127,8 @@ export async function flagsPage(page) {
   follow();
   const others = environments.slice(1).map(async (env) => policies.set(env, await page.store.list('policy', env)));
   if (others.length > 0) Promise.all(others).then(redraw, (why) => fill(errors, problem(why)));
-  return [heading('Flags', mayCreate('*') && createLink(page, 'flag')), controls, errors, list, selection.bar];
+  return [
+    heading('Flags', createLink(page, 'flag')), lackNotice(lackedCreator(page.env), 'Editing flags'),
+    controls, errors, list, selection.bar,
+  ];
 }

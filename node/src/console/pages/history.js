@@ -55,8 +55,9 @@ function entry(page, lines, isWhole) {
   ));
   details.addEventListener('toggle', async () => {
     // If the rights cannot be read, the node still checks them.
-    const judge = async (/** @type {Json} */ line) => ({ line, isAllowed: await mayUndo(page, line).catch(() => true) });
-    const judged = await Promise.all(lines.map(judge));
+    const judged = await Promise.all(lines.map(async (line) => (
+      { line, isAllowed: await mayUndo(page, line).catch(() => true) }
+    )));
     const mayUndoAll = isWhole && lines.length > 1 && judged.every(({ isAllowed }) => isAllowed);
     details.append(h(
       'div', null, mayUndoAll && reviewButton(page, 'Undo all', () => ({ undo: { version } })),
@@ -67,7 +68,7 @@ function entry(page, lines, isWhole) {
 }
 
 /**
- * What follows the loaded changes. One request examines a limited number, so a search may be partial even without a match.
+ * What follows the loaded changes. A request examines a limited number, so even an empty result may be partial.
  * @type {(isSearch: boolean, matches: number, next: string | undefined, load: () => unknown) => unknown}
  */
 const ending = (isSearch, matches, next, load) => {
@@ -80,7 +81,10 @@ const ending = (isSearch, matches, next, load) => {
   ];
 };
 
-/** @param {Page} page @param {() => Json} query @param {(line: Json) => boolean} fits @param {() => boolean} isSearch */
+/**
+ * The list of changes. `restart` loads it for the current query.
+ * @param {Page} page @param {() => Json} query @param {(line: Json) => boolean} fits @param {() => boolean} isSearch
+ */
 function changes(page, query, fits, isSearch) {
   const [list, footer] = [h('div', { class: 'changes' }), h('div', { role: 'status' })];
   const newer = button('Show newer changes', () => load(), { hidden: true });
@@ -127,7 +131,10 @@ export async function changeList(page, query, fits = () => true) {
   return elements;
 }
 
-/** An input for local time. The address has it in UTC. @type {(label: string, typed: Json, name: string) => HTMLElement} */
+/**
+ * An input for local time. The address has it in UTC.
+ * @type {(label: string, typed: Json, name: string) => HTMLElement}
+ */
 const timeField = (label, typed, name) => {
   const time = new Date(/^\d+$/.test(typed[name]) ? Number(typed[name]) : typed[name]);
   const local = new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toJSON()?.slice(0, 16);
@@ -155,7 +162,8 @@ export async function historyPage(page) {
   await restart();
   return [heading('History'), form(search, h('div', { class: 'filters' }, row(
     field('Text', typed, 'search', { type: 'search', placeholder: 'In key, actor or reason' }),
-    field('Actor', typed, 'actor', { placeholder: 'Exact name' }), field('Key', typed, 'key', { placeholder: 'Exact key' }),
+    field('Actor', typed, 'actor', { placeholder: 'Exact name' }),
+    field('Key', typed, 'key', { placeholder: 'Exact key' }),
     timeField('From', typed, 'from'), timeField('Before', typed, 'to'), submit('Search'),
   ))), clear, elements];
 }

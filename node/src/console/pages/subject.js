@@ -7,25 +7,27 @@ import { short } from '../json.js';
 import { form, input, select, submit } from '../ui/controls.js';
 import { badge, heading, hint, notice, pagedTable, refill, row } from '../ui/layout.js';
 import { numberNotices, subjectFields, testSubject } from '../ui/subject.js';
+/** @import { Evaluation, EvaluationList } from '../openapi.js' */
 /** @import { Json, Page } from '../store.js' */
 
-/** @type {(env: string, subject: Json) => Promise<Json[]>} */
+/** @type {(env: string, subject: Json) => Promise<EvaluationList[]>} */
 const evaluateAll = async (env, subject) => {
-  /** @type {Json[]} */
+  /** @type {EvaluationList[]} */
   const pages = [];
   const query = new URLSearchParams({ limit: '10000' });
   do {
-    pages.push(await evaluate(`${path('environments', env, 'evaluate')}?${query}`, subject));
-    query.set('after', pages.at(-1)?.next);
+    const found = await evaluate(`${path('environments', env, 'evaluate')}?${query}`, subject);
+    pages.push(/** @type {EvaluationList} */ (found));
+    query.set('after', pages.at(-1)?.next ?? '');
   } while (pages.at(-1)?.next);
   return pages;
 };
 
-/** @param {Page} page @param {Json[]} items */
+/** @param {Page} page @param {Evaluation[]} items */
 function results(page, items) {
   const state = { at: 0, text: '', reason: '' };
   const list = h('div');
-  /** @param {Json} item */
+  /** @param {Evaluation} item */
   const cells = ({ flag, variant, value, reason, rule_id: rule, experiment, detail }) => [
     h('a', { href: page.link('flags', flag, 'test') }, flag),
     variant === null ? 'The default in the code' : [h('b', null, variant), ' ', h('code', null, short(value))],
@@ -38,8 +40,9 @@ function results(page, items) {
     return refill(list, [hint(counted(found.length, 'flag')), table]);
   };
   const reasons = [...new Set(items.map(({ reason }) => reason))].sort();
+  const search = (/** @type {string} */ text) => show({ text: text.trim().toLowerCase() });
   return [row(
-    input('Search', '', (text) => show({ text: text.trim().toLowerCase() }), { type: 'search', placeholder: 'Flag key' }),
+    input('Search', '', search, { type: 'search', placeholder: 'Flag key' }),
     select('Reason', '', [['', 'All reasons'], ...reasons], (reason) => show({ reason })),
   ), show({})];
 }
@@ -58,7 +61,7 @@ export function subjectPage(page) {
     const [{ version, ignored }] = pages;
     shownVersion = version;
     fill(
-      output, h('h2', null, `${subject.subject_key || 'A subject without a key'} in ${page.env}, at version ${version}`),
+      output, h('h2', null, `${subject.subject_key || 'No subject key'} in ${page.env}, at version ${version}`),
       pages.some(({ freshness }) => freshness !== 'FRESH') && notice('This node may be behind. The results are stale.'),
       ignored && notice(`Unusable values were ignored: ${ignored.join(', ')}.`), numberNotices(),
       results(page, pages.flatMap(({ items }) => items)),

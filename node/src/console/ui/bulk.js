@@ -161,7 +161,8 @@ export async function bulkSelection(page, flags, redrawList, { actions = Object.
       update();
       const refused = found.length - listed.size;
       const label = listed.size > FLAGS_MAX ? `Select the first ${FLAGS_MAX}` : `Select all ${listed.size}`;
-      return listed.size > 0 && [refused > 0 && hint(`Your roles do not cover ${refused} of them.`), button(label, () => {
+      const note = refused > 0 && hint(`Your roles do not cover ${refused} of them.`);
+      return listed.size > 0 && [note, button(label, () => {
         for (const key of [...listed].slice(0, FLAGS_MAX)) selected.add(key);
         redrawList();
       })];

@@ -81,7 +81,10 @@ export class Filters {
     });
   }
 
-  /** A select for the project, owner or tag. @param {string} name @param {string[]} labels @param {() => void} redraw */
+  /**
+   * A select for the project, owner or tag.
+   * @param {string} name @param {string[]} labels @param {() => void} redraw
+   */
   labelSelect(name, labels, redraw) {
     const options = [['', `All ${name}s`], [NONE, `No ${name}`], ...labels.map((label) => [label, label])];
     return this.select(name[0].toUpperCase() + name.slice(1), name, redraw, options);

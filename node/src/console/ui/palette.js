@@ -95,7 +95,10 @@ function open(page, sections) {
   draw();
 }
 
-/** Opens the palette on Ctrl-K or Cmd-K. Returns a button that does the same. @param {Page} page @param {string[]} sections */
+/**
+ * Opens the palette on Ctrl-K or Cmd-K. Returns a button that does the same.
+ * @param {Page} page @param {string[]} sections
+ */
 export function paletteButton(page, sections) {
   addEventListener('keydown', (event) => {
     const isShortcut = (event.ctrlKey || event.metaKey) && !event.shiftKey && event.key?.toLowerCase() === 'k';
@@ -104,7 +107,8 @@ export function paletteButton(page, sections) {
     // Leaving the page would abandon a review.
     if (!document.querySelector('dialog[open]')) open(page, sections);
   }, { signal: page.signal });
-  const element = button('Go to …', () => open(page, sections), { class: 'go-to', 'aria-keyshortcuts': 'Control+K Meta+K' });
+  const attributes = { class: 'go-to', 'aria-keyshortcuts': 'Control+K Meta+K' };
+  const element = button('Go to …', () => open(page, sections), attributes);
   element.append(h('kbd', { 'aria-hidden': 'true' }, navigator.userAgent.includes('Mac') ? '⌘K' : 'Ctrl K'));
   return element;
 }
