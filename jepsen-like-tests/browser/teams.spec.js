@@ -94,7 +94,7 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await ui.inspect('token-roles');
   const sessionOf = (role) => cluster.call('session', undefined, { authorization: `Bearer ${secrets[role]}` });
   expect((await sessionOf('viewer')).roles).toEqual({ staging: 'viewer' });
-  expect((await sessionOf('approver')).limited_roles).toEqual({ staging: ['approver:search', 'approver:shop'] });
+  expect((await sessionOf('approver')).limited_roles).toEqual({ staging: ['approver:shop', 'approver:search'] });
 
   await ui.open('segments/beta/project');
   await ui.fill('Project', '');
