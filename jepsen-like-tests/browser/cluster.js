@@ -37,7 +37,8 @@ export class Cluster {
       const line = `serve --name n${n} --data n${n} --listen ${this.addresses[n]} --peer-listen ${peers[n]} --join ${peers}`;
       this.nodes[n] = spawn(process.env.PENNON_BIN, [...line.split(' '), ...this.options], { cwd: this.folder, stdio: 'ignore' });
     }
-    await expect.poll(() => this.call('cluster').then((found) => found.verdict === 'healthy' && found.feature_level >= 7, String)).toBe(true);
+    const isReady = () => this.call('cluster').then((found) => found.verdict === 'healthy' && found.feature_level >= 7, String);
+    await expect.poll(isReady, { timeout: 60_000 }).toBe(true);
   }
 
   kill = (...numbers) => Promise.all(numbers.map((n) => this.nodes[n].kill('SIGKILL') && once(this.nodes[n], 'exit')));

@@ -6,7 +6,7 @@ import { createServer } from 'node:http';
 import { SignJWT, decodeJwt } from 'jose';
 import Provider from 'oidc-provider';
 
-const GROUPS = { alice: ['developers'], bob: ['leads'], root: ['platform'], guest: [], carol: ['checkout'], sam: ['search'] };
+const GROUPS = { alice: ['developers'], bob: ['leads'], root: ['platform'], guest: [], 'checkout-dev': ['checkout'], 'search-dev': ['search'] };
 
 export class IdentityProvider {
   /** Claims that replace those of the next ID tokens, and a key that signs them instead. */

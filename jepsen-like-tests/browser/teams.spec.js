@@ -5,33 +5,38 @@ import { BOOLEAN, put } from './cluster.js';
 import { newPage, user } from './fixtures.js';
 import { signIn, test } from './sign-in.js';
 
+const REMOVAL = `${new Date().getFullYear() + 1}-03-31`;
 const ON = { enabled: true, default: { variant: 'on' } };
 
 /** The controls of a page that a user could operate. */
-const controlsOf = (page) => page.locator('main :is(button, input, select, textarea, a.button):enabled:visible, main a.button');
+const controlsOf = (page) => page.locator('main :is(button, input, select, textarea):enabled:visible, main a.button');
 const namesOf = (controls) => controls.evaluateAll((all) => all.map((one) => one.ariaLabel ?? one.textContent));
 
 test('two teams edit their own flags, and are refused on each other\'s', async ({ page, ui, cluster, browser }) => {
   await cluster.furnish();
   const other = await newPage(browser);
-  const sam = user(other, cluster);
+  const searcher = user(other, cluster);
   const teams = [
-    { page, ui, name: 'carol', project: 'checkout', flag: 'one-page' },
-    { page: other, ui: sam, name: 'sam', project: 'search', flag: 'ranking' },
+    { page, ui, project: 'checkout', flag: 'one-page' },
+    { page: other, ui: searcher, project: 'search', flag: 'ranking' },
   ];
-  for (const { page: own, ui: person, name, project, flag } of teams) {
-    await signIn(own, cluster, name);
+  for (const { page: own, ui: person, project, flag } of teams) {
+    await signIn(own, cluster, `${project}-dev`);
     await person.sees(`editor of ${project} in`);
     await person.open('flags/+');
-    for (const [label, text] of [['Key', flag], ['Owner', `${project} team`], ['Remove by', '2999-03-31']]) await person.fill(label, text);
+    for (const [label, text] of [['Key', flag], ['Owner', `${project} team`], ['Remove by', REMOVAL]]) await person.fill(label, text);
     await person.save();
-    await expect(own.locator('.facts dd')).toHaveText([project, `${project} team`, new RegExp(`by .*${name}@example.com`), '2999-03-31']);
+    await expect(own.locator('.facts dd')).toHaveText([project, `${project} team`, new RegExp(`by ${project}-dev@example.com`), REMOVAL]);
     await own.getByRole('switch').click();
     await person.confirm('Turn on');
     expect(await cluster.variant('u', {}, flag)).toBe('on');
   }
   await ui.inspect('team-flag');
   await ui.illustrate('flag', 640);
+  await ui.open('flags');
+  await expect(page.getByText('Serves: on')).toHaveCount(2);
+  expect(await namesOf(page.getByRole('switch'))).toEqual(['one-page in staging', 'one-page in production']);
+  await ui.illustrate('flags', 560);
 
   for (const [at, { page: own, ui: person }] of teams.entries()) {
     const { flag, project } = teams[1 - at];
@@ -54,8 +59,8 @@ test('two teams edit their own flags, and are refused on each other\'s', async (
   await ui.illustrate('review', 640);
   await ui.confirm();
   expect((await cluster.call('environments/staging/segments/buyers')).value).toEqual({ project: 'checkout', included: ['ada'] });
-  await sam.open('segments/buyers');
-  await sam.sees('Editing needs the editor role for project checkout in staging.');
+  await searcher.open('segments/buyers');
+  await searcher.sees('Editing needs the editor role for project checkout in staging.');
 
   // The node refuses a page that is out of date.
   await ui.open('flags/one-page');

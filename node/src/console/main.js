@@ -86,8 +86,10 @@ const navigation = (page, section, rest) => [
   h('nav', { 'aria-label': 'Sections' }, ownSections().map(
     (name) => h('a', { href: page.link(name.toLowerCase()), 'aria-current': name === section && 'page' }, name),
   )),
-  api.token.get() && h('p', { class: 'about who' }, h('b', null, session.name), page.env && `${ownRoles(page.env)} in ${page.env}`),
-  api.token.get() && button('Sign out', () => (session.is_sign_in ? endSession() : Promise.resolve()).then(() => signOut(null))),
+  api.token.get() && h(
+    'div', { class: 'who' }, hint(h('b', null, session.name), page.env && `${ownRoles(page.env)} in ${page.env}`),
+    button('Sign out', () => (session.is_sign_in ? endSession() : Promise.resolve()).then(() => signOut(null))),
+  ),
 ];
 
 /** @param {Page} page @param {string} wanted @param {string[]} place The rest of the address. */

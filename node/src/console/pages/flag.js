@@ -80,7 +80,7 @@ const facts = (page, { project, owner, remove_by: removeBy }, description, actio
   const rows = {
     Project: filterLink('project', project),
     Owner: filterLink('owner', owner),
-    Created: at ? [moment(at), by && ` by ${by}`] : 'Unknown',
+    Created: at ? [moment(at), by && h('span', { title: by }, ` by ${by.match(/^token\/\S+ \((.+)\)$/s)?.[1] ?? by}`)] : 'Unknown',
     'Remove by': [removeBy ?? 'No date', ' ', isOverdue && badge('overdue', 'no')],
   };
   const pairs = Object.entries(rows).map(([name, value]) => h('div', null, h('dt', null, name), h('dd', null, value)));
