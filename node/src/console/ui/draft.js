@@ -80,7 +80,7 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn, fol
     return { key: isNew ? '' : name.key, base: stored(), value: parse(original), original, invalid: [] };
   };
   const kept = lacked ? undefined : drafts.get(id);
-  const draft = kept && isDirty(kept) ? kept : fresh();
+  const draft = kept && (isDirty(kept) || (isNew && kept.key)) ? kept : fresh();
   if (!lacked) drafts.set(id, draft);
   const body = h('fieldset', { disabled: Boolean(lacked), class: lacked && 'read-only' });
   const [status, conflict] = [h('span', { class: 'about', role: 'status' }), h('div')];

@@ -93,7 +93,10 @@ export const reviewButton = (page, title, edit, next) => form(async () => {
 export const act = async (page, env, where, { body, ...plan }) => {
   const guarded = page.environments.get(env)?.value.protected ? [env] : [];
   const request = { method: 'POST', where, text: JSON.stringify(body) };
-  const written = await change({ ...plan, guarded, environments: [env], request, needsApproval: !plan.urgent && await needsApproval(page, request) });
+  const isGated = !plan.urgent && await needsApproval(page, request);
+  // A second click during that request must not open a second dialog.
+  if (document.querySelector('dialog[open]')) return null;
+  const written = await change({ ...plan, guarded, environments: [env], request, needsApproval: isGated });
   await page.refresh();
   return written;
 };
