@@ -1,8 +1,11 @@
 //! The one grammar of durations, for the CLI, the HTTP API and settings files.
 
+use std::str::FromStr;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Span, SpanRelativeTo};
+use serde::Deserialize;
+use serde_json::Value;
 
 /// humantime panics if the parts of a duration add up to exactly 2^64 seconds, which takes more digits than these.
 const HUMANTIME_DIGITS_MAX: usize = 12;
@@ -26,9 +29,48 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     })
 }
 
+/// The duration of a setting that also takes a bare number of seconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
+#[serde(try_from = "Value")]
+pub(crate) struct Delay(pub(crate) Duration);
+
+impl FromStr for Delay {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let seconds = text.parse().map(Duration::from_secs);
+        match seconds.or_else(|_| parse(text))? {
+            delay if delay <= Duration::from_hours(24) => Ok(Self(delay)),
+            _ => Err("the delay must be at most 24h".into()),
+        }
+    }
+}
+
+impl TryFrom<Value> for Delay {
+    type Error = String;
+
+    fn try_from(value: Value) -> Result<Self, String> {
+        match value {
+            Value::String(text) => text.parse(),
+            other => other.to_string().parse(),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_delay_is_a_duration_or_seconds() {
+        let read = |value: Value| serde_json::from_value(value).ok();
+        for value in [90.into(), "90".into(), "1m 30s".into()] {
+            assert_eq!(read(value), Some(Delay(Duration::from_secs(90))));
+        }
+        for value in [(-1).into(), "2d".into(), true.into()] {
+            assert_eq!(read(value), None);
+        }
+    }
 
     #[test]
     fn every_released_spelling_is_accepted() {

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::Deserialize;
 
+use crate::duration::Delay;
 use crate::exposures::{HELD_DEFAULT, RATE_DEFAULT};
 use crate::net::tls::Files;
 
@@ -222,10 +223,10 @@ pub(crate) struct Additional {
     #[arg(long, env = "PENNON_OFREP_DISABLED_REASON", value_name = "REASON")]
     pub(crate) ofrep_disabled_reason: Option<DisabledReason>,
 
-    /// Seconds for which the node still serves after SIGTERM while it reports not ready, so that a load balancer
-    /// can remove it first [default: 0]
-    #[arg(long, env = "PENNON_SHUTDOWN_DELAY", value_name = "SECONDS")]
-    pub(crate) shutdown_delay: Option<u16>,
+    /// How long the node still serves after SIGTERM while it reports not ready, so that a load balancer
+    /// can remove it first [default: 0s]
+    #[arg(long, env = "PENNON_SHUTDOWN_DELAY", value_name = "DURATION")]
+    pub(crate) shutdown_delay: Option<Delay>,
 
     /// Log format [default: text]
     #[arg(long, env = "PENNON_LOG_FORMAT", value_name = "FORMAT")]

@@ -1,6 +1,7 @@
 //! What all operations have in common. The operations themselves are in [`ops`](super::ops).
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use pennon_evaluator::Version;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::ObjectName;
+use super::{ObjectName, Preview};
 
 /// A request of the HTTP API, for [`Admin::call`](crate::admin::Admin::call).
 pub trait Operation: Into<Request> + AsMut<Request> {
@@ -40,6 +41,40 @@ pub trait Operation: Into<Request> + AsMut<Request> {
     fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.as_mut().headers.insert(name, value);
         self
+    }
+}
+
+/// Checks an operation and shows its effects, without changing anything.
+///
+/// A node refuses it for an operation that has no dry run, and so do nodes before release 0.3.0. A restore and an import
+/// have dry runs of their own.
+#[derive(Clone, Debug)]
+#[must_use = "nothing is sent before Admin::call"]
+pub struct DryRun<O>(Request, PhantomData<O>);
+
+impl<O: Operation> DryRun<O> {
+    /// Makes the request.
+    pub fn new(operation: O) -> Self {
+        let mut request: Request = operation.into();
+        request.set("dry_run", Some(true));
+        Self(request, PhantomData)
+    }
+}
+
+impl<O: Operation> Operation for DryRun<O> {
+    const SPEC: Spec = O::SPEC;
+    type Response = Preview;
+}
+
+impl<O> From<DryRun<O>> for Request {
+    fn from(operation: DryRun<O>) -> Request {
+        operation.0
+    }
+}
+
+impl<O> AsMut<Request> for DryRun<O> {
+    fn as_mut(&mut self) -> &mut Request {
+        &mut self.0
     }
 }
 

@@ -59,7 +59,7 @@ operations! {
     ListAudit "audit": Read Get "/v1/audit"
         new() -> Audit {
             actor: &'a str, kind: &'a str, environment: &'a str, key: &'a str, since_version: Version,
-            from: &'a str, to: &'a str, limit: u32, before: &'a str, values: &'a str, diff: &'a str
+            from: &'a str, to: &'a str, limit: u32, before: &'a str, values: &'a str, diff: &'a str, search: &'a str
         };
 
     /// Enables a flag.

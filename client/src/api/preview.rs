@@ -12,6 +12,8 @@ api_types! {
     struct PreviewRequest {
         /// Writes or deletes an object.
         draft?: DraftEdit,
+        /// Writes or deletes several objects in one change set.
+        drafts?: Vec<DraftEdit> [length(max = 500)],
         /// Changes the subject keys of a segment.
         members?: MembersEdit,
         /// Copies a policy to another environment.
@@ -80,8 +82,10 @@ api_types! {
 
     /// What an edit would do. Nothing is written.
     struct Preview {
-        /// The conditional change set to post to `/v1/changes`. Empty if nothing would change.
+        /// The conditional change set to post to `/v1/changes`. Empty if nothing would change, and after `dry_run=true`.
         changes: Vec<Value>,
+        /// What would happen to a pending change, a webhook's queue or a member of the cluster.
+        summary?: String,
         /// One per change.
         diffs: Vec<ObjectDiff>,
         /// Probable mistakes.

@@ -24,11 +24,13 @@ impl Accepted {
     }
 }
 
+type Sending = std::pin::Pin<Box<dyn Future<Output = Result<(), Unsent>> + Send>>;
+
 #[derive(Default)]
 pub(crate) struct Usage {
     pub(super) accepted: Accepted,
     pub(super) flags: UsedFlags,
-    sending: Option<std::pin::Pin<Box<dyn Future<Output = Result<(), Unsent>> + Send>>>,
+    sending: Option<Sending>,
     /// Whether a node rejected the token of the last report.
     pub(super) denied: bool,
 }

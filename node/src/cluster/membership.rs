@@ -629,7 +629,7 @@ fn check_reachable(status: &Status) -> Result<(), MembershipError> {
 }
 
 /// Why a change cannot be made, if so.
-fn refusal(status: &Status, node: u64, change: &MemberChange) -> Option<String> {
+pub(crate) fn refusal(status: &Status, node: u64, change: &MemberChange) -> Option<String> {
     let Some(member) = status.members.iter().find(|member| member.id == node) else {
         return Some(format!("no member has the id {node}"));
     };

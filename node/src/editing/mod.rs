@@ -41,7 +41,7 @@ pub(crate) enum EditError {
     UnknownRule(String),
     #[error("the position must be from 1 to {0}")]
     Position(usize),
-    #[error("{part} is managed by {owner}; {} it first", if owner.is_rollout() { "abort" } else { "stop" })]
+    #[error("{part} is managed by {owner}; {} it first", if owner.is_rollout() { "cancel" } else { "stop" })]
     Managed { part: String, owner: Owner },
     #[error("there is no {0}")]
     Missing(ObjectId),

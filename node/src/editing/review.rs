@@ -1,6 +1,8 @@
 //! A dry run of an edit: the leader's planner on a copy of the state. It needs the permissions of the write.
 
-use std::collections::BTreeSet;
+mod request;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api;
 use pennon_evaluator::document::{Document, Flag, Policy, Segment};
@@ -9,7 +11,8 @@ use pennon_evaluator::{
     EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
 };
 use pennon_raft_store::command::{
-    Change, CompiledChange, Expected, Item, ObjectId, ObjectKind, Origin, Outcome, Verdict, Write,
+    Change, CompiledChange, Expected, Item, ObjectId, ObjectKind, Origin, Outcome, Refusal,
+    Verdict, Write,
 };
 use pennon_raft_store::level::{LARGE_VALUES, RELEASES};
 use pennon_raft_store::machine::{Machine, View};
@@ -27,6 +30,7 @@ use crate::stored::{self, document};
 use crate::{lint, managed, projects};
 
 const WARNINGS_MAX: usize = 100;
+const DRAFTS_MAX: usize = 500;
 
 /// Reviews the edits of one caller at one version.
 pub(crate) struct Editor {
@@ -79,6 +83,48 @@ impl Editor {
 
     /// Writes or deletes one object, keeping concurrent changes to its other parts.
     pub(crate) fn draft(&self, edit: api::DraftEdit) -> Result<api::Preview, EditError> {
+        self.review(self.drafted(edit)?)
+    }
+
+    /// Several drafts as one change set. Warnings and errors name their object.
+    pub(crate) fn drafts(&self, edits: Vec<api::DraftEdit>) -> Result<api::Preview, EditError> {
+        if edits.len() > DRAFTS_MAX {
+            let count = edits.len();
+            return Err(invalid(format!(
+                "{count} drafts; the maximum is {DRAFTS_MAX}"
+            )));
+        }
+        let (mut named, mut followers) = (BTreeMap::new(), BTreeMap::new());
+        let mut notes = Vec::new();
+        for edit in edits {
+            let edited = self.drafted(edit)?;
+            let mut values = edited.values.into_iter();
+            if let Some((object, value)) = values.next() {
+                notes.extend(edited.notes.into_iter().map(|one| about(&object, one)));
+                if named.insert(object.clone(), value).is_some() {
+                    return Err(invalid(format!("the {object} has two drafts")));
+                }
+            }
+            followers.extend(values);
+        }
+        // An object's own draft replaces what it would get as a follower.
+        followers.extend(named);
+        followers.retain(|object, value| *value != stored::value(&self.view, object));
+        let objects = Vec::from_iter(followers.keys().cloned());
+        let values = followers.into_iter().collect();
+        let reviewed = self.review_naming(Edited { values, notes }, true);
+        if let Err(EditError::Refused(refusal)) = &reviewed
+            && let Refusal::Invalid { write, faults } = &**refusal
+            && let Some(object) = objects.get(*write as usize)
+        {
+            let why = EditError::from(faults.clone());
+            return Err(invalid(format!("{object}: {why}")));
+        }
+        reviewed
+    }
+
+    /// The new value of the draft's object, and then those of the objects that follow it.
+    fn drafted(&self, edit: api::DraftEdit) -> Result<Edited, EditError> {
         let name = edit.object;
         let kind = name
             .kind
@@ -97,7 +143,7 @@ impl Editor {
             let segments = self.generated_segments_after(&object, &value);
             let values = [(object, value)].into_iter().chain(follower);
             let values = values.chain(segments).collect();
-            return self.review(Edited { values, notes });
+            return Ok(Edited { values, notes });
         };
         let definition = ObjectId::flag(object.key());
         let flag: Flag = document(&self.view, &definition).ok_or(EditError::Missing(definition))?;
@@ -120,7 +166,7 @@ impl Editor {
             }
         }
         let values = vec![(object, value)];
-        self.review(Edited { values, notes })
+        Ok(Edited { values, notes })
     }
 
     /// `FLAG/variant` is archived, restored, hidden, shown and moved together with its flag.
@@ -241,7 +287,8 @@ impl Editor {
         preview.changes.push(change);
         let operation = Operation::Members(edit.clone().into());
         let planned = self.plan(vec![RequestedWrite::new(object, operation, Expected::Any)])?;
-        Ok(self.with_effects(preview, &planned))
+        let requested = preview.changes.len();
+        Ok(self.with_effects(preview, &planned, requested))
     }
 
     /// Copies a policy to another environment.
@@ -314,7 +361,16 @@ impl Editor {
         Ok(merged)
     }
 
-    fn review(&self, Edited { mut values, notes }: Edited) -> Result<api::Preview, EditError> {
+    fn review(&self, edited: Edited) -> Result<api::Preview, EditError> {
+        self.review_naming(edited, false)
+    }
+
+    /// `names_objects` puts the object before each of its warnings.
+    fn review_naming(
+        &self,
+        Edited { mut values, notes }: Edited,
+        names_objects: bool,
+    ) -> Result<api::Preview, EditError> {
         let before: &Machine = &self.view;
         values.retain(|(object, value)| *value != stored::value(before, object));
         let mut preview = build!(api::Preview { warnings: notes });
@@ -334,24 +390,38 @@ impl Editor {
         let planned = self.plan(writes)?;
         for (object, value) in values {
             let found = before.object(&object);
-            let text = value.to_string();
-            let write = lint::Write::over(before, &object, &text);
+            let warnings = self.lint(planned.draft.machine(), &object, &value);
             preview
                 .warnings
-                .extend(write.warnings(planned.draft.machine()));
+                .extend(warnings.map(|one| match names_objects {
+                    true => about(&object, one),
+                    false => one,
+                }));
             preview
                 .diffs
                 .push(diff::of(&object, &stored::value(before, &object), &value));
-            let left =
-                found.map(|old| lint::left_running(planned.draft.machine(), &object, &old.value));
-            preview.warnings.extend(left.unwrap_or_default());
             let mut change = json!(named(&object));
             change["op"] = if value.is_null() { "delete" } else { "put" }.into();
             change["value"] = value;
             change["expected_version"] = found.map_or(0, |found| found.version.get()).into();
             preview.changes.push(change);
         }
-        Ok(self.with_effects(preview, &planned))
+        let requested = preview.changes.len();
+        Ok(self.with_effects(preview, &planned, requested))
+    }
+
+    /// The probable mistakes in the new value of an object.
+    fn lint(
+        &self,
+        after: &Machine,
+        object: &ObjectId,
+        value: &Value,
+    ) -> impl Iterator<Item = Warning> + use<> {
+        let text = value.to_string();
+        let own = lint::Write::over(&self.view, object, &text).warnings(after);
+        let found = self.view.object(object);
+        let left = found.map(|old| lint::left_running(after, object, &old.value));
+        own.into_iter().chain(left.unwrap_or_default())
     }
 
     fn plan(&self, writes: Vec<RequestedWrite>) -> Result<DryRun, EditError> {
@@ -364,8 +434,14 @@ impl Editor {
         request.writes.extend(self.caller.relies_on(&self.view)); // I12
         // What needs an approval is reviewed first.
         request.overrides_approval = self.view.level() >= RELEASES;
+        let planned = self.decide(&request)?;
+        planned.ok_or_else(|| invalid("the dry run had no outcome"))
+    }
+
+    /// `None` if the request changes nothing.
+    fn decide(&self, request: &Request) -> Result<Option<DryRun>, EditError> {
         let mut draft = Draft::on(&self.view).at(self.now_ms);
-        match draft.plan_request(&request) {
+        match draft.plan_request(request) {
             Planned::Batched(
                 Item {
                     verdict:
@@ -375,22 +451,29 @@ impl Editor {
                     ..
                 },
                 _,
-            ) => Ok(DryRun {
+            ) => Ok(Some(DryRun {
                 draft,
                 writes,
                 compiled,
-            }),
-            Planned::Answered(Outcome::Refused { refusal, .. }) => {
+            })),
+            Planned::Answered(Outcome::Refused { refusal, .. })
+            | Planned::Batched(_, Outcome::Refused { refusal, .. }) => {
                 Err(EditError::Refused(refusal.into()))
             }
-            _ => Err(invalid("the dry run had no outcome")),
+            _ => Ok(None),
         }
     }
 
-    fn with_effects(&self, mut preview: api::Preview, run: &DryRun) -> api::Preview {
+    /// The writes after the first `requested` ones are consequences.
+    fn with_effects(
+        &self,
+        mut preview: api::Preview,
+        run: &DryRun,
+        requested: usize,
+    ) -> api::Preview {
         let before: &Machine = &self.view;
         let after = run.draft.machine();
-        let implied = run.writes.iter().skip(preview.changes.len());
+        let implied = run.writes.iter().skip(requested);
         let implied = Vec::from_iter(implied.map(|write| &write.object));
         let version = before.next_version();
         preview.warnings.extend(consequences::interrupted(
@@ -424,7 +507,11 @@ impl Editor {
                     .extend(withheld.filter(|_| (self.has_old_clients)(environment)));
             }
         }
-        preview.warnings.truncate(WARNINGS_MAX);
+        if let more @ 1.. = preview.warnings.len().saturating_sub(WARNINGS_MAX) {
+            preview.warnings.truncate(WARNINGS_MAX);
+            let message = format!("{more} more warnings are not shown");
+            preview.warnings.push(note(message));
+        }
         let written = run.writes.iter().map(|write| &write.object);
         let affected = projects::dependents(after, &self.caller, written);
         preview.warnings.extend(affected);
@@ -433,4 +520,9 @@ impl Editor {
         preview.effects_total = flags.len();
         preview
     }
+}
+
+fn about(object: &ObjectId, mut warning: Warning) -> Warning {
+    warning.message = format!("{object}: {}", warning.message);
+    warning
 }

@@ -88,7 +88,7 @@ impl<'a> Edit<'a> {
         match managed::rollout(self.view, &self.object) {
             Some(owner) => Err(Fault::new(
                 pointer,
-                format!("the flag is managed by {owner}; abort it or wait for its end"),
+                format!("the flag is managed by {owner}; cancel it or wait for its end"),
             )),
             None => Ok(()),
         }

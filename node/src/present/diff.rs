@@ -1,11 +1,13 @@
 //! The differences between two values of an object, as lines that start with `+`, `-` or a space.
 
+use std::time::Instant;
+
 use foldhash::HashSet;
 use pennon_client::api::ObjectDiff;
 use pennon_evaluator::document::{Document, IMPORTED, Policy, Segment};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use serde_json::Value;
-use similar::{Algorithm, ChangeTag, capture_diff_slices};
+use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
 
 use super::named;
 use super::words::{self, condition, exact_serve, name, names};
@@ -141,7 +143,7 @@ impl Outline {
 
     pub(crate) fn diff(&self, after: &Self) -> Vec<String> {
         let mut shown = match self.lines.len() + after.lines.len() <= ORDERED_MAX {
-            true => ordered(&self.lines, &after.lines),
+            true => ordered(&self.lines, &after.lines, None),
             false => unordered(&self.lines, &after.lines),
         };
         shown.extend(self.subject_lines(after, '-'));
@@ -173,8 +175,9 @@ impl Outline {
     }
 }
 
-fn ordered(old: &[String], new: &[String]) -> Vec<String> {
-    let ops = capture_diff_slices(Algorithm::Myers, old, new);
+/// After the deadline the diff is still correct, but no longer minimal.
+pub(crate) fn ordered(old: &[String], new: &[String], deadline: Option<Instant>) -> Vec<String> {
+    let ops = capture_diff_slices_deadline(Algorithm::Myers, old, new, deadline);
     let changes = ops.iter().flat_map(|op| op.iter_changes(old, new));
     let signed = changes.map(|line| match line.tag() {
         ChangeTag::Equal => format!("  {}", line.value()),

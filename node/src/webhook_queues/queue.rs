@@ -440,7 +440,8 @@ impl Queue {
         self.is_probing = is_time && self.size(Delivery::is_queued).0 > 1;
     }
 
-    fn on_command(&mut self, command: &QueueCommand) -> u64 {
+    /// Returns the number of affected events.
+    pub(crate) fn on_command(&mut self, command: &QueueCommand) -> u64 {
         let before = self.deliveries.len();
         let affected = match command {
             QueueCommand::Enable => {

@@ -490,3 +490,91 @@ async fn a_person_keeps_wider_roles_beside_limited_ones_and_can_sign_out() {
     ada.send("DELETE", "/v1/session", &[], None).await.ok();
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_shared_layer_gives_no_hold_on_another_projects_experiment() {
+    let (node, api) = furnished().await;
+    let (admin, editor) = teams(&api).await;
+    let metric = json!({"kind": "conversion"});
+    admin.create("/v1/metrics/buy", metric).await;
+    let on = |flag: &str| json!({"flag": flag, "control": "off", "metrics": ["buy"], "layer": "l", "traffic": 40});
+    let path = |rest: &str| format!("{PROD}/experiments/{rest}");
+    admin.post(&path("x:start"), on("rank")).await.ok();
+    let theirs = || async { admin.get(&format!("{PROD}/states/rank")).await.ok().json };
+    let before = theirs().await;
+    editor.post(&path("y:start"), on("cart")).await.ok();
+    // The other project's slots cannot be taken by a raw write.
+    let mut own = admin.get(&policy("cart")).await.json["value"].take();
+    own["rules"][0]["serve"]["rollout"]["experiment"]["layer"]["range"][0] = 0.into();
+    let refused = replace(&editor, &policy("cart"), own).await;
+    assert_eq!(refused.status, 400);
+    assert!(refused.text.contains("overlap"), "{}", refused.text);
+    editor.post(&path("y:stop"), json!({})).await.ok();
+    assert_eq!(theirs().await, before);
+    node.shutdown().await;
+}
+
+fn draft(key: &str, base: Value, value: Value) -> Value {
+    json!({"object": {"kind": "flag", "key": key}, "base": base, "value": value})
+}
+
+#[tokio::test]
+async fn several_drafts_are_one_change_set_and_their_faults_name_the_flag() {
+    let (node, api) = furnished().await;
+    let (admin, editor) = teams(&api).await;
+    let edit = |key, project, field: &str, new: Value| {
+        let mut value = definition(project);
+        value[field] = new;
+        draft(key, definition(project), value)
+    };
+    let cart = edit("cart", "checkout", "tags", json!(["q3"]));
+    let rank = edit("rank", "search", "project", json!("checkout"));
+    let both = json!({"drafts": [cart, rank]});
+    forbidden(editor.post(PREVIEW, both.clone()).await, "flag rank");
+    let wrong = edit("rank", "search", "remove_by", json!("soon"));
+    for (drafts, words) in [
+        (json!([cart, cart]), "flag cart has two drafts"),
+        (json!([cart, wrong]), "flag rank: /remove_by"),
+        (json!(vec![&cart; 501]), "the maximum is 500"),
+    ] {
+        let refused = admin.post(PREVIEW, json!({"drafts": drafts})).await;
+        assert!(refused.text.contains(words), "{}", refused.text);
+    }
+    let changes = admin.post(PREVIEW, both).await.ok().json["changes"].take();
+    let written = admin.post("/v1/changes", changes).await.ok();
+    assert_eq!(written.json["results"].as_array().unwrap().len(), 2);
+    let moved = admin.get("/v1/flags/rank").await.json["value"].take();
+    assert_eq!(moved["project"], "checkout");
+
+    let object = json!({"kind": "policy", "environment": "prod", "key": "rank"});
+    let base = admin.get(&policy("rank")).await.json["value"].take();
+    let drafts = json!([draft("rank", moved, Value::Null), {"object": object, "base": base}]);
+    let mut deletion = editor.post(PREVIEW, json!({"drafts": drafts})).await.ok();
+    editor
+        .post("/v1/changes", deletion.json["changes"].take())
+        .await
+        .ok();
+    assert_eq!(admin.get("/v1/flags/rank").await.status, 404);
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_dry_run_has_the_rights_and_the_warnings_of_its_write() {
+    let (node, api) = furnished().await;
+    let (admin, editor) = teams(&api).await;
+    replace(&admin, &policy("rank"), targeting("buyers"))
+        .await
+        .ok();
+    let before = admin.get("/v1/audit").await.json["items"].take();
+    forbidden(
+        switch(&editor, "rank:disable?dry_run=true").await,
+        OF_SEARCH,
+    );
+    let path = format!("{PROD}/segments/buyers?dry_run=true");
+    let value = json!({"project": "checkout", "included": ["u"]});
+    let preview = replace(&editor, &path, value).await;
+    assert_eq!(preview.status, 203, "{}", preview.text);
+    assert!(warning(&preview, "other-project").contains("project search"));
+    assert_eq!(admin.get("/v1/audit").await.json["items"], before);
+    node.shutdown().await;
+}

@@ -212,7 +212,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         sinks: read_sinks(sinks_file)?,
         oidc: oidc.map_err(invalid("--oidc-file"))?,
         disabled_reason: ofrep_disabled_reason.unwrap_or_default(),
-        shutdown_delay: Duration::from_secs(shutdown_delay.unwrap_or(0).into()),
+        shutdown_delay: shutdown_delay.unwrap_or_default().0,
         integrations: Integrations {
             prometheus,
             webhooks: webhooks.map_err(invalid("--webhook-allow"))?,

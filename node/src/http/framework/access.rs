@@ -45,7 +45,7 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
             }));
         }
         // A kill switch is never limited, and neither is aborting a rollout.
-        if !matches!(call.route.action().1, Some("disable" | "cancel")) {
+        if call.is_dry_run() || !matches!(call.route.action().1, Some("disable" | "cancel")) {
             call.app.rate_limits.admit(token, core.now())?;
         }
     }

@@ -148,6 +148,11 @@ impl Call {
         K::try_from(text).map_err(|why| Problem::parameter(name, why.to_string()))
     }
 
+    /// Whether the request must change nothing.
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.param("dry_run") == Some("true")
+    }
+
     /// A parameter of the query.
     pub(crate) fn param(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str)

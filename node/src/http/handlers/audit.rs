@@ -45,7 +45,9 @@ struct Filter {
     kind: Option<ObjectKind>,
     environment: Option<EnvironmentKey>,
     key: Option<String>,
-    /// The one object that the three above name.
+    /// In lower case.
+    search: Option<String>,
+    /// The one object that the kind, the environment and the key name.
     object: Option<ObjectId>,
     caller: Caller,
     values: Values,
@@ -113,6 +115,7 @@ impl Filter {
             kind,
             environment,
             key,
+            search: call.param("search").map(str::to_lowercase),
             object,
             caller: call.caller.clone(),
             values: Values::of(call),
@@ -144,12 +147,20 @@ impl Filter {
                     names == wanted || names.splitn(2, ": ").any(|name| name == wanted)
                 })
         };
+        let mentions = |wanted: &String| {
+            let reason = change.origin.reason.as_deref().unwrap_or_default();
+            let texts = [object.key(), &*change.origin.actor, reason];
+            texts
+                .iter()
+                .any(|text| text.to_lowercase().contains(wanted))
+        };
         self.caller.may_see(object) // I12
             && self.actor.as_ref().is_none_or(by)
             && self.kind.is_none_or(|kind| kind == object.kind())
             && self.environment.as_ref().is_none_or(within)
             && self.key.as_ref().is_none_or(|key| key == object.key())
             && self.to_ms.is_none_or(|to| change.time_ms < to)
+            && self.search.as_ref().is_none_or(mentions)
     }
 
     fn page(&self, changes: &Changes, below: Option<Version>, limit: usize) -> io::Result<Page> {

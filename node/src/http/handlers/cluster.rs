@@ -4,11 +4,13 @@
 use std::time::Duration;
 
 use pennon_client::api;
+use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Digest, Version};
 
 use pennon_raft_store::raft::{MemberChange, MemberStatus};
 
-use crate::cluster::membership::MembershipError;
+use super::preview;
+use crate::cluster::membership::{MembershipError, refusal};
 use crate::cluster::status::MemberView;
 use crate::core::Core;
 use crate::http::framework::answer::{Answer, Decided};
@@ -79,6 +81,9 @@ pub(crate) async fn transfer_leader(call: Call) -> Result<Answer, Problem> {
     let within = call.time_limit("timeout", TIMEOUT_DEFAULT, TIMEOUT_MAX)?;
     let core = call.core()?;
     let to = call.param("to").map(|to| member_of(core, to)).transpose()?;
+    if call.is_dry_run() {
+        return dry_run(core, to, &MemberChange::Lead);
+    }
     let leader = core.transfer_leader(to, within).await;
     let leader = leader.map_err(|why| refused(&why))?;
     let body = api::MemberChanged {
@@ -98,6 +103,9 @@ async fn change(call: &Call, change: MemberChange) -> Result<Answer, Problem> {
     let core = call.core()?;
     let member = member_of(core, call.segment("member").unwrap_or_default())?;
     let origin = super::write::origin(call)?;
+    if call.is_dry_run() {
+        return dry_run(core, Some(member), &change);
+    }
     let changed = core.change_member(member.id, change.clone(), within).await;
     changed.map_err(|why| refused(&why))?;
     core.audit_member((member.id, &member.member.name), &change, origin)
@@ -117,6 +125,51 @@ async fn change(call: &Call, change: MemberChange) -> Result<Answer, Problem> {
         fresh_at: core.fresh_at(),
     };
     Ok(Answer::json(decided, json::text(&body)))
+}
+
+/// Checks a change against the members as this node knows them. A new leader need not be named.
+fn dry_run(
+    core: &Core,
+    member: Option<MemberStatus>,
+    change: &MemberChange,
+) -> Result<Answer, Problem> {
+    let mut status = core.status();
+    // Only the leader knows how far a learner lags.
+    status.last_log = status
+        .last_log
+        .filter(|_| status.leader == Some(status.node));
+    let voters = status.members.iter().filter(|one| one.vote.counts());
+    let voters = voters.count();
+    let why_not = match &member {
+        Some(member) => refusal(&status, member.id, change),
+        None => (voters < 2).then(|| "there is no other voter".into()),
+    };
+    if let Some(why) = why_not {
+        return Err(refused(&MembershipError::Refused(why)));
+    }
+    let name = member
+        .as_ref()
+        .map_or("another voter", |one| &one.member.name);
+    let others = voters - usize::from(member.as_ref().is_some_and(|one| one.vote.counts()));
+    let (outcome, after) = match change {
+        MemberChange::Lead => ("become the leader", voters),
+        MemberChange::Promote => ("become a voter", others + 1),
+        MemberChange::Demote | MemberChange::AddLearner(_) => ("become a learner", others),
+        MemberChange::Remove => ("be removed", others),
+    };
+    let unchecked =
+        "a dry run does not check which members are reachable; see pennon cluster status";
+    let body = build!(api::Preview {
+        summary: Some(format!(
+            "{name} would {outcome}; voters: {voters} -> {after}"
+        )),
+        warnings: vec![Warning::new("note", unchecked.into())]
+    });
+    let decided = Decided {
+        version: core.view().version(),
+        fresh_at: core.fresh_at(),
+    };
+    Ok(preview::of_dry_run(decided, &body))
 }
 
 /// The member of a name or id.

@@ -124,11 +124,11 @@ impl Request {
         }
         let mut writes = vec![self.put(&self.object, json::text(config))];
         writes.extend(is_edited.then(|| self.put(&edit.object, edit.text())));
-        let mut done = match write::submit(&self.call, writes, None, false).await? {
+        let notes = Vec::from_iter(edit.warnings());
+        let done = match write::submit_noting(&self.call, writes, None, false, notes).await? {
             Submitted::Done(done) => *done,
             Submitted::Deferred(answer) => return Ok(answer),
         };
-        done.warnings.extend(edit.warnings());
         let version = done.decided.version;
         let body = build!(api::Written {
             key: self.object.key().into(),

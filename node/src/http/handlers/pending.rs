@@ -17,7 +17,7 @@ use pennon_raft_store::values::{
 use serde_json::Value;
 
 use super::warnings::events_deleted_by;
-use super::{objects, write};
+use super::{objects, preview, write};
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -81,11 +81,23 @@ pub(super) async fn defer(
     writes: Vec<RequestedWrite>,
     bases: BTreeMap<usize, Value>,
 ) -> Result<Answer, Problem> {
-    Ok(answer(store(call, writes, bases).await?).with_status(StatusCode::ACCEPTED))
+    let writes = deferred(call, writes, bases)?;
+    respond(call, writes, Vec::new(), StatusCode::ACCEPTED).await
 }
 
-fn answer((decided, written): (Decided, api::PendingWritten)) -> Answer {
-    Answer::json(decided, json::text(&written))
+/// Commits an action on a pending change, unless this is a dry run.
+async fn respond(
+    call: &Call,
+    writes: Vec<RequestedWrite>,
+    notes: Vec<Warning>,
+    status: StatusCode,
+) -> Result<Answer, Problem> {
+    if call.is_dry_run() {
+        let request = Request::new(writes, write::origin(call)?);
+        return preview::dry_run(call, request, false, notes).await;
+    }
+    let (decided, written) = commit(call, writes, notes).await?;
+    Ok(Answer::json(decided, json::text(&written)).with_status(status))
 }
 
 /// As [`defer`], for a route that has a response of its own.
@@ -94,6 +106,14 @@ pub(super) async fn store(
     writes: Vec<RequestedWrite>,
     bases: BTreeMap<usize, Value>,
 ) -> Result<(Decided, api::PendingWritten), Problem> {
+    commit(call, deferred(call, writes, bases)?, Vec::new()).await
+}
+
+fn deferred(
+    call: &Call,
+    writes: Vec<RequestedWrite>,
+    bases: BTreeMap<usize, Value>,
+) -> Result<Vec<RequestedWrite>, Problem> {
     let mut change = build!(PendingChange {
         writes: writes.iter().map(PendingWrite::deferred).collect()
     });
@@ -104,7 +124,7 @@ pub(super) async fn store(
         .into_iter()
         .filter(|write| write.expected != Expected::Any)
         .map(|write| RequestedWrite::new(write.object, Operation::Rely, write.expected));
-    create(call, change, preconditions.collect(), Vec::new()).await
+    creation(call, change, preconditions.collect())
 }
 
 pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
@@ -122,9 +142,8 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
     let precondition = call
         .expected()?
         .map(|expected| RequestedWrite::new(object, Operation::Rely, expected));
-    create(&call, change, Vec::from_iter(precondition), notes)
-        .await
-        .map(answer)
+    let writes = creation(&call, change, Vec::from_iter(precondition))?;
+    respond(&call, writes, notes, StatusCode::OK).await
 }
 
 /// Refuses a query that can never guard anything. After an outage of Prometheus, the first step waits instead.
@@ -184,12 +203,12 @@ fn author(call: &Call) -> Result<Author, Problem> {
     })
 }
 
-async fn create(
+/// Adds the creation of a pending change to its preconditions.
+fn creation(
     call: &Call,
     mut change: PendingChange,
     mut writes: Vec<RequestedWrite>,
-    notes: Vec<Warning>,
-) -> Result<(Decided, api::PendingWritten), Problem> {
+) -> Result<Vec<RequestedWrite>, Problem> {
     if call.param("ack").is_some_and(|ack| ack != "committed") {
         return Err(Problem::parameter(
             "ack",
@@ -215,7 +234,7 @@ async fn create(
     change.approved_by = write::is_override(call).then(|| author.actor.clone());
     change.authors.push(author);
     writes.push(PendingAction::Create(change.into()).into_write("new", Expected::Any));
-    commit(call, writes, notes).await
+    Ok(writes)
 }
 
 async fn commit(
@@ -375,13 +394,8 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
             }
         }
     };
-    commit(
-        &call,
-        vec![action.into_write(object.key(), expected)],
-        Vec::new(),
-    )
-    .await
-    .map(answer)
+    let writes = vec![action.into_write(object.key(), expected)];
+    respond(&call, writes, Vec::new(), StatusCode::OK).await
 }
 
 pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {

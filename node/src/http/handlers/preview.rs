@@ -1,8 +1,12 @@
 //! Previews of edits, and flags in words. Both only read.
 
+use http::StatusCode;
 use pennon_client::api;
-use pennon_evaluator::{EnvironmentKey, Fault, Version};
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{EnvironmentKey, Fault, Subject, Version};
 use pennon_raft_store::command::{Change, Expected, ObjectId};
+use pennon_raft_store::machine::View;
+use pennon_raft_store::plan::Request;
 
 use super::warnings::deleted_events;
 use super::{changes, evaluate, history, objects};
@@ -10,7 +14,7 @@ use crate::auth::Caller;
 use crate::core::Core;
 use crate::editing::EditError;
 use crate::editing::review::Editor;
-use crate::http::framework::answer::Answer;
+use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
@@ -62,24 +66,18 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         .filter(|(change, _)| change.previous.is_none());
     let deleted =
         Vec::from_iter(created.filter_map(|(change, _)| deleted_events(core, &change.object)));
-    let node = core.clone();
-    let editor = Editor {
-        has_old_clients: Box::new(move |key| node.may_have_format_1_clients(key)),
-        view: read.view,
-        caller: call.caller.clone(),
-        now_ms: core.sharing.time_ms(),
-        subjects,
-        sample_size: SAMPLE_SIZE,
-    };
+    let editor = editor(&call, read.view, subjects)?;
     let text = core.compute(move || {
-        let preview = match (request.draft, request.members, request.promote, undone) {
-            (Some(edit), None, None, None) => editor.draft(edit),
-            (None, Some(edit), None, None) => editor.members(&edit),
-            (None, None, Some(edit), None) => editor.promote(&edit),
-            (None, None, None, Some(changes)) => editor.undo(changes),
+        let (draft, drafts) = (request.draft, request.drafts);
+        let preview = match (draft, drafts, request.members, request.promote, undone) {
+            (Some(edit), None, None, None, None) => editor.draft(edit),
+            (None, Some(edits), None, None, None) => editor.drafts(edits),
+            (None, None, Some(edit), None, None) => editor.members(&edit),
+            (None, None, None, Some(edit), None) => editor.promote(&edit),
+            (None, None, None, None, Some(changes)) => editor.undo(changes),
             _ => {
                 return Err(invalid(
-                    "give exactly one of draft, members, promote and undo",
+                    "give exactly one of draft, drafts, members, promote and undo",
                 ));
             }
         };
@@ -89,6 +87,43 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     });
     let text = text.await.map_err(|why| Problem::internal(&why))??;
     Ok(Answer::json(read.decided, text))
+}
+
+fn editor(call: &Call, view: View, subjects: Vec<Subject>) -> Result<Editor, Problem> {
+    let node = call.core()?.clone();
+    Ok(Editor {
+        now_ms: node.sharing.time_ms(),
+        has_old_clients: Box::new(move |key| node.may_have_format_1_clients(key)),
+        view,
+        caller: call.caller.clone(),
+        subjects,
+        sample_size: SAMPLE_SIZE,
+    })
+}
+
+/// Responds to `dry_run=true` instead of sending the request to the leader. `notes` join the warnings.
+pub(super) async fn dry_run(
+    call: &Call,
+    request: Request,
+    in_list: bool,
+    notes: Vec<Warning>,
+) -> Result<Answer, Problem> {
+    let read = read::global(call, Consistency::Linearizable).await?;
+    let (decided, editor) = (read.decided, editor(call, read.view, Vec::new())?);
+    let reviewed = call.core()?.compute(move || match editor.request(request) {
+        Err(EditError::Refused(refusal)) => Err(Problem::refusal(&refusal, in_list)),
+        other => other.map_err(|why| problem(&editor, &why)),
+    });
+    let reviewed = reviewed.await.map_err(|why| Problem::internal(&why))?;
+    let mut preview = reviewed.map_err(|problem| problem.decided(decided))?;
+    preview.warnings.extend(notes);
+    Ok(of_dry_run(decided, &preview))
+}
+
+/// Its own status keeps this body apart from that of the route's real response.
+pub(super) fn of_dry_run(decided: Decided, preview: &api::Preview) -> Answer {
+    let answer = Answer::json(decided, json::text(preview));
+    answer.with_status(StatusCode::NON_AUTHORITATIVE_INFORMATION)
 }
 
 fn problem(editor: &Editor, error: &EditError) -> Problem {

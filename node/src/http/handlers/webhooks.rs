@@ -6,7 +6,7 @@ use pennon_raft_store::level::ANALYSIS;
 use pennon_raft_store::values::Webhook;
 
 use super::pending::find;
-use super::write;
+use super::{preview, write};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -90,11 +90,25 @@ pub(crate) async fn change_queue(call: Call) -> Result<Answer, Problem> {
     };
     let id = QueueId::new(object.key(), &webhook);
     let queues = &call.core()?.webhook_queues;
-    let result = queues.command(&id, command, write::timeout(&call)?).await;
+    let result = match call.is_dry_run() {
+        true if queues.has_old_leader() => Err(CommandError::OldLeader),
+        true => Ok(queues.latest(&id).await.on_command(&command)),
+        false => queues.command(&id, command, write::timeout(&call)?).await,
+    };
     let events = result.map_err(|why| refused(&why, read.view.level()))?;
     if let (0, Some(event)) = (events, event) {
         let detail = format!("the {object} has no undelivered event {event:?}");
         return Err(Problem::new(Slug::NotFound, detail));
+    }
+    if call.is_dry_run() {
+        let verb = match call.route.action().1 {
+            Some("discard") => "discard",
+            _ => "send",
+        };
+        let plural = if events == 1 { "" } else { "s" };
+        let summary = Some(format!("the {object} would {verb} {events} event{plural}"));
+        let body = build!(api::Preview { summary });
+        return Ok(preview::of_dry_run(read.decided, &body));
     }
     let body = build!(api::WebhookQueueChanged { events });
     Ok(Answer::json(read.decided, json::text(&body)))

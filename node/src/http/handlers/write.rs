@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::receipts;
 use super::warnings::{Review, deleted_events};
-use super::{objects, pending, shape};
+use super::{objects, pending, preview, shape};
 use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::framework::access;
@@ -61,7 +61,7 @@ pub(crate) struct Done {
 /// What became of a change set that was not refused.
 pub(crate) enum Submitted {
     Done(Box<Done>),
-    /// It is a pending change, and this is the response.
+    /// It is a pending change or a dry run, and this is the response.
     Deferred(Answer),
 }
 
@@ -129,6 +129,17 @@ pub(crate) async fn submit(
     onto: Option<Digest>,
     in_list: bool,
 ) -> Result<Submitted, Problem> {
+    submit_noting(call, writes, onto, in_list, Vec::new()).await
+}
+
+/// As [`submit`]. `notes` join the warnings, also those of a dry run.
+pub(crate) async fn submit_noting(
+    call: &Call,
+    writes: Vec<RequestedWrite>,
+    onto: Option<Digest>,
+    in_list: bool,
+    notes: Vec<Warning>,
+) -> Result<Submitted, Problem> {
     let (core, deadline) = (call.core()?, Instant::now() + timeout(call)?);
     let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
     check(call, &writes, in_list).await?;
@@ -156,6 +167,7 @@ pub(crate) async fn submit(
         .iter()
         .filter(|write| write.operation == Operation::Delete);
     foreseen.extend(deletions.filter_map(|write| deleted_events(core, &write.object)));
+    foreseen.extend(notes);
     let breaking = writes
         .iter()
         .filter(|write| consequences::can_break(&before, write));
@@ -167,6 +179,10 @@ pub(crate) async fn submit(
         request
             .origin
             .set_approval(request.origin.actor.to_string(), true);
+    }
+    if call.is_dry_run() {
+        let answer = preview::dry_run(call, request, in_list, foreseen).await?;
+        return Ok(Submitted::Deferred(answer));
     }
     let (decided, results) = decide(call, request, in_list).await?;
     if onto.is_some() {
@@ -365,6 +381,9 @@ pub(super) async fn decide(
     mut request: Request,
     in_list: bool,
 ) -> Result<(Decided, Vec<WriteResult>), Problem> {
+    if call.is_dry_run() {
+        return Err(Problem::internal("this request has no dry run"));
+    }
     let core = call.core()?;
     let relied = call.caller.relies_on(&core.view()); // I12
     request.writes.extend(relied.clone());

@@ -1,6 +1,6 @@
 //! The routes of previews, imports, flag usage and connected clients.
 
-use super::params::{FLAG_FILTER, READ, RESTORE_ERRORS, WRITE_ERRORS};
+use super::params::{FLAG_FILTER, READ, RESTORE_ERRORS, WRITE, WRITE_ERRORS};
 use super::rows::{MIB, derived, sdk_post, switch};
 use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
 use crate::http::handlers::{changes, import, preview, usage};
@@ -42,6 +42,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         permission: Permission::WriteEach,
         tag: "changes",
+        query: &[WRITE],
         conditions: Conditions::WriteInBody,
         errors: RESTORE_ERRORS,
         ..switch(

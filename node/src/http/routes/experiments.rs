@@ -114,7 +114,7 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         tag: "experiments",
-        query: &[WRITE, BACKEND, LATE],
+        query: &[WRITE, BACKEND, LATE, DRY_RUN],
         ..switch(
             ops::StopExperiment::SPEC,
             "Remove an experiment from its policy. Its results become final when its windows have closed.",
@@ -123,7 +123,7 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         tag: "experiments",
-        query: &[WRITE, BACKEND, LATE],
+        query: &[WRITE, BACKEND, LATE, DRY_RUN],
         ..switch(
             ops::ShipExperiment::SPEC,
             "Stop an experiment and serve one variant to its audience.",

@@ -37,7 +37,7 @@ pub(super) fn routes(spec: &'static KindSpec) -> Vec<Route> {
     };
     let writing = |route| Route {
         permission: write,
-        query: &[WRITE],
+        query: &[WRITE, DRY_RUN],
         min_version: false,
         conditions: Conditions::WriteRequired,
         errors: WRITE_ERRORS,

@@ -80,7 +80,7 @@ static OTHER_ROUTES: &[Route] = &[
         |call| Box::pin(objects::set_enabled(call, false)),
     ),
     Route {
-        query: &[CHANGES, WRITE],
+        query: &[CHANGES, WRITE, DRY_RUN],
         conditions: Conditions::WriteInBody,
         permission: Permission::WriteEach,
         errors: RESTORE_ERRORS,
@@ -260,7 +260,7 @@ static OTHER_ROUTES: &[Route] = &[
         )
     },
     Route {
-        query: &[TRANSFER, TIMEOUT],
+        query: &[TRANSFER, TIMEOUT, DRY_RUN],
         ..membership(
             ops::TransferLeader::SPEC,
             "Transfer leadership to another voter.",
@@ -459,8 +459,8 @@ mod tests {
 
     #[test]
     fn an_operation_sets_the_query_parameters_of_its_route() {
-        // `Admin` decides these for all operations.
-        let shared = ["consistency", "min_version", "wait", "timeout"];
+        // `Admin` and `DryRun` decide these for all operations.
+        let shared = ["consistency", "min_version", "wait", "timeout", "dry_run"];
         for route in ROUTES.iter() {
             let specs = specs_of(route);
             let own = specs.iter().flat_map(|spec| spec.query);

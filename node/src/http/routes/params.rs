@@ -148,6 +148,11 @@ pub(super) const AUDIT: &[Param] = &[
         ParamKind::Text { max: 256 },
         "Filter by key. A flag's key also matches its policies.",
     ),
+    param(
+        "search",
+        ParamKind::Text { max: 256 },
+        "Only changes whose key, actor or reason contains this text, in any case.",
+    ),
 ];
 
 pub(super) const HISTORY_ERRORS: &[Slug] = &[
@@ -172,6 +177,12 @@ const REASON: Param = param(
 );
 
 pub(super) const ACTION: &[Param] = &[WRITE_TIMEOUT, REASON];
+
+pub(super) const DRY_RUN: &[Param] = &[param(
+    "dry_run",
+    ParamKind::Word(&["true", "false"]),
+    "Check the request and respond with its effects, without changing anything.",
+)];
 
 pub(super) const APPROVAL_OVERRIDE: &[Param] = &[param(
     "approval",

@@ -3,7 +3,7 @@
 use pennon_client::api::{Operation, Spec, ops};
 use pennon_raft_store::command::ObjectKind;
 
-use super::params::{ACTION, APPROVAL_OVERRIDE};
+use super::params::{ACTION, APPROVAL_OVERRIDE, DRY_RUN};
 use super::rows::{derived, node, switch};
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Conditions, Handler, Permission, Route};
@@ -35,7 +35,7 @@ pub(super) fn routes() -> [Route; 12] {
     let action = |spec, summary| Route {
         permission: Permission::WriteEach,
         tag: "pending-changes",
-        query: &[ACTION],
+        query: &[ACTION, DRY_RUN],
         kind,
         ..switch(spec, summary, |call| Box::pin(pending::act(call))).etag(false)
     };
@@ -51,7 +51,7 @@ pub(super) fn routes() -> [Route; 12] {
             .etag(false)
         },
         Route {
-            query: &[ACTION, APPROVAL_OVERRIDE],
+            query: &[ACTION, APPROVAL_OVERRIDE, DRY_RUN],
             ..action(
                 ops::ApprovePending::SPEC,
                 "Approve another person's change.",

@@ -23,7 +23,7 @@ pub(super) const fn switch(spec: Spec, summary: &'static str, handler: Handler) 
     Route {
         permission: Permission::Write { scoped: true },
         tag: "policies",
-        query: &[WRITE],
+        query: &[WRITE, DRY_RUN],
         conditions: Conditions::WriteOptional,
         errors: WRITE_ERRORS,
         ..node(spec, summary, handler).etag(true)
@@ -35,7 +35,7 @@ pub(super) const fn membership(spec: Spec, summary: &'static str, handler: Handl
     Route {
         permission: Permission::Admin,
         tag: "cluster",
-        query: &[TIMEOUT],
+        query: &[TIMEOUT, DRY_RUN],
         errors: &[
             Slug::NotFound,
             Slug::MembershipRefused,

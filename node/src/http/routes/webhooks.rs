@@ -3,7 +3,7 @@
 use pennon_client::api::{Operation, ops};
 use pennon_raft_store::command::ObjectKind;
 
-use super::params::TIMEOUT;
+use super::params::{DRY_RUN, TIMEOUT};
 use super::rows::derived;
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Conditions, Param, ParamKind, Permission, Route};
@@ -26,7 +26,7 @@ pub(super) fn routes() -> [Route; 6] {
         ..derived(spec, summary, handler)
     };
     let command = |spec, summary| Route {
-        query: &[TIMEOUT],
+        query: &[TIMEOUT, DRY_RUN],
         min_version: false,
         errors: &[
             Slug::NotFound,
@@ -52,14 +52,14 @@ pub(super) fn routes() -> [Route; 6] {
             "Resume a webhook that a 410 response disabled.",
         ),
         Route {
-            query: &[EVENT, TIMEOUT],
+            query: &[EVENT, TIMEOUT, DRY_RUN],
             ..command(
                 ops::RedeliverWebhook::SPEC,
                 "Send undelivered events again now, including the failed ones.",
             )
         },
         Route {
-            query: &[EVENT, TIMEOUT],
+            query: &[EVENT, TIMEOUT, DRY_RUN],
             ..command(
                 ops::DiscardWebhookEvents::SPEC,
                 "Discard the failed events and reset the counts of lost ones, or discard one event in any state.",

@@ -114,7 +114,7 @@ fn prepare_rollout(
     let machine = &draft.machine;
     let mut others = machine.pending_on(policy);
     if let Some((key, _)) = others.find(|(_, other)| other.rollout.is_some()) {
-        let why = format!("the {policy} already has the rollout {key}; abort it first");
+        let why = format!("the {policy} already has the rollout {key}; cancel it first");
         return Err(Rejection::WrongState(policy.clone(), why).into());
     }
     let before = Policy::from_json(before).ok();

@@ -1,0 +1,96 @@
+//! The dry run of a request as it would reach the leader, with its preconditions.
+
+use std::collections::BTreeSet;
+
+use pennon_client::api;
+use pennon_evaluator::lint::Warning;
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{Rejection, Request};
+use pennon_raft_store::values::{PendingChange, StoredValue};
+
+use super::Editor;
+use crate::editing::EditError;
+use crate::present::diff;
+use crate::releases::review::Review;
+use crate::stored;
+
+impl Editor {
+    /// Fails as the request would, except that a missing approval is only a warning.
+    pub(crate) fn request(&self, mut request: Request) -> Result<api::Preview, EditError> {
+        let asked = BTreeSet::from_iter(request.writes.iter().map(|one| one.object.clone()));
+        request.origin.request = None;
+        request.writes.extend(self.caller.relies_on(&self.view)); // I12
+        let mut preview = api::Preview::default();
+        let planned = match self.decide(&request) {
+            Err(EditError::Refused(why))
+                if matches!(Rejection::from(&*why), Rejection::ApprovalRequired(..)) =>
+            {
+                let message = "this needs an approval, and is refused unless one is requested";
+                let warning = Warning::new("approval-required", message.into());
+                preview.warnings.push(warning);
+                request.overrides_approval = true;
+                self.decide(&request)?
+            }
+            planned => planned?,
+        };
+        let Some(mut run) = planned else {
+            return Ok(preview);
+        };
+        // The planner chooses the key of a new pending change.
+        let is_pending = |object: &&ObjectId| object.kind() == ObjectKind::Pending;
+        let mut written = run.writes.iter().map(|write| &write.object);
+        let pending = asked.iter().find(is_pending).and(written.find(is_pending));
+        let pending = pending.cloned();
+        let is_consequence = |object: &ObjectId| {
+            matches!(object.kind(), ObjectKind::Pending | ObjectKind::Experiment)
+                && !asked.contains(object)
+                && pending.as_ref() != Some(object)
+        };
+        run.writes.sort_by_key(|one| is_consequence(&one.object));
+        let requested = run
+            .writes
+            .partition_point(|one| !is_consequence(&one.object));
+        let after = run.draft.machine();
+        for object in run.writes[..requested].iter().map(|write| &write.object) {
+            if pending.as_ref() == Some(object) {
+                self.add_pending(&mut preview, after, object);
+            } else if self.caller.may_see(object) {
+                let (old, new) = (
+                    stored::value(&self.view, object),
+                    stored::value(after, object),
+                );
+                if old != new {
+                    preview.warnings.extend(self.lint(after, object, &new));
+                    preview.diffs.push(diff::of(object, &old, &new));
+                }
+            }
+        }
+        Ok(self.with_effects(preview, &run, requested))
+    }
+
+    /// Adds the new state of a pending change and, while it is open, what it will do.
+    fn add_pending(&self, preview: &mut api::Preview, after: &Machine, object: &ObjectId) {
+        let found = after.object(object);
+        let Some(change) = found.and_then(|found| PendingChange::parse(&found.value).ok()) else {
+            return;
+        };
+        let name = match self.view.object(object) {
+            Some(_) => object.key(),
+            None => "a new pending change",
+        };
+        let (what, state) = (change.summary(), change.state.words());
+        preview.summary = Some(format!("{name} ({what}) would be {state}"));
+        if change.state.is_open() {
+            let review = Review {
+                view: after,
+                caller: &self.caller,
+                key: object.key(),
+                change: &change,
+                now_ms: self.now_ms,
+            };
+            preview.diffs.extend(review.diffs());
+            preview.warnings.extend(review.warnings());
+        }
+    }
+}
