@@ -5,10 +5,7 @@ use clap::Command;
 /// Everyday work comes first. The remaining commands follow under "Other".
 const GROUPS: [(&str, &str); 7] = [
     ("Flags", "flag rule segment policy env undo"),
-    (
-        "Releases and experiments",
-        "rollout schedule approval pending experiment metric events",
-    ),
+    ("Releases", "rollout pending experiment metric events"),
     ("Checking", "eval explain status watch clients audit"),
     (
         "Files and migration",
@@ -25,7 +22,7 @@ const GROUPS: [(&str, &str); 7] = [
 /// clap has no headings for commands, so the list is a part of the template.
 pub(super) fn grouped(command: Command) -> Command {
     let bold = *command.get_styles().get_header();
-    let mut rest = Vec::from_iter(command.get_subcommands());
+    let mut rest = Vec::from_iter(command.get_subcommands().filter(|one| !one.is_hide_set()));
     let mut list = String::new();
     let line = |one: &Command| {
         let about = one.get_about().cloned().unwrap_or_default();
@@ -44,7 +41,7 @@ pub(super) fn grouped(command: Command) -> Command {
     command.help_template(format!("{head}\n{list}\n{bold}Options:{bold:#}\n{options}"))
 }
 
-/// Each line of the file, and for a `put` also the `delete` and `revert` of its object.
+/// Each line of the file, and for a `put` also the `delete` and `undo` of its object.
 fn examples() -> impl Iterator<Item = String> {
     include_str!("examples.txt").lines().flat_map(|line| {
         let object = line.split_once(" -f ").or(line.split_once(" --value "));
@@ -52,7 +49,7 @@ fn examples() -> impl Iterator<Item = String> {
         let others = put.map(|(kind, key)| {
             [
                 format!("{kind} delete {key}"),
-                format!("{kind} revert {key} --to 1200"),
+                format!("{kind} undo {key} --to 1200"),
             ]
         });
         others.into_iter().flatten().chain([line.to_owned()])

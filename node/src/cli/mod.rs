@@ -24,6 +24,7 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use self::commands::pending::{PendingKind, PendingVerb};
 pub(crate) use self::commands::tls;
 use self::commands::{
     audit, backup, cluster, completions, delivery, dev, doctor, edit, evaluate, events, explain,
@@ -82,12 +83,12 @@ enum Command {
     /// Roll out a flag in steps, with automatic rollback
     #[command(subcommand)]
     Rollout(pending::RolloutCommand),
-    /// Review and approve changes
-    #[command(subcommand)]
-    Approval(pending::ApprovalCommand),
-    /// Manage scheduled changes
-    #[command(subcommand)]
-    Schedule(pending::ScheduleCommand),
+    /// Alias of pending that lists changes awaiting approval
+    #[command(subcommand, hide = true)]
+    Approval(PendingVerb),
+    /// Alias of pending that lists scheduled changes
+    #[command(subcommand, hide = true)]
+    Schedule(PendingVerb),
     /// Sign in through the identity provider
     Login(login::LoginCommand),
     /// End the sign-in
@@ -222,7 +223,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
             format!("cannot start the async runtime: {why}"),
         )
     })?;
-    let asks = !matches!(
+    // The others connect to nothing, or say themselves what there is to wait for.
+    let waits = !matches!(
         cli.command,
         Command::Serve(_)
             | Command::Dev(_)
@@ -230,25 +232,20 @@ fn run(cli: Cli) -> Result<(), Failure> {
             | Command::Recover(_)
             | Command::Schema(_)
             | Command::Completions(_)
+            | Command::Watch(_)
+            | Command::Login(_)
+            | Command::Clients(_)
+            | Command::Cluster(_)
+            | Command::Doctor(_)
     );
-    // These say themselves what there is to wait for.
-    let waits = asks
-        && !matches!(
-            cli.command,
-            Command::Watch(_)
-                | Command::Login(_)
-                | Command::Clients(_)
-                | Command::Cluster(_)
-                | Command::Doctor(_)
-        );
-    let asking = asks.then(|| cli.connection.asking().ok()).flatten();
+    let asking = waits.then(|| cli.connection.asking().ok()).flatten();
     let connection = cli.connection.clone();
     let result = runtime.block_on(async {
         let mut running = pin!(dispatch(cli));
         tokio::select! {
             biased;
             result = &mut running => return result,
-            () = hints::why_it_takes_long(asking.filter(|_| waits)) => {}
+            () = hints::why_it_takes_long(asking) => {}
         }
         running.await
     });
@@ -269,36 +266,37 @@ fn workers() -> usize {
 
 async fn dispatch(cli: Cli) -> Result<(), Failure> {
     let connection = &cli.connection;
+    let asking = || connection.asking();
     match cli.command {
         Command::Serve(command) => serve::run(*command).await,
         Command::Dev(command) => dev::run(command, connection.terminal()).await,
-        Command::Object(command) => objects::run(command, connection.asking()?).await,
+        Command::Object(command) => objects::run(command, asking()?).await,
         Command::Tls(command) => tls::run(command, connection.terminal()),
-        Command::Change(command) => write::change(command, connection.asking()?).await,
-        Command::Export(command) => repository::export(command, connection.asking()?).await,
-        Command::Diff(command) => repository::compare(command, connection.asking()?).await,
-        Command::Apply(command) => repository::apply(command, connection.asking()?).await,
-        Command::Import(command) => command.run(&connection.asking()?).await,
-        Command::Replay(command) => command.run(&connection.asking()?).await,
-        Command::Rule(command) => command.run(&connection.asking()?).await,
-        Command::Undo(command) => command.run(&connection.asking()?).await,
-        Command::Rollout(command) => command.run(&connection.asking()?).await,
-        Command::Approval(command) => command.run(&connection.asking()?).await,
-        Command::Schedule(command) => command.run(&connection.asking()?).await,
-        Command::Login(command) => command.run(&connection.asking()?).await,
-        Command::Logout => login::logout(&connection.asking()?).await,
-        Command::Whoami => login::whoami(&connection.asking()?).await,
-        Command::Clients(command) => command.run(&connection.asking()?).await,
-        Command::Audit(command) => command.run(connection.asking()?).await,
-        Command::Events(command) => command.run(&connection.asking()?).await,
-        Command::Eval(command) => evaluate::run(command, connection.asking()?).await,
-        Command::Explain(command) => explain::run(command, connection.asking()?).await,
-        Command::Status(command) => delivery::status(command, connection.asking()?).await,
-        Command::Watch(command) => watch::run(command, connection.asking()?).await,
-        Command::Cluster(command) => cluster::run(command, connection.asking()?).await,
-        Command::Doctor(command) => doctor::run(command, connection.asking()?).await,
-        Command::Backup(command) => backup::backup(command, connection.asking()?).await,
-        Command::Restore(command) => backup::restore(command, connection.asking()?).await,
+        Command::Change(command) => write::change(command, asking()?).await,
+        Command::Export(command) => repository::export(command, asking()?).await,
+        Command::Diff(command) => repository::compare(command, asking()?).await,
+        Command::Apply(command) => repository::apply(command, asking()?).await,
+        Command::Import(command) => command.run(&asking()?).await,
+        Command::Replay(command) => command.run(&asking()?).await,
+        Command::Rule(command) => command.run(&asking()?).await,
+        Command::Undo(command) => command.run(&asking()?).await,
+        Command::Rollout(command) => command.run(&asking()?).await,
+        Command::Approval(verb) => verb.run(&asking()?, Some(PendingKind::Approval)).await,
+        Command::Schedule(verb) => verb.run(&asking()?, Some(PendingKind::Schedule)).await,
+        Command::Login(command) => command.run(&asking()?).await,
+        Command::Logout => login::logout(&asking()?).await,
+        Command::Whoami => login::whoami(&asking()?).await,
+        Command::Clients(command) => command.run(&asking()?).await,
+        Command::Audit(command) => command.run(asking()?).await,
+        Command::Events(command) => command.run(&asking()?).await,
+        Command::Eval(command) => evaluate::run(command, asking()?).await,
+        Command::Explain(command) => explain::run(command, asking()?).await,
+        Command::Status(command) => delivery::status(command, asking()?).await,
+        Command::Watch(command) => watch::run(command, asking()?).await,
+        Command::Cluster(command) => cluster::run(command, asking()?).await,
+        Command::Doctor(command) => doctor::run(command, asking()?).await,
+        Command::Backup(command) => backup::backup(command, asking()?).await,
+        Command::Restore(command) => backup::restore(command, asking()?).await,
         Command::Recover(command) => backup::recover(command, &connection.terminal()),
         Command::Schema(command) => command.run(&connection.terminal()),
         Command::Completions(args) => args.run(command(), &connection.terminal()),

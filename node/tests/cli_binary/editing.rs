@@ -390,7 +390,7 @@ fn a_dry_run_reviews_a_write_and_changes_nothing() {
     for (line, shown) in [
         ("flag create h", "flag h"),
         ("flag delete g", "flag g"),
-        ("flag delete f --with-policies", "would delete policy"),
+        ("flag delete f --with-policies", "policy f in a"),
         ("flag disable f -e a", "policy"),
         ("flag enable g -e a", "policy"),
         ("policy delete f -e a", "policy"),
@@ -405,10 +405,7 @@ fn a_dry_run_reviews_a_write_and_changes_nothing() {
             .exits(0)
             .prints(shown)
             .prints("dry run");
-        assert!(
-            !ran.out.contains("pn_admin_") && !ran.err.contains("adjusts"),
-            "{line}"
-        );
+        assert!(!ran.out.contains("pn_admin_"), "{line}");
     }
     assert_eq!(version(), before);
 }

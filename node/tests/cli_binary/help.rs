@@ -43,14 +43,14 @@ fn completions_exist_for_every_shell() {
 #[test]
 fn bash_completes_a_verb() {
     let script = r#"eval "$("$0" completions bash)"
-        COMP_WORDS=(pennon policy rev) COMP_CWORD=2
-        _pennon pennon rev policy
+        COMP_WORDS=(pennon policy und) COMP_CWORD=2
+        _pennon pennon und policy
         echo "${COMPREPLY[@]}""#;
     let output = Command::new("bash")
         .args(["-c", script, env!("CARGO_BIN_EXE_pennon")])
         .output()
         .unwrap();
-    assert_eq!(output.stdout, b"revert\n", "{output:?}");
+    assert_eq!(output.stdout, b"undo\n", "{output:?}");
 }
 
 #[test]
@@ -110,12 +110,105 @@ fn the_help_lists_each_command_once_with_everyday_work_first() {
     }
 }
 
+/// The commands that change nothing in a cluster's configuration, events, queues or members.
+const NOT_WRITING: &[&str] = &[
+    // These verbs only read, on any object.
+    "list",
+    "get",
+    "history",
+    "diff",
+    "status",
+    "compare",
+    "usage",
+    "results",
+    "cleanup",
+    "deliveries",
+    "eval",
+    "explain",
+    "watch",
+    "clients",
+    "audit",
+    "replay",
+    "doctor",
+    "whoami",
+    "schema",
+    "completions",
+    "webhook test",
+    // These write local files, or run nodes.
+    "export",
+    "backup",
+    "backup verify",
+    "recover",
+    "tls create",
+    "serve",
+    "dev",
+    // These begin and end the user's own session.
+    "login",
+    "logout",
+];
+
 #[test]
-fn every_writing_command_has_an_example() {
-    let mut writing = reference();
-    writing.retain(|(_, text)| text.contains("[Write options]") || text.contains("`--reason "));
-    assert!(writing.len() > 70);
-    for (name, text) in writing {
-        assert!(text.contains(&format!("  pennon {name} ")), "{name}");
+fn every_writing_command_has_a_dry_run_and_an_example() {
+    let all = reference();
+    let is_group = |name: &str| {
+        all.iter()
+            .any(|(other, _)| other.starts_with(&format!("{name} ")))
+    };
+    let mut writing = 0;
+    for (name, _) in all.iter().filter(|(name, _)| !is_group(name)) {
+        let words = Vec::from_iter(name.split(' ').chain(["--help"]));
+        let verb = words[words.len() - 2];
+        if NOT_WRITING.contains(&verb) || NOT_WRITING.contains(&name.as_str()) {
+            continue;
+        }
+        let help = run(&words, &[]).exits(0);
+        help.prints("  --dry-run")
+            .prints(&format!("  pennon {name} "));
+        writing += 1;
+    }
+    assert!(writing > 70, "{writing}");
+}
+
+#[test]
+fn released_verbs_are_undocumented_aliases() {
+    let documented = reference();
+    for (released, verb) in [
+        ("policy revert", "policy undo"),
+        ("pending show", "pending get"),
+        ("approval show", "pending get"),
+        ("approval approve", "pending approve"),
+        ("approval reject", "pending cancel"),
+        ("schedule cancel", "pending cancel"),
+        ("schedule resume", "pending resume"),
+        ("rollout status", "rollout get"),
+        ("rollout abort", "rollout cancel"),
+    ] {
+        let [old, new] = [released, verb].map(|name| {
+            let words = Vec::from_iter(name.split(' ').chain(["--help"]));
+            let summary = run(&words, &[])
+                .exits(0)
+                .out
+                .lines()
+                .next()
+                .map(String::from);
+            (summary, documented.iter().any(|(other, _)| other == name))
+        });
+        assert_eq!(old.0, new.0, "{released}");
+        assert!(new.1 && !old.1, "{released}");
+    }
+}
+
+#[test]
+fn the_reference_states_shared_options_once() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md");
+    let page = std::fs::read_to_string(file).unwrap();
+    for option in [
+        "--ack <",
+        "--attr-json <",
+        "--create`",
+        "--webhook-allow <",
+        "--url <",
+    ] {
+        assert_eq!(page.matches(&format!("| `{option}")).count(), 1, "{option}");
     }
 }

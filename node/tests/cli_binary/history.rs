@@ -288,7 +288,7 @@ fn what_a_flag_does_somewhere_is_looked_up_and_taken_back_by_its_own_name() {
         .prints("-   \"enabled\": true");
     node.run(&format!("flag revert f --to {on}"))
         .exits(0)
-        .complains("pennon flag revert f --env ENV --to VERSION");
+        .complains("pennon flag undo f --env ENV --to VERSION");
     node.run(&format!("flag revert f --env prod --to {on}"))
         .exits(0);
     node.run("eval f --env prod --subject u")

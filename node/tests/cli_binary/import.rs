@@ -6,7 +6,10 @@ use tempfile::TempDir;
 use crate::support::{Said, Single, eventually};
 
 pub(crate) fn node() -> Single {
-    let node = Single::start();
+    at_current_level(Single::start())
+}
+
+pub(crate) fn at_current_level(node: Single) -> Single {
     eventually("the current feature level", || {
         node.run("cluster status -o json").json()["feature_level"]
             .as_u64()

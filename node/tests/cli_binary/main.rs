@@ -17,6 +17,7 @@ mod backups;
 mod commands;
 mod dev;
 mod doctor;
+mod dry_runs;
 mod editing;
 mod encryption;
 mod events;

@@ -1,13 +1,14 @@
 //! The transcripts in the manual's pages on releases, each against a new node. `PENNON_FREEZE=1` rewrites their output.
 //!
-//! A name before the prompt is the user. Times are not compared, and the year 2027 stands for a future one.
+//! A name before the prompt is the user, who has the token in `NAME.token` if there is one. Times are not compared, and the year 2027 stands for a future one.
 
 use std::path::Path;
 use std::process::Command;
 
+use pennon_evaluator::TokenId;
 use serde_json::json;
 
-use crate::support::{Single, eventually};
+use crate::support::{Held, Single, eventually};
 
 /// Runs a command line, and returns its output and errors in their order.
 fn shell(node: &Single, directory: &Path, user: &str, command: &str) -> String {
@@ -18,11 +19,20 @@ fn shell(node: &Single, directory: &Path, user: &str, command: &str) -> String {
         .args(["-c", &script])
         .env_clear()
         .current_dir(directory);
+    let token = directory.join(format!("{user}.token"));
+    shell.envs(token.exists().then_some(("PENNON_TOKEN_FILE", token)));
     let ran = shell
         .envs([("PENNON_URL", &*node.url), ("USER", user)])
         .output()
         .unwrap();
-    String::from_utf8(ran.stdout).unwrap()
+    let mut output = String::from_utf8(ran.stdout).unwrap();
+    for (user, shown) in [("admin", "a7m2q9x4k1t5"), ("checkout", "k3v9x0q2m5t7")] {
+        let token = std::fs::read_to_string(directory.join(format!("{user}.token")));
+        if let Some(id) = token.ok().and_then(|text| TokenId::of(text.trim())) {
+            output = output.replace(id.as_str(), shown);
+        }
+    }
+    output
 }
 
 /// The words, without the times of this run.
@@ -115,6 +125,65 @@ fn wait_for(node: &Single, what: &str, holds: impl Fn(&serde_json::Value) -> boo
 #[test]
 fn schedules() {
     replay("schedules.md", |_, _| {});
+}
+
+#[test]
+fn projects() {
+    replay("projects.md", |_, _| {});
+}
+
+#[test]
+fn everyday() {
+    replay("everyday.md", |_, _| {});
+}
+
+/// Runs the commands in the page's first table from top to bottom.
+#[test]
+fn everyday_jobs() {
+    let receiver = Held::any();
+    let url = format!("http://{}/", receiver.address);
+    let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);
+    let node = crate::import::at_current_level(node);
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let directory = tempfile::tempdir().unwrap();
+    let here = directory.path();
+    std::fs::write(here.join("users.csv"), "name,id\nAda,user-1\n").unwrap();
+    std::fs::copy(
+        docs.join("examples/migration/unleash.json"),
+        here.join("unleash.json"),
+    )
+    .unwrap();
+    let page = std::fs::read_to_string(docs.join("everyday.md")).unwrap();
+    let (table, _) = page.split_once("\n## ").unwrap();
+    let spans = table.split('`').filter(|span| span.starts_with("pennon "));
+    let commands = Vec::from_iter(spans);
+    assert!(commands.len() > 30);
+    let first = |line: &str, field: &str| {
+        let item = node.run(line).exits(0).json()["items"][0][field].take();
+        item.to_string().replace('"', "")
+    };
+    for command in commands {
+        let words = command.split(' ').map(|word| match word {
+            "VERSION" => first("audit -o json", "version"),
+            "ID" => first("pending list --kind approval -o json", "key"),
+            "URL" => url.clone(),
+            word => word.replace("2027-01-", "2927-01-"),
+        });
+        let line = Vec::from_iter(words).join(" ");
+        let user = if line.contains(" approve ") {
+            "approver"
+        } else {
+            "author"
+        };
+        let output = shell(
+            &node,
+            here,
+            user,
+            &format!("export PENNON_ENV=staging; {line} && echo DONE"),
+        );
+        assert!(output.ends_with("DONE\n"), "{line}\n{output}");
+        assert!(!output.contains("nothing to change"), "{line}");
+    }
 }
 
 #[test]

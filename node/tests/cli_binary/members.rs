@@ -90,6 +90,18 @@ fn a_node_is_added_leads_and_takes_the_place_of_one_that_died() {
         let voters = members.filter(|(_, _, voter)| *voter);
         voters.map(|(name, _, _)| name).collect::<Vec<_>>()
     };
+    for (line, outcome) in [
+        ("add n4", "n4 would become a voter; voters: 3 -> 4"),
+        ("replace n1 n4", "n4 would become a voter"),
+        ("demote n2", "n2 would become a learner; voters: 3 -> 2"),
+        ("remove n4", "n4 would be removed; voters: 3 -> 3"),
+        ("transfer-leader", "would become the leader"),
+    ] {
+        let dry_run = places.run(&format!("cluster {line} --dry-run"));
+        dry_run.exits(0).prints(outcome);
+    }
+    places.run("cluster promote n1 --dry-run").exits(1);
+    places.run("cluster add n5 --dry-run").exits(7);
     assert_eq!(voters(&places), ["n1", "n2", "n3"]);
     places
         .run("cluster transfer-leader n4")

@@ -48,10 +48,19 @@ fn a_limited_token_is_refused_outside_its_role() {
     assert!((added.out + &added.err).contains("this affects project search"));
     for line in [
         "flag disable rank -e prod",
+        "flag disable rank -e prod --dry-run",
         "flag edit cart --project search --dry-run",
     ] {
         run(line).complains("the editor role for project search");
     }
+    let version = run("policy get rank -e prod -o json").json()["version"].take();
+    for line in [
+        format!("undo {version}"),
+        format!("policy undo rank -e prod --to {version}"),
+    ] {
+        run(&line).exits(6).complains("project search");
+    }
+    run("autopilot set --voters 3").exits(6);
     let on_call = teams.token("--role on-call");
     teams.run(&on_call, "flag disable rank -e prod").exits(0);
     let refused = teams.run(&on_call, "flag enable rank -e prod");
@@ -83,10 +92,25 @@ fn files_keep_the_fields_and_a_dry_run_of_them_checks_the_project() {
 fn lists_show_and_filter_the_lifecycle() {
     let teams = Teams::start();
     let list = |line: &str| teams.run(&teams.admin, line).exits(0).out;
+    list("flag edit cart --add-tag web --add-tag pay --reason Q3-launch");
+    list("flag edit rank --add-tag web");
+    let found = teams
+        .run(&teams.admin, "flag list --tag pay -e prod -o json")
+        .json();
+    assert_eq!(found["items"].as_array().unwrap().len(), 1);
+    assert_eq!(found["items"][0]["state"], "unconfigured");
+    let found = list("audit --search q3-LAUNCH");
+    assert!(
+        found.lines().count() == 2 && found.contains("flag cart"),
+        "{found}"
+    );
     for line in [
         "flag list --project checkout",
         "flag list --owner ada -e prod",
         "flag list --project checkout -e prod --long",
+        "flag list --search CAR",
+        "flag list --tag web --tag pay",
+        "flag list --state unconfigured -e prod",
         "flag cleanup",
     ] {
         let table = list(line);

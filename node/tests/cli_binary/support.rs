@@ -197,8 +197,13 @@ pub(crate) struct Single {
 
 impl Single {
     pub(crate) fn start() -> Single {
+        Single::start_with(&[])
+    }
+
+    /// A node with settings in its environment.
+    pub(crate) fn start_with(variables: &[(&str, &str)]) -> Single {
         let data = TempDir::new().unwrap();
-        let process = serve(data.path(), "127.0.0.1:0");
+        let process = serve(data.path(), "127.0.0.1:0", variables);
         Single::ready(process, data)
     }
 
@@ -219,7 +224,7 @@ impl Single {
         self.process.signal("TERM");
         assert_eq!(self.process.ended(), Some(0), "{}", self.process.err());
         let address = self.url.trim_start_matches("http://").to_owned();
-        let process = serve(self.data.path(), &address);
+        let process = serve(self.data.path(), &address, &[]);
         Single::ready(process, self.data)
     }
 
@@ -250,7 +255,7 @@ impl Single {
     }
 }
 
-fn serve(data: &Path, listen: &str) -> Process {
+fn serve(data: &Path, listen: &str, variables: &[(&str, &str)]) -> Process {
     let data = data.join("n1");
     let data = data.to_str().unwrap();
     Process::start(
@@ -263,7 +268,7 @@ fn serve(data: &Path, listen: &str) -> Process {
             "--peer-listen",
             "127.0.0.1:0",
         ],
-        &[],
+        variables,
     )
 }
 

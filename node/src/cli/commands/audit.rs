@@ -23,6 +23,10 @@ Examples:
 
 To see one change in detail:  pennon flag diff KEY --to VERSION")]
 pub(crate) struct AuditCommand {
+    /// Only changes whose key, actor or reason contains this text
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
+
     /// Filter by actor
     #[arg(long, value_name = "WHO")]
     actor: Option<String>,
@@ -66,6 +70,7 @@ impl AuditCommand {
     pub(crate) async fn run(&self, asking: Asking) -> Result<(), Failure> {
         let before = self.before.map(|version| version.to_string());
         let list = ops::ListAudit::new()
+            .search(self.search.as_deref())
             .actor(self.actor.as_deref())
             .kind(self.kind.as_deref())
             .environment(self.env.as_deref())

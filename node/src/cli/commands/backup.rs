@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use crate::cli::commands::change_sets::{ChangeSets, Write};
 use crate::cli::commands::objects::lists::print_rows;
-use crate::cli::commands::write::{ReasonArgs, send};
+use crate::cli::commands::write::{WriteArgs, send};
 use crate::cli::commands::{delivery, repository};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, Terminal, agree, counted};
@@ -86,16 +86,12 @@ pub(crate) struct RestoreCommand {
     /// Backup file
     file: PathBuf,
 
-    /// Only show what would change
-    #[arg(long)]
-    dry_run: bool,
-
     /// Skip the confirmation prompt
     #[arg(short, long, conflicts_with = "dry_run")]
     yes: bool,
 
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 #[derive(Args, Debug)]
@@ -288,7 +284,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     });
     let sets = ChangeSets::new(writes.collect());
     sets.announce(&asking);
-    if command.dry_run || objects.is_empty() {
+    if command.why.is_dry_run() || objects.is_empty() {
         return report(&asking, &preview, &preview.json(), "would");
     }
     if !command.yes {

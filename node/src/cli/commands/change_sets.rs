@@ -13,7 +13,7 @@ use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::{Value, json};
 
-use super::write::{self, ReasonArgs};
+use super::write::{self, WriteArgs};
 use crate::cli::failure::Failure;
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::Asking;
@@ -136,7 +136,7 @@ impl<'a> ChangeSets<'a> {
     pub(crate) async fn post(
         &self,
         asking: &Asking,
-        why: &ReasonArgs,
+        why: &WriteArgs,
         restores: bool,
     ) -> Result<Posted, Failure> {
         if why.is_deferred() && !self.is_atomic() {
@@ -249,7 +249,7 @@ impl<'a> ChangeSets<'a> {
         &self,
         asking: &Asking,
         set: &[usize],
-        why: &ReasonArgs,
+        why: &WriteArgs,
         restores: bool,
     ) -> Result<Response<ChangesWritten>, Failure> {
         let post = ops::PostChanges::new(&self.body(set)).restore(restores.then_some(true));

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use pennon_client::api::{Cluster, Member, MemberChanged, Operation, Role, ops};
+use serde_json::json;
 
+use super::write::{DRY_RUN, DryRunArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, age, json_name, or_dash, shown};
 use crate::cli::remote::connection::{Asking, parse_duration};
@@ -41,6 +43,8 @@ pub(crate) enum ClusterCommand {
     TransferLeader {
         /// Name or ID of the voter; chosen automatically if omitted
         member: Option<String>,
+        #[command(flatten)]
+        dry: DryRunArgs,
     },
 }
 
@@ -57,9 +61,8 @@ pub(crate) struct AddArgs {
     #[arg(long)]
     learner: bool,
 
-    /// Maximum time to wait for the node to join and catch up
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
-    within: Duration,
+    #[command(flatten)]
+    joining: Joining,
 }
 
 #[derive(Args, Debug)]
@@ -70,15 +73,25 @@ pub(crate) struct ReplaceArgs {
     /// Name of the new node, started with --learner and an empty directory
     new: String,
 
+    #[command(flatten)]
+    joining: Joining,
+}
+
+#[derive(Args, Debug)]
+struct Joining {
     /// Maximum time to wait for the new node to join and catch up
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
     within: Duration,
+    #[command(flatten)]
+    dry: DryRunArgs,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct MemberArgs {
     /// Name or ID of the member
     member: String,
+    #[command(flatten)]
+    dry: DryRunArgs,
 }
 
 #[derive(Args, Debug)]
@@ -88,7 +101,7 @@ pub(crate) struct StatusArgs {
     watch: bool,
 
     /// Refresh interval
-    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_duration, requires = "watch")]
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_duration, requires = "watch")]
     interval: Duration,
 }
 
@@ -97,31 +110,38 @@ pub(crate) async fn run(command: ClusterCommand, asking: Asking) -> Result<(), F
     match command {
         ClusterCommand::Status(args) if args.watch => watch(&asking, args.interval).await,
         ClusterCommand::Status(_) => once(&asking).await,
-        ClusterCommand::Promote(args) => {
-            change(&asking, ops::PromoteMember::new(&args.member)).await
+        ClusterCommand::Promote(MemberArgs { member, dry }) => {
+            change(&asking, dry, ops::PromoteMember::new(&member)).await
         }
-        ClusterCommand::Demote(args) => change(&asking, ops::DemoteMember::new(&args.member)).await,
-        ClusterCommand::Remove(args) => change(&asking, ops::RemoveMember::new(&args.member)).await,
+        ClusterCommand::Demote(MemberArgs { member, dry }) => {
+            change(&asking, dry, ops::DemoteMember::new(&member)).await
+        }
+        ClusterCommand::Remove(MemberArgs { member, dry }) => {
+            change(&asking, dry, ops::RemoveMember::new(&member)).await
+        }
         ClusterCommand::Add(args) => {
-            caught_up(&asking, &args.member, args.within).await?;
+            let dry = args.joining.dry;
+            caught_up(&asking, &args.member, &args.joining).await?;
             match args.learner {
+                true if dry.dry_run => asking.terminal.result(&json!({}), DRY_RUN),
                 true => Ok(()),
-                false => change(&asking, ops::PromoteMember::new(&args.member)).await,
+                false => change(&asking, dry, ops::PromoteMember::new(&args.member)).await,
             }
         }
         ClusterCommand::Replace(args) => replace(&asking, &args).await,
-        ClusterCommand::TransferLeader { member } => {
-            change(&asking, ops::TransferLeader::new().to(member.as_deref())).await
+        ClusterCommand::TransferLeader { member, dry } => {
+            let transfer = ops::TransferLeader::new().to(member.as_deref());
+            change(&asking, dry, transfer).await
         }
     }
 }
 
 async fn change(
     asking: &Asking,
+    dry: DryRunArgs,
     operation: impl Operation<Response = MemberChanged>,
 ) -> Result<(), Failure> {
-    let changed = asking.call(operation).await?;
-
+    let changed = dry.call(asking, operation).await?;
     let became = match changed.role.as_str() {
         "voter" => "is now a voter",
         "leader" => "is now the leader",
@@ -144,17 +164,21 @@ async fn replace(asking: &Asking, args: &ReplaceArgs) -> Result<(), Failure> {
             Failure::usage(text).hint("Start the new node with --learner and another --name.")
         );
     }
-    caught_up(asking, &args.new, args.within).await?;
-    let now = asking.admin.cluster().await?;
+    caught_up(asking, &args.new, &args.joining).await?;
+    let (now, dry) = (asking.admin.cluster().await?, args.joining.dry);
     if !now.member(&args.new).is_some_and(|member| member.voter) {
-        change(asking, ops::PromoteMember::new(&args.new)).await?;
+        if dry.dry_run {
+            let text = format!("{} would be removed after this step:", old.name);
+            asking.terminal.note(shown(&text));
+        }
+        change(asking, dry, ops::PromoteMember::new(&args.new)).await?;
     }
-    change(asking, ops::RemoveMember::new(&args.old)).await
+    change(asking, dry, ops::RemoveMember::new(&args.old)).await
 }
 
 /// Waits until a member is there and has what the others have; says how far it is.
-async fn caught_up(asking: &Asking, name: &str, within: Duration) -> Result<(), Failure> {
-    let deadline = tokio::time::Instant::now() + within;
+async fn caught_up(asking: &Asking, name: &str, joining: &Joining) -> Result<(), Failure> {
+    let deadline = tokio::time::Instant::now() + joining.within;
     let mut signals = Signals::take()?;
     let mut said = String::new();
     loop {
@@ -171,6 +195,9 @@ async fn caught_up(asking: &Asking, name: &str, within: Duration) -> Result<(), 
                 None => format!("{name} is not responding yet"),
             },
         };
+        if joining.dry.dry_run {
+            return Err(Failure::new(Exit::CheckFailed, now));
+        }
         if now != said {
             asking.terminal.note(&now);
             said = now;
@@ -187,10 +214,8 @@ async fn caught_up(asking: &Asking, name: &str, within: Duration) -> Result<(), 
 
 async fn once(asking: &Asking) -> Result<(), Failure> {
     let cluster = asking.call(ops::GetCluster::new()).await?;
-    match asking.terminal.is_table() {
-        true => asking.terminal.line(screen(asking, &cluster))?,
-        false => asking.terminal.value(&with_true_releases(cluster.json()))?,
-    }
+    let json = with_true_releases(cluster.json());
+    asking.terminal.result(&json, screen(asking, &cluster))?;
     match cluster.is_healthy() {
         true => Ok(()),
         false => Err(Failure::silent(Exit::CheckFailed)),
@@ -333,7 +358,7 @@ fn member(member: &Member) -> Vec<Cell> {
 mod tests {
     use super::*;
     use crate::cli::remote::connection::decode;
-    use serde_json::{Value, json};
+    use serde_json::Value;
 
     /// Fills in the required fields that a test leaves out.
     fn typed(fields: &Value) -> Cluster {

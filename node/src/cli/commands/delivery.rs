@@ -39,24 +39,20 @@ pub(crate) struct StatusCommand {
 pub(crate) async fn status(command: StatusCommand, asking: Asking) -> Result<(), Failure> {
     let env = &command.env;
     let response = match &command.flag {
-        Some(flag) => match asking.call(ops::GetFlagStatus::new(env, flag)).await {
-            Ok(response) => response.map(|status| (flag_headline(&status), status.delivery)),
-            Err(failure) => {
-                return Err(
-                    hints::with_place(&asking, &ObjectName::policy(env, flag), failure).await,
-                );
-            }
-        },
-        None => match asking.call(ops::GetStatus::new(env)).await {
-            Ok(response) => response.map(|status| {
-                let headline = format!(
-                    "{}: last changed at version {}, now at {}",
-                    status.environment, status.changed_at, status.version
-                );
+        Some(flag) => {
+            let found = asking.call(ops::GetFlagStatus::new(env, flag)).await;
+            let found = hints::at(&asking, &ObjectName::policy(env, flag), found).await?;
+            found.map(|status| (flag_headline(&status), status.delivery))
+        }
+        None => {
+            let found = asking.call(ops::GetStatus::new(env)).await;
+            let found = hints::in_environment(&asking, env, found).await?;
+            found.map(|status| {
+                let (last, now) = (status.changed_at, status.version);
+                let headline = format!("{env}: last changed at version {last}, now at {now}");
                 (headline, status.delivery)
-            }),
-            Err(failure) => return Err(hints::with_environment(&asking, env, failure).await),
-        },
+            })
+        }
     };
     let (headline, delivery) = &*response;
     if asking.terminal.is_table() {

@@ -20,14 +20,15 @@ use pennon_raft_store::plan::RuleShare;
 use serde_json::{Value, json};
 
 use super::delivery;
-use super::write::{self, ReasonArgs};
+use super::write::{self, DRY_RUN, WriteArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::{AttributeArgs, EnvArgs};
+use crate::cli::output::differ::print_diff;
 use crate::cli::output::terminal::{
-    Paint, Terminal, agree, ask_reason, is_interactive, object_name, shown,
+    Terminal, agree, ask_reason, is_interactive, object_name, shown,
 };
 use crate::cli::output::warnings;
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
 use crate::editing::EditError;
 use crate::editing::ids::read_edit;
@@ -40,9 +41,6 @@ const RETRIES_MAX: usize = 20;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Review")]
 pub(crate) struct ReviewArgs {
-    /// Show the review without saving
-    #[arg(long)]
-    dry_run: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -52,22 +50,12 @@ pub(crate) struct ReviewArgs {
     #[command(flatten)]
     attributes: AttributeArgs,
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 impl ReviewArgs {
-    /// `summary` is the default reason.
+    /// `summary` is the default reason. `notes` join the warnings of the review.
     async fn save(
-        &self,
-        asking: &Asking,
-        request: PreviewRequest,
-        summary: &str,
-    ) -> Result<(), Failure> {
-        self.save_noting(asking, request, summary, &[]).await
-    }
-
-    /// `notes` join the warnings of the review.
-    async fn save_noting(
         &self,
         asking: &Asking,
         mut request: PreviewRequest,
@@ -93,18 +81,11 @@ impl ReviewArgs {
                 }
                 print_review(terminal, &preview)?;
             }
-            let finish = |body: &Value, text: &str| {
-                if terminal.is_table() {
-                    terminal.line(text)
-                } else {
-                    terminal.value(body)
-                }
-            };
             if preview.changes.is_empty() {
-                return finish(&body, "nothing to change");
+                return terminal.result(&body, "nothing to change");
             }
-            if self.dry_run {
-                return finish(&body, "dry run: nothing was changed");
+            if self.why.is_dry_run() {
+                return terminal.result(&body, DRY_RUN);
             }
             let why = self
                 .confirm(&preview, request.promote.is_some())?
@@ -116,7 +97,7 @@ impl ReviewArgs {
                 response => response?.into_inner(),
             };
             (body["version"], body["delivery"]) = (json!(written.version), json!(written.delivery));
-            finish(&body, &format!("saved as version {}", written.version))?;
+            terminal.result(&body, format!("saved as version {}", written.version))?;
             if terminal.is_table() {
                 warnings::report_consequences(terminal, &written.warnings, &preview.warnings);
             }
@@ -143,13 +124,13 @@ impl ReviewArgs {
             change.op = "members".into();
             preview.changes = vec![json!(change)];
         }
-        match preview.changes.is_empty() && self.why.is_scheduled() && !self.dry_run {
+        match preview.changes.is_empty() && self.why.is_scheduled() && !self.why.is_dry_run() {
             true => Err(scheduled::unchanged()),
             false => Ok(()),
         }
     }
 
-    fn confirm(&self, preview: &Preview, always: bool) -> Result<ReasonArgs, Failure> {
+    fn confirm(&self, preview: &Preview, always: bool) -> Result<WriteArgs, Failure> {
         let is_protected = !preview.protected.is_empty() && is_interactive();
         if !self.yes && (always || is_protected) {
             let notice = if is_protected {
@@ -174,20 +155,17 @@ impl ReviewArgs {
         asking: &Asking,
         policy: &PolicyArgs,
         edit: Edit,
-        summary: &str,
-    ) -> Result<(), Failure> {
-        self.edit_noting(asking, policy, edit, summary, Vec::new())
-            .await
-    }
-
-    async fn edit_noting(
-        &self,
-        asking: &Asking,
-        policy: &PolicyArgs,
-        edit: Edit,
-        summary: &str,
         mut notes: Vec<Warning>,
     ) -> Result<(), Failure> {
+        let summary = match edit {
+            Edit::AddRule { .. } => "add a rule",
+            Edit::ChangeRule { .. } => "change a rule",
+            Edit::MoveRule { .. } => "move a rule",
+            Edit::RemoveRule(_) => "remove a rule",
+            Edit::Rollout { .. } => "rollout",
+            Edit::Target { .. } => "change individual targets",
+            Edit::Require(_) | Edit::RemovePrerequisite(_) => "change prerequisites",
+        };
         let (base, mut targeting) = policy.read(asking).await?;
         let expected = scheduled::expected(asking, policy, &self.why, &base).await?;
         if let Some(expected) = &expected {
@@ -203,9 +181,7 @@ impl ReviewArgs {
                 let base = segments.remove(&edited.key).unwrap_or_default();
                 let value = edited.segment.to_json_like(&base);
                 let request = draft(&place, base, value);
-                return self
-                    .save_noting(asking, request, summary, &edited.notes)
-                    .await;
+                return self.save(asking, request, summary, &edited.notes).await;
             }
             let namesake = policy.segment(&policy.flag);
             targeting.shares_salt = !read_or_null(asking, &namesake).await?.is_null();
@@ -220,57 +196,8 @@ impl ReviewArgs {
         }
         let value = targeting.policy.to_json_like(&base);
         let request = draft(&policy.place(), base, value);
-        self.save_noting(asking, request, summary, &notes).await
+        self.save(asking, request, summary, &notes).await
     }
-}
-
-/// Shows the node's review of a put or a delete, and ends the command.
-pub(super) async fn dry_run(
-    asking: &Asking,
-    object: &ObjectName,
-    base: Value,
-    value: Option<&Value>,
-) -> Result<(), Failure> {
-    let request = draft(object, base, value.cloned().unwrap_or_default());
-    let preview = asking.question(ops::PreviewChanges::new(&request)).await?;
-    // A preview also expands the console's shorthands, and changes FLAG/variant with its flag.
-    let is_as_given = |change: Change| change.object == *object && change.value.as_ref() == value;
-    if !preview
-        .changes
-        .iter()
-        .all(|one| decode(one).is_ok_and(is_as_given))
-    {
-        let text = "warning: the review adjusts this write; the command itself sends it as given";
-        asking.terminal.note(text);
-    }
-    if asking.terminal.is_table() {
-        print_review(&asking.terminal, &preview)?;
-        asking.terminal.line("dry run: nothing was changed")?;
-    } else {
-        asking.terminal.value(&preview.json())?;
-    }
-    Err(Failure::finished())
-}
-
-/// The same for enabling or disabling a flag.
-pub(super) async fn dry_run_switch(
-    asking: &Asking,
-    object: &ObjectName,
-    on: bool,
-) -> Result<(), Failure> {
-    let base = read_or_null(asking, object).await?;
-    let mut policy = match &base {
-        Value::Null => Policy::serving(read_flag(asking, &object.key).await?.on_variant(), on),
-        stored => document(stored)?,
-    };
-    policy.enabled = on;
-    let value = policy.to_json_like(&base);
-    dry_run(asking, object, base, Some(&value)).await
-}
-
-async fn read_flag(asking: &Asking, key: &str) -> Result<Flag, Failure> {
-    let name = ObjectName::new(ObjectKind::Flag.as_str(), None, key);
-    document(&asking.get(&name).await?.value)
 }
 
 /// The request to preview an object that was read as `base` and edited to `value`.
@@ -317,7 +244,8 @@ impl PolicyArgs {
     async fn read(&self, asking: &Asking) -> Result<(Value, Targeting), Failure> {
         let base = read_or_null(asking, &self.place()).await?;
         let described = describe::rules(asking, &self.scope.env, &self.flag).await?;
-        let flag = read_flag(asking, &self.flag).await?;
+        let name = ObjectName::new(ObjectKind::Flag.as_str(), None, &self.flag);
+        let flag: Flag = document(&asking.get(&name).await?.value)?;
         let policy = match &base {
             Value::Null => initial_policy(&flag),
             stored => document(stored)?,
@@ -371,7 +299,7 @@ impl PolicyArgs {
             EditError::Managed {
                 owner: Owner::Rollout { .. },
                 ..
-            } => format!("pennon rollout abort {flag} --env {env}"),
+            } => format!("pennon rollout cancel {flag} --env {env}"),
             EditError::Managed {
                 owner: Owner::Experiment { key },
                 ..
@@ -382,23 +310,10 @@ impl PolicyArgs {
     }
 }
 
-pub(super) fn print_diff(
-    terminal: &Terminal,
-    title: &str,
-    lines: &[String],
-) -> Result<(), Failure> {
-    terminal.line(terminal.paint(shown(title), Paint::Bold))?;
-    lines.iter().try_for_each(|line| {
-        let paint = match line.chars().next() {
-            Some('+') => Paint::Good,
-            Some('-') => Paint::Bad,
-            _ => Paint::Dim,
-        };
-        terminal.line(terminal.paint(shown(&line.replace('\n', "\\n")), paint))
-    })
-}
-
-fn print_review(terminal: &Terminal, preview: &Preview) -> Result<(), Failure> {
+pub(super) fn print_review(terminal: &Terminal, preview: &Preview) -> Result<(), Failure> {
+    if let Some(summary) = &preview.summary {
+        terminal.line(shown(summary))?;
+    }
     for diff in &preview.diffs {
         print_diff(terminal, &object_name(&diff.object), &diff.lines)?;
     }
@@ -443,6 +358,6 @@ impl UndoCommand {
         });
         let request = build!(PreviewRequest { undo: Some(undo) });
         let summary = format!("undo version {}", self.version);
-        self.review.save(asking, request, &summary).await
+        self.review.save(asking, request, &summary, &[]).await
     }
 }

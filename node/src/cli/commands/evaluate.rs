@@ -4,7 +4,6 @@
 //! reason `FLAG_NOT_FOUND`.
 
 use clap::Args;
-use pennon_client::admin::Response;
 use pennon_client::api::{Evaluation, EvaluationRequest, ops};
 use serde_json::Value;
 
@@ -34,6 +33,12 @@ pub(crate) struct EvalCommand {
     all: bool,
 
     #[command(flatten)]
+    subject: SubjectArgs,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct SubjectArgs {
+    #[command(flatten)]
     scope: EnvArgs,
 
     /// Subject key, such as a user ID
@@ -44,52 +49,46 @@ pub(crate) struct EvalCommand {
     attributes: AttributeArgs,
 }
 
-/// Evaluates one flag or all.
-pub(crate) async fn run(command: EvalCommand, asking: Asking) -> Result<(), Failure> {
-    command.attributes.note_numbers(&asking.terminal);
-    let attributes = command.attributes.read()?;
-    let env = &command.scope.env;
-    let subject = EvaluationRequest::new(&command.subject, attributes);
-    if let Some(flag) = &command.flag {
-        return match asking
-            .question(ops::EvaluateFlag::new(env, flag, &subject).trial())
-            .await
-        {
-            Ok(evaluation) => {
-                warn_of_ignored(&asking, &evaluation.ignored);
-                one(&asking, flag, env, &evaluation).await?;
-                if command.attributes.has_guessed_types() {
-                    // Only a hint, which a token that may not read rules does not get.
-                    let explained =
-                        asking.question(ops::ExplainFlag::new(env, flag, &subject).trial());
-                    if let Ok(explanation) = explained.await {
-                        suggest_text(&asking, &tree(&explanation.trace, None));
-                    }
-                }
-                Ok(())
-            }
-            Err(failure) => Err(hints::with_environment(&asking, env, failure).await),
-        };
-    }
-    match asking
-        .admin
-        .call_all(ops::EvaluateFlags::new(env, &subject).trial())
-        .await
-    {
-        Ok(list) => {
-            warn_of_ignored(&asking, &list.ignored);
-            match asking.terminal.is_table() {
-                true => all(&asking, &list.items),
-                false => asking.terminal.value(&list.json()),
-            }
-        }
-        Err(error) => {
-            Err(hints::with_environment(&asking, env, Failure::of_question(error, false)).await)
-        }
+impl SubjectArgs {
+    /// The environment and the request.
+    pub(super) fn read(&self, asking: &Asking) -> Result<(&str, EvaluationRequest), Failure> {
+        self.attributes.note_numbers(&asking.terminal);
+        let request = EvaluationRequest::new(&self.subject, self.attributes.read()?);
+        Ok((&self.scope.env, request))
     }
 }
 
-pub(crate) fn warn_of_ignored(asking: &Asking, names: &Option<Vec<String>>) {
+/// Evaluates one flag or all.
+pub(crate) async fn run(command: EvalCommand, asking: Asking) -> Result<(), Failure> {
+    let (env, subject) = command.subject.read(&asking)?;
+    let Some(flag) = &command.flag else {
+        let evaluate = ops::EvaluateFlags::new(env, &subject).trial();
+        let list = asking.admin.call_all(evaluate).await;
+        let list = list.map_err(|error| Failure::of_question(error, false));
+        let list = hints::in_environment(&asking, env, list).await?;
+        warn_of_ignored(&asking, &list.ignored);
+        return match asking.terminal.is_table() {
+            true => all(&asking, &list.items),
+            false => asking.terminal.value(&list.json()),
+        };
+    };
+    let evaluation = asking.question(ops::EvaluateFlag::new(env, flag, &subject).trial());
+    let evaluation = hints::in_environment(&asking, env, evaluation.await).await?;
+    check(&asking, flag, env, &evaluation, &evaluation.json()).await?;
+    if asking.terminal.is_table() {
+        one(&asking, flag, &evaluation)?;
+    }
+    if command.subject.attributes.has_guessed_types() {
+        // Only a hint, which a token that may not read rules does not get.
+        let explained = asking.question(ops::ExplainFlag::new(env, flag, &subject).trial());
+        if let Ok(explanation) = explained.await {
+            suggest_text(&asking, &tree(&explanation.trace, None));
+        }
+    }
+    Ok(())
+}
+
+fn warn_of_ignored(asking: &Asking, names: &Option<Vec<String>>) {
     for name in names.iter().flatten() {
         let text = format!("warning: the value of {name} is unusable, wholly or in part");
         asking.terminal.note(shown(&text));
@@ -105,24 +104,36 @@ pub(crate) fn suggest_text(asking: &Asking, tree: &Tree) {
     }
 }
 
-async fn one(
+/// Prints the warnings and, unless tables were asked for, the response. Fails for an unknown flag.
+pub(super) async fn check(
     asking: &Asking,
     flag: &str,
     env: &str,
-    evaluation: &Response<Evaluation>,
+    evaluation: &Evaluation,
+    response: &Value,
 ) -> Result<(), Failure> {
-    let unknown = evaluation.reason == "FLAG_NOT_FOUND";
-    if unknown && asking.terminal.is_table() {
-        return Err(not_found(asking, flag, env, evaluation).await);
+    warn_of_ignored(asking, &evaluation.ignored);
+    if !asking.terminal.is_table() {
+        asking.terminal.value(response)?;
+    }
+    if evaluation.reason != "FLAG_NOT_FOUND" {
+        return Ok(());
     }
     if !asking.terminal.is_table() {
-        asking.terminal.value(&evaluation.json())?;
-        return if unknown {
-            Err(Failure::silent(Exit::NotFound))
-        } else {
-            Ok(())
-        };
+        return Err(Failure::silent(Exit::NotFound));
     }
+    let (key, place) = (shown(flag), shown(env));
+    let detail = match evaluation.detail.as_deref() {
+        Some("ARCHIVED") => {
+            format!("the flag {key} is archived: applications get their own default")
+        }
+        Some(detail) => shown(detail),
+        None => format!("flag {key} is not configured in {place}"),
+    };
+    Err(hints::with_flag(asking, flag, Failure::new(Exit::NotFound, detail)).await)
+}
+
+fn one(asking: &Asking, flag: &str, evaluation: &Evaluation) -> Result<(), Failure> {
     let value = asking
         .terminal
         .paint(shown(&brief(served(evaluation))), Paint::Bold);
@@ -176,24 +187,6 @@ fn all(asking: &Asking, evaluations: &[Evaluation]) -> Result<(), Failure> {
             .terminal
             .table(&["FLAG", "VALUE", "VARIANT", "REASON"], rows),
     )
-}
-
-/// Why there is no answer: the answer was `FLAG_NOT_FOUND`.
-pub(crate) async fn not_found(
-    asking: &Asking,
-    flag: &str,
-    env: &str,
-    evaluation: &Evaluation,
-) -> Failure {
-    let (key, place) = (shown(flag), shown(env));
-    let detail = match evaluation.detail.as_deref() {
-        Some("ARCHIVED") => {
-            format!("the flag {key} is archived: applications get their own default")
-        }
-        Some(detail) => shown(detail),
-        None => format!("flag {key} is not configured in {place}"),
-    };
-    hints::with_flag(asking, flag, Failure::new(Exit::NotFound, detail)).await
 }
 
 /// The value, or null if the caller's default applies.

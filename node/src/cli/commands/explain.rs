@@ -7,11 +7,10 @@
 //! exit code 3.
 
 use clap::Args;
-use pennon_client::api::{Evaluation, EvaluationRequest, Explanation, TraceLine, ops};
+use pennon_client::api::{Evaluation, Explanation, TraceLine, ops};
 
-use crate::cli::commands::evaluate::{self, detail, experiment, not_found, reason, served};
-use crate::cli::failure::{Exit, Failure};
-use crate::cli::input::values::{AttributeArgs, EnvArgs};
+use crate::cli::commands::evaluate::{self, SubjectArgs, detail, experiment, reason, served};
+use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Paint, Terminal, brief, cut, or_dash, shown};
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
@@ -34,40 +33,19 @@ pub(crate) struct ExplainCommand {
     flag: String,
 
     #[command(flatten)]
-    scope: EnvArgs,
-
-    /// Subject key, such as a user ID
-    #[arg(short, long, value_name = "KEY")]
-    subject: String,
-
-    #[command(flatten)]
-    attributes: AttributeArgs,
+    subject: SubjectArgs,
 }
 
 /// Explains one flag.
 pub(crate) async fn run(command: ExplainCommand, asking: Asking) -> Result<(), Failure> {
-    let (flag, env) = (&command.flag, &command.scope.env);
-    command.attributes.note_numbers(&asking.terminal);
-    let subject = EvaluationRequest::new(&command.subject, command.attributes.read()?);
-    let explain = ops::ExplainFlag::new(env, flag, &subject).trial();
-    let explanation = match asking.question(explain).await {
-        Ok(response) => response,
-        Err(failure) => return Err(hints::with_environment(&asking, env, failure).await),
-    };
-    let evaluation = &explanation.evaluation;
-    evaluate::warn_of_ignored(&asking, &evaluation.ignored);
-    let unknown = evaluation.reason == "FLAG_NOT_FOUND";
-    if !asking.terminal.is_table() {
-        asking.terminal.value(&explanation.json())?;
-        return match unknown {
-            true => Err(Failure::silent(Exit::NotFound)),
-            false => Ok(()),
-        };
+    let (flag, (env, subject)) = (&command.flag, command.subject.read(&asking)?);
+    let found = asking.question(ops::ExplainFlag::new(env, flag, &subject).trial());
+    let found = hints::in_environment(&asking, env, found.await).await?;
+    evaluate::check(&asking, flag, env, &found.evaluation, &found.json()).await?;
+    match asking.terminal.is_table() {
+        true => show(&asking, flag, env, &found),
+        false => Ok(()),
     }
-    if unknown {
-        return Err(not_found(&asking, flag, env, evaluation).await);
-    }
-    show(&asking, flag, env, &explanation)
 }
 
 fn show(asking: &Asking, flag: &str, env: &str, explanation: &Explanation) -> Result<(), Failure> {

@@ -8,7 +8,7 @@ mod experiment;
 pub(super) mod flag;
 pub(crate) mod lists;
 mod metric;
-mod past;
+pub(crate) mod past;
 mod setting;
 pub(super) mod webhook;
 
@@ -30,12 +30,11 @@ pub(crate) async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Fa
         }
         ObjectCommand::Experiment(verb) => verb.run(&asking).await,
         ObjectCommand::Autopilot(verb) => verb.run(&asking).await,
-        ObjectCommand::Pending(verb) => verb.run(&asking).await,
+        ObjectCommand::Pending(verb) => verb.run(&asking, None).await,
         ObjectCommand::Webhook(verb) => verb.run(&asking).await,
         ObjectCommand::Metric(verb) => verb.run(&asking).await,
         ObjectCommand::Segment(verb) => verb.run(&asking).await,
-        ObjectCommand::StaleFlags(args, env) => args.run(&asking, env).await,
-        ObjectCommand::ListFlags(list, env) => list.run(&asking, env.as_deref()).await,
+        ObjectCommand::ListFlags(list) => list.run(&asking).await,
         ObjectCommand::Flag(verb) => verb.run(&asking).await,
         ObjectCommand::Environment(EnvironmentVerb::Create { key, why }) => {
             let place = ObjectName::new(ObjectKind::Environment.as_str(), None, &key);
@@ -57,7 +56,7 @@ async fn generic(
     env: Option<&str>,
     verb: Verb,
 ) -> Result<(), Failure> {
-    // With --env, a flag's history, diff and revert are those of its policy.
+    // With --env, a flag's history, diff and undo are those of its policy.
     let place = |key: &str| match (kind, env) {
         (ObjectKind::Flag, Some(env)) => ObjectName::policy(env, key),
         _ => ObjectName::new(kind.as_str(), env, key),
@@ -86,11 +85,11 @@ async fn generic(
             );
             Ok(())
         }
-        Verb::Revert(command) => {
+        Verb::Undo(command) => {
             command.run(asking, &place(&command.key)).await?;
             suggest_policy(
-                "Targeting policies were not changed. To revert one",
-                format!("revert {} --env ENV --to VERSION", command.key),
+                "Targeting policies were not changed. To take one back",
+                format!("undo {} --env ENV --to VERSION", command.key),
             );
             Ok(())
         }
@@ -99,10 +98,7 @@ async fn generic(
 
 /// Shows one object.
 async fn get(asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
-    let object = match asking.call(ops::GetObject::new(place)).await {
-        Ok(object) => object,
-        Err(failure) => return Err(hints::with_place(asking, place, failure).await),
-    };
+    let object = hints::at(asking, place, asking.call(ops::GetObject::new(place)).await).await?;
     if !asking.terminal.is_table() {
         return asking.terminal.value(&object.json());
     }

@@ -1,17 +1,19 @@
-//! `pennon pending`, `approval`, `schedule` and `rollout`: four views of pending changes.
+//! `pennon pending` names a pending change by its id, and `pennon rollout` by its flag.
 
 mod print;
 mod start;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use pennon_client::Version;
-use pennon_client::api::{Approval, Expected, Object, Operation, PendingWritten, ops};
+use pennon_client::api::ops::{ApprovePending, CancelPending, PausePending, ResumePending};
+use pennon_client::api::{Approval, Expected, Object, Operation, PendingWritten};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::{PendingChange, PendingState};
 
 pub(crate) use self::print::{now_ms, report};
 use self::start::StartArgs;
 
+use super::write::DryRunArgs;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{agree, is_interactive};
@@ -48,33 +50,35 @@ pub(crate) struct ActionArgs<T: Args> {
     /// Reason to record in the timeline
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
+    #[command(flatten)]
+    dry: DryRunArgs,
 }
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum PendingVerb {
-    /// List pending changes
-    List(ListArgs),
-    /// Show a change with its diff and timeline
-    #[command(alias = "get")]
-    Show(IdArgs),
-    /// Cancel a change, or dismiss one that has lapsed
-    Cancel(ActionArgs<IdArgs>),
-    /// Hold back a change
-    Pause(ActionArgs<IdArgs>),
-    /// Resume a paused or suspended change
-    Resume(ActionArgs<IdArgs>),
+/// What a change waits for.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum PendingKind {
+    Approval,
+    Schedule,
+    Rollout,
 }
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:
-  pennon env edit production --require-approval true
+  pennon flag enable new-search --env production --at 2027-01-05T09:00:00Z
   pennon flag enable new-search --env production --request-approval
-  pennon approval approve production-42      (as another person)")]
-pub(crate) enum ApprovalCommand {
-    /// List changes that await approval
-    List(ListArgs),
+  pennon pending approve production-42      (as another person)")]
+pub(crate) enum PendingVerb {
+    /// List pending changes
+    List {
+        #[command(flatten)]
+        args: ListArgs,
+        /// Only this kind of change
+        #[arg(long)]
+        kind: Option<PendingKind>,
+    },
     /// Show a change with its diff and timeline
-    Show(IdArgs),
+    #[command(alias = "show")]
+    Get(IdArgs),
     /// Approve another person's change
     Approve {
         #[command(flatten)]
@@ -82,26 +86,19 @@ pub(crate) enum ApprovalCommand {
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
-        /// Fail unless the change is still at this version, which approval show prints
+        /// Fail unless the change is still at this version, which pending get prints
         #[arg(long, value_name = "VERSION")]
         if_version: Option<Version>,
         /// As an admin, approve your own change; audited
         #[arg(long = "override", requires = "reason")]
         is_override: bool,
     },
-    /// Reject a change
-    Reject(ActionArgs<IdArgs>),
-}
-
-#[derive(Debug, Subcommand)]
-#[command(after_help = "Add --at to a command that writes:
-  pennon flag enable new-search --env production --at 2027-01-05T09:00:00Z")]
-pub(crate) enum ScheduleCommand {
-    /// List scheduled changes
-    List(ListArgs),
-    /// Cancel a scheduled change
+    /// Cancel or reject a change, or dismiss one that has lapsed
+    #[command(alias = "reject")]
     Cancel(ActionArgs<IdArgs>),
-    /// Resume a suspended change
+    /// Hold back a change
+    Pause(ActionArgs<IdArgs>),
+    /// Resume a paused or suspended change
     Resume(ActionArgs<IdArgs>),
 }
 
@@ -112,20 +109,22 @@ pub(crate) enum ScheduleCommand {
       --guard-query 'sum(rate(search_errors_total[5m]))' --guard-max 0.5 --failures 3
   pennon rollout start new-search --env production --steps 5,50,100 --every 1d --hold-max 3d \\
       --guard purchase --guard crashes --tolerate crashes=0.1pp
-  pennon rollout status new-search --env production")]
+  pennon rollout get new-search --env production")]
 pub(crate) enum RolloutCommand {
     /// Enable a flag and roll out a variant in steps
     Start(Box<StartArgs>),
     /// List rollouts
     List(ListArgs),
     /// Show the latest rollout of a flag
-    Status(FlagArgs),
+    #[command(alias = "status")]
+    Get(FlagArgs),
     /// Hold back further steps; the guard keeps watching
     Pause(ActionArgs<FlagArgs>),
     /// Resume a paused or suspended rollout
     Resume(ActionArgs<FlagArgs>),
     /// Stop a rollout and take it back
-    Abort(ActionArgs<FlagArgs>),
+    #[command(alias = "abort")]
+    Cancel(ActionArgs<FlagArgs>),
 }
 
 /// The matching changes, oldest first.
@@ -144,25 +143,23 @@ pub(crate) async fn find(
 }
 
 impl ListArgs {
-    async fn run(
-        &self,
-        asking: &Asking,
-        is_wanted: impl Fn(&PendingChange) -> bool,
-    ) -> Result<(), Failure> {
-        let is_here = |change: &PendingChange| {
-            self.env.as_ref().is_none_or(|env| {
+    async fn run(&self, asking: &Asking, kind: Option<PendingKind>) -> Result<(), Failure> {
+        let is_wanted = |change: &PendingChange| {
+            let is_of_kind = kind.is_none_or(|kind| match kind {
+                PendingKind::Approval => {
+                    change.state == PendingState::AwaitingApproval
+                        || (self.all && change.needs_approval)
+                }
+                PendingKind::Schedule => change.at_ms.is_some(),
+                PendingKind::Rollout => change.rollout.is_some(),
+            });
+            let is_here = self.env.as_ref().is_none_or(|env| {
                 change.environments.is_empty() || change.environments.contains(env)
-            })
+            });
+            let is_current = change.state.is_open() || change.obstacle(now_ms()).is_some();
+            is_of_kind && is_here && (self.all || is_current)
         };
-        print::list(
-            asking,
-            &find(asking, |change| {
-                (self.all || change.state.is_open() || change.obstacle(now_ms()).is_some())
-                    && is_here(change)
-                    && is_wanted(change)
-            })
-            .await?,
-        )
+        print::list(asking, &find(asking, is_wanted).await?)
     }
 }
 
@@ -190,14 +187,6 @@ impl FlagArgs {
     }
 }
 
-async fn post(
-    asking: &Asking,
-    operation: impl Operation<Response = PendingWritten>,
-) -> Result<(), Failure> {
-    let written = asking.call(operation).await?;
-    report(asking, &written.json(), &written).await
-}
-
 enum Action {
     Cancel,
     Pause,
@@ -205,53 +194,38 @@ enum Action {
 }
 
 impl<T: Args> ActionArgs<T> {
+    async fn post(
+        &self,
+        asking: &Asking,
+        operation: impl Operation<Response = PendingWritten>,
+    ) -> Result<(), Failure> {
+        let written = self.dry.call(asking, operation).await?;
+        report(asking, &written.json(), &written).await
+    }
+
     async fn act(&self, asking: &Asking, id: &str, action: Action) -> Result<(), Failure> {
-        let reason = self.reason.as_deref();
+        let why = self.reason.as_deref();
         match action {
-            Action::Cancel => post(asking, ops::CancelPending::new(id).reason(reason)).await,
-            Action::Pause => post(asking, ops::PausePending::new(id).reason(reason)).await,
-            Action::Resume => post(asking, ops::ResumePending::new(id).reason(reason)).await,
+            Action::Cancel => self.post(asking, CancelPending::new(id).reason(why)).await,
+            Action::Pause => self.post(asking, PausePending::new(id).reason(why)).await,
+            Action::Resume => self.post(asking, ResumePending::new(id).reason(why)).await,
         }
-    }
-}
-
-impl ActionArgs<IdArgs> {
-    async fn run(&self, asking: &Asking, action: Action) -> Result<(), Failure> {
-        self.act(asking, &self.target.id, action).await
-    }
-}
-
-impl ActionArgs<FlagArgs> {
-    async fn run(&self, asking: &Asking, action: Action) -> Result<(), Failure> {
-        let id = self.target.rollout(asking).await?;
-        self.act(asking, &id, action).await
     }
 }
 
 impl PendingVerb {
-    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        match self {
-            Self::List(args) => args.run(asking, |_| true).await,
-            Self::Show(IdArgs { id }) => print::show(asking, &id).await.map(drop),
-            Self::Cancel(args) => args.run(asking, Action::Cancel).await,
-            Self::Pause(args) => args.run(asking, Action::Pause).await,
-            Self::Resume(args) => args.run(asking, Action::Resume).await,
-        }
-    }
-}
-
-impl ApprovalCommand {
-    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        match self {
-            Self::List(args) => {
-                args.run(asking, |change| {
-                    change.state == PendingState::AwaitingApproval
-                        || (args.all && change.needs_approval)
-                })
-                .await
-            }
-            Self::Show(args) => PendingVerb::Show(args).run(asking).await,
-            Self::Reject(args) => args.run(asking, Action::Cancel).await,
+    /// The aliases `approval` and `schedule` list only their own kind.
+    pub(crate) async fn run(
+        self,
+        asking: &Asking,
+        own: Option<PendingKind>,
+    ) -> Result<(), Failure> {
+        let (args, action) = match self {
+            Self::Cancel(args) => (args, Action::Cancel),
+            Self::Pause(args) => (args, Action::Pause),
+            Self::Resume(args) => (args, Action::Resume),
+            Self::List { args, kind } => return args.run(asking, kind.or(own)).await,
+            Self::Get(IdArgs { id }) => return print::show(asking, &id).await.map(drop),
             Self::Approve {
                 action,
                 yes,
@@ -259,46 +233,40 @@ impl ApprovalCommand {
                 is_override,
             } => {
                 let (id, mut seen) = (&action.target.id, if_version);
-                if asking.terminal.is_table() {
+                if asking.terminal.is_table() && !action.dry.dry_run {
                     seen = seen.or(Some(print::show(asking, id).await?));
                     asking.terminal.line("")?;
                     if !yes && is_interactive() {
                         agree("Approve?", "use --yes to approve")?;
                     }
                 }
-                let mut approve = ops::ApprovePending::new(id)
+                let mut approve = ApprovePending::new(id)
                     .reason(action.reason.as_deref())
                     .approval(is_override.then_some(Approval::Override));
                 if let Some(version) = seen {
                     approve = approve.expecting(Expected::At(version));
                 }
-                post(asking, approve).await
+                return action.post(asking, approve).await;
             }
-        }
-    }
-}
-
-impl ScheduleCommand {
-    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        match self {
-            Self::List(args) => args.run(asking, |change| change.at_ms.is_some()).await,
-            Self::Cancel(args) => args.run(asking, Action::Cancel).await,
-            Self::Resume(args) => args.run(asking, Action::Resume).await,
-        }
+        };
+        args.act(asking, &args.target.id, action).await
     }
 }
 
 impl RolloutCommand {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        match self {
-            Self::Start(args) => args.run(asking).await,
-            Self::List(args) => args.run(asking, |change| change.rollout.is_some()).await,
-            Self::Status(args) => print::show(asking, &args.rollout(asking).await?)
-                .await
-                .map(drop),
-            Self::Pause(args) => args.run(asking, Action::Pause).await,
-            Self::Resume(args) => args.run(asking, Action::Resume).await,
-            Self::Abort(args) => args.run(asking, Action::Cancel).await,
-        }
+        let (args, action) = match self {
+            Self::Cancel(args) => (args, Action::Cancel),
+            Self::Pause(args) => (args, Action::Pause),
+            Self::Resume(args) => (args, Action::Resume),
+            Self::Start(args) => return args.run(asking).await,
+            Self::List(args) => return args.run(asking, Some(PendingKind::Rollout)).await,
+            Self::Get(args) => {
+                let id = args.rollout(asking).await?;
+                return print::show(asking, &id).await.map(drop);
+            }
+        };
+        let id = args.target.rollout(asking).await?;
+        args.act(asking, &id, action).await
     }
 }

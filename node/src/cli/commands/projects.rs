@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use pennon_client::api::ops;
+use pennon_client::api::{FlagConfig, Object, ops};
 use pennon_evaluator::document::Flag;
 
 use super::objects::lists::{self, moment, print_rows};
+use super::usage::StaleArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, or_dash, shown};
 use crate::cli::remote::connection::Asking;
@@ -49,24 +50,59 @@ pub(crate) struct FilterArgs {
 }
 
 #[derive(Args, Debug)]
+#[command(mut_group("StaleArgs", |stale| stale.conflicts_with_all(["project", "owner", "tag", "search", "state", "long"])))]
 pub(crate) struct ListCommand {
+    /// Also show each flag's state in this environment
+    #[arg(short, long, env = "PENNON_ENV", value_name = "ENV")]
+    env: Option<String>,
     #[command(flatten)]
     filter: FilterArgs,
+    /// Only the flags with this tag; if repeated, with all of them
+    #[arg(long)]
+    tag: Vec<String>,
+    /// Only the flags whose key or description contains this text
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
+    /// Only the flags in this state
+    #[arg(long, requires = "env", value_parser = ["on", "off", "unconfigured", "archived"])]
+    state: Option<String>,
     /// Show each flag's project, owner, creation and removal date
     #[arg(long, requires = "env")]
     long: bool,
+    #[command(flatten)]
+    stale: StaleArgs,
 }
 
 impl ListCommand {
-    pub(crate) async fn run(&self, asking: &Asking, env: Option<&str>) -> Result<(), Failure> {
+    fn matches(&self, item: &Object) -> bool {
+        let flag: FlagConfig = lists::value(item);
+        let (tags, about) = (flag.tags.unwrap_or_default(), flag.description);
+        let text = format!("{}\n{}", item.key, about.unwrap_or_default()).to_lowercase();
+        let is_found = |wanted: &String| text.contains(&wanted.to_lowercase());
+        self.tag.iter().all(|tag| tags.contains(tag)) && self.search.as_ref().is_none_or(is_found)
+    }
+
+    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        if self.stale.period().is_some() {
+            return self.stale.run(asking, self.env).await;
+        }
         let list = ops::ListFlags::new()
             .project(self.filter.project.as_deref())
             .owner(self.filter.owner.as_deref());
         let all = asking.admin.call_all(list).await?;
-        let Some(env) = env.filter(|_| self.long) else {
-            return lists::flags(asking, &all, env).await;
+        let (body, mut items) = (all.json(), all.into_inner().items);
+        items.retain(|item| self.matches(item));
+        let Some(env) = &self.env else {
+            return lists::flags(asking, body, &items, None);
         };
-        let described = lists::describe(asking, env, &all.items).await?;
+        let mut described = lists::describe(asking, env, &items).await?;
+        if let Some(state) = &self.state {
+            described.retain(|_, one| one.state == *state);
+            items.retain(|item| described.contains_key(&item.key));
+        }
+        if !self.long {
+            return lists::flags(asking, body, &items, Some(&described));
+        }
         if !asking.terminal.is_table() {
             let items = Vec::from_iter(described.into_values());
             return asking.terminal.value(&serde_json::json!({"items": items}));
@@ -101,7 +137,7 @@ pub(crate) struct CleanupCommand {
     #[command(flatten)]
     filter: FilterArgs,
     /// How long a flag must have been unused or fully rolled out
-    #[arg(long, value_name = "PERIOD", value_parser = crate::duration::parse, default_value = "30d")]
+    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse, default_value = "30d")]
     period: Duration,
 }
 

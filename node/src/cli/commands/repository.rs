@@ -30,7 +30,7 @@ use self::export::export_to;
 use self::plan::Plan;
 use crate::cli::commands::change_sets::Posted;
 use crate::cli::commands::delivery;
-use crate::cli::commands::write::ReasonArgs;
+use crate::cli::commands::write::{DRY_RUN, WriteArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::agree;
 use crate::cli::output::warnings::{self, Configuration};
@@ -67,9 +67,6 @@ pub(crate) struct ExportCommand {
 Exit code 7 if there are differences.")]
 pub(crate) struct CompareCommand {
     #[command(flatten)]
-    directory: DirectoryArgs,
-
-    #[command(flatten)]
     scope: ScopeArgs,
 }
 
@@ -84,9 +81,6 @@ preview says. Overwriting a manual change made since the export is a conflict (e
 you pass --keep or --force. Changes made by an earlier apply never conflict, so apply revisions in order.")]
 pub(crate) struct ApplyCommand {
     #[command(flatten)]
-    directory: DirectoryArgs,
-
-    #[command(flatten)]
     scope: ScopeArgs,
 
     /// Keep manual changes made in the cluster, and apply the rest
@@ -97,16 +91,12 @@ pub(crate) struct ApplyCommand {
     #[arg(long)]
     force: bool,
 
-    /// Show the plan without applying it
-    #[arg(long)]
-    dry_run: bool,
-
     /// Skip the confirmation prompt
     #[arg(short, long)]
     yes: bool,
 
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 #[derive(Args, Debug)]
@@ -118,6 +108,9 @@ struct DirectoryArgs {
 
 #[derive(Args, Debug)]
 struct ScopeArgs {
+    #[command(flatten)]
+    directory: DirectoryArgs,
+
     /// Also delete objects that have no file, if their folder has other files. Never deletes
     /// environments. Use only if this directory is the sole source of configuration
     #[arg(long)]
@@ -131,7 +124,7 @@ pub(crate) async fn export(command: ExportCommand, asking: Asking) -> Result<(),
 
 /// `pennon diff`.
 pub(crate) async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Failure> {
-    let plan = Plan::make(&asking, &command.directory.path, command.scope.prune).await?;
+    let plan = Plan::make(&asking, &command.scope.directory.path, command.scope.prune).await?;
     plan.show(&asking)?;
     plan.change_sets().announce(&asking);
     match plan.is_empty() {
@@ -142,13 +135,13 @@ pub(crate) async fn compare(command: CompareCommand, asking: Asking) -> Result<(
 
 /// `pennon apply`.
 pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure> {
-    let mut plan = Plan::make(&asking, &command.directory.path, command.scope.prune).await?;
+    let mut plan = Plan::make(&asking, &command.scope.directory.path, command.scope.prune).await?;
     if command.keep {
         plan.keep();
     }
     // Also what is not asked about is in the log of whoever did it.
     let is_table = asking.terminal.is_table();
-    if is_table || plan.is_empty() || command.dry_run {
+    if is_table || plan.is_empty() || command.why.is_dry_run() {
         plan.show(&asking)?;
     }
     if let (Some(conflict), false) = (plan.conflict(), command.force) {
@@ -160,8 +153,8 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
     let sets = plan.change_sets();
     sets.announce(&asking);
     let printed = sets.check(&asking).await?;
-    if command.dry_run {
-        asking.terminal.note("dry run: nothing was changed");
+    if command.why.is_dry_run() {
+        asking.terminal.note(DRY_RUN);
         return Ok(());
     }
     if !command.yes {
@@ -175,15 +168,9 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
         .await
         .map_err(|failure| plan.explained(failure))?;
 
-    match is_table {
-        false => {
-            json["kept"] = plan.kept().into();
-            asking.terminal.value(&json)?;
-        }
-        true => asking
-            .terminal
-            .line(format!("applied as version {}", written.version))?,
-    }
+    json["kept"] = plan.kept().into();
+    let text = format!("applied as version {}", written.version);
+    asking.terminal.result(&json, text)?;
     if is_table {
         warnings::report_consequences(&asking.terminal, &written.warnings, &printed);
     }

@@ -11,13 +11,11 @@ use pennon_evaluator::{TokenId, TokenKind};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
 
-use crate::cli::commands::delivery;
 use crate::cli::commands::objects::lists;
-use crate::cli::commands::write::WriteArgs;
+use crate::cli::commands::write::{self, WriteArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::seconds;
 use crate::cli::output::terminal::shown;
-use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
 use crate::clock::{Clock, SystemClock};
@@ -149,7 +147,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     let name = ObjectName::new(ObjectKind::Token.as_str(), None, token.id());
     let created = command
         .why
-        .send(asking, &name, Some(&value), Expected::Absent)
+        .write(asking, &name, Some(&value), Expected::Absent)
         .await;
     let option = |pointer: &str| match pointer {
         "/name" => Some("--name".to_owned()),
@@ -163,10 +161,8 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         (Ok(answer), _) => answer,
         // The first one may have closed the cluster, and nobody else has it.
         (Err(failure), _) if failure.exit() == Exit::OutcomeUnknown => {
-            match asking.terminal.is_table() {
-                true => asking.terminal.line(token.text())?,
-                false => asking.terminal.value(&made(&token, &value))?,
-            }
+            let shown = made(&token, &value);
+            asking.terminal.result(&shown, token.text())?;
             asking.terminal.note(format!(
                 "Keep {}: the token may have been created, and it is not shown again.",
                 token.id()
@@ -240,20 +236,14 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     let name = ObjectName::new(ObjectKind::Token.as_str(), None, &id);
     let found = asking.get(&name).await?;
     let expected = Expected::At(found.version);
-    let written = command.why.send(asking, &name, None, expected).await?;
-    if !asking.terminal.is_table() {
-        asking.terminal.value(&written.json())?;
-        return delivery::report(asking, written.into_inner().delivery);
-    }
-    asking.terminal.line(format!(
-        "{}: revoked at version {}. It was {}; its open streams are closed and further requests \
-         are rejected.",
-        shown(&id),
-        written.version,
-        described(&found.value)
-    ))?;
-    warnings::report(&asking.terminal, &written.warnings);
-    delivery::report(asking, written.into_inner().delivery)
+    let written = command.why.write(asking, &name, None, expected).await?;
+    let was = described(&found.value);
+    write::report(asking, &id, &written, |(_, version)| {
+        format!(
+            "revoked at version {version}. It was {was}; its open streams are closed and further \
+             requests are rejected."
+        )
+    })
 }
 
 /// `a server's for production (the shop)`.

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use crate::cli::failure::Failure;
 use crate::cli::input::values::EnvArgs;
-use crate::cli::output::terminal::{Format, Paint, counted, shown};
+use crate::cli::output::terminal::{Paint, counted, shown};
 use crate::cli::remote::connection::Asking;
 use crate::cli::signals::Signals;
 
@@ -152,9 +152,9 @@ fn say(asking: &Asking, event: &str, status: &Status, text: &str) -> Result<(), 
     let age_ms = status
         .age
         .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-    if asking.terminal.format() != Format::Table {
+    if !asking.terminal.is_table() {
         return asking.terminal.item(&json!({"event": event,
-            "time": now().timestamp().to_string(),
+            "time": Zoned::now().timestamp().to_string(),
             "version": version, "age_ms": age_ms,
                 "node": status.endpoint.to_string(), "text": text}));
     }
@@ -174,12 +174,8 @@ fn say(asking: &Asking, event: &str, status: &Status, text: &str) -> Result<(), 
     ))
 }
 
-fn now() -> Zoned {
-    Zoned::now()
-}
-
 fn clock() -> String {
-    now().strftime("%H:%M:%S").to_string()
+    Zoned::now().strftime("%H:%M:%S").to_string()
 }
 
 /// One flag or segment that is different.
@@ -194,9 +190,9 @@ struct Change {
 impl Change {
     fn show(&self, asking: &Asking, age: Option<Duration>) -> Result<(), Failure> {
         let age_ms = age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        if asking.terminal.format() != Format::Table {
+        if !asking.terminal.is_table() {
             return asking.terminal.item(&json!({"event": "change",
-                "time": now().timestamp().to_string(),
+                "time": Zoned::now().timestamp().to_string(),
                 "version": self.version, "kind": self.kind, "key": self.key,
                     "what": self.what, "age_ms": age_ms}));
         }

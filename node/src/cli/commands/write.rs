@@ -12,7 +12,8 @@ use clap::Args;
 use pennon_client::Version;
 use pennon_client::admin::{self, Response};
 use pennon_client::api::{
-    Approval, Change, ChangesWritten, Expected, ObjectName, Operation, WriteOperation, Written, ops,
+    Approval, Change, ChangesWritten, DryRun, Expected, ObjectName, Operation, WriteOperation,
+    Written, ops,
 };
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Value, json};
@@ -25,6 +26,8 @@ use crate::cli::output::terminal::{Paint, object_name, shown};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::{describe, hints};
+
+pub(crate) const DRY_RUN: &str = "dry run: nothing was changed";
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PutCommand {
@@ -75,7 +78,10 @@ pub(crate) struct DeleteCommand {
 }
 
 #[derive(Args, Clone, Debug, Default)]
-pub(crate) struct ReasonArgs {
+pub(crate) struct WriteArgs {
+    #[command(flatten)]
+    dry: DryRunArgs,
+
     /// Reason to record in the audit log
     #[arg(long, value_name = "TEXT")]
     pub(super) reason: Option<String>,
@@ -104,62 +110,29 @@ pub(crate) struct ReasonArgs {
     is_override: bool,
 }
 
-/// The options of a write to one object.
-#[derive(Args, Clone, Debug, Default)]
-pub(crate) struct WriteArgs {
-    /// Show the review without saving
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub(crate) struct DryRunArgs {
+    /// Check the change and show its effects, without making it
     #[arg(long)]
-    dry_run: bool,
-
-    #[command(flatten)]
-    pub(crate) options: ReasonArgs,
+    pub(super) dry_run: bool,
 }
 
-impl WriteArgs {
-    /// With `--dry-run`, reviews a put or, without a value, a delete, and ends the command.
-    async fn stop_if_dry(
-        &self,
+impl DryRunArgs {
+    /// Sends an operation. With `--dry-run`, this shows the node's review instead and ends the command.
+    pub(crate) async fn call<O: Operation>(
+        self,
         asking: &Asking,
-        object: &ObjectName,
-        value: Option<&Value>,
-        expected: Option<Expected>,
-    ) -> Result<(), Failure> {
+        operation: O,
+    ) -> Result<Response<O::Response>, Failure> {
         if !self.dry_run {
-            return Ok(());
+            return asking.call(operation).await;
         }
-        let found = asking.find(object).await?;
-        let version = found.as_ref().map_or(Version::ZERO, |found| found.version);
-        let conflict = match expected {
-            Some(Expected::Absent) if found.is_some() => "already exists".into(),
-            Some(Expected::Exists) if found.is_none() => "does not exist".into(),
-            Some(Expected::At(wanted)) if wanted != version => {
-                format!("is not at version {wanted}")
-            }
-            _ => {
-                let base = found.map(|found| found.value).unwrap_or_default();
-                return edit::dry_run(asking, object, base, value).await;
-            }
-        };
-        let text = format!("{} {conflict}", object_name(object));
-        Err(Failure::new(Exit::Conflict, text))
-    }
-
-    /// Sends a conditional put, or without a value a delete.
-    pub(crate) async fn send(
-        &self,
-        asking: &Asking,
-        object: &ObjectName,
-        value: Option<&Value>,
-        expected: Expected,
-    ) -> Result<Response<Written>, Failure> {
-        self.stop_if_dry(asking, object, value, Some(expected))
-            .await?;
-        let Some(value) = value else {
-            let delete = ops::DeleteObject::new(object).expecting(expected);
-            return send(asking, delete, &self.options).await;
-        };
-        let put = ops::PutObject::new(object, value).expecting(expected);
-        send(asking, put, &self.options).await
+        let preview = asking.question(DryRun::new(operation)).await?;
+        if asking.terminal.is_table() {
+            edit::print_review(&asking.terminal, &preview)?;
+        }
+        asking.print(&preview, DRY_RUN.into())?;
+        Err(Failure::finished())
     }
 }
 
@@ -193,7 +166,7 @@ pub(crate) struct ChangeCommand {
     file: PathBuf,
 
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 impl PutCommand {
@@ -221,7 +194,7 @@ impl DeleteCommand {
             (false, Some(version)) => Expected::At(version),
             (false, None) => Expected::At(asking.get(place).await?.version),
         };
-        let answer = self.why.send(asking, place, None, precondition).await;
+        let answer = self.why.write(asking, place, None, precondition).await;
         let answer = answer.map_err(|failure| again(failure, place, "delete"))?;
         report(asking, &place.key, &answer, |versions| match versions {
             (Some(previous), new) => format!("deleted, version {previous} -> {new}"),
@@ -243,18 +216,7 @@ impl DeleteCommand {
             }
         }
         changes.push(delete(flag, self.if_version.unwrap_or(current)));
-        if self.why.dry_run {
-            let names = Vec::from_iter(changes.iter().map(|one| object_name(&one.object)));
-            let text = format!(
-                "dry run: would delete {}, unless something else refers to them",
-                names.join(", ")
-            );
-            return match asking.terminal.is_table() {
-                true => asking.terminal.line(shown(&text)),
-                false => asking.terminal.value(&json!({"changes": changes})),
-            };
-        }
-        post_and_report(asking, &json!(changes), &self.why.options).await
+        post_and_report(asking, &json!(changes), &self.why).await
     }
 }
 
@@ -279,12 +241,11 @@ pub(crate) async fn put(
     why: &WriteArgs,
 ) -> Result<(), Failure> {
     let answer = match precondition {
-        Some(expected) => why.send(asking, place, Some(value), expected).await?,
+        Some(expected) => why.write(asking, place, Some(value), expected).await?,
         // A PUT always has a precondition; a change set need not.
         None => {
-            why.stop_if_dry(asking, place, Some(value), None).await?;
             let change = Change::new(place.clone(), Some(value.clone()), None);
-            let set = post(asking, &json!([change]), &why.options).await?;
+            let set = post(asking, &json!([change]), why).await?;
             set.map(only_write)
         }
     };
@@ -320,18 +281,11 @@ pub(crate) async fn switch(
     why: &WriteArgs,
 ) -> Result<(), Failure> {
     let policy = ObjectName::policy(environment, flag);
-    if why.dry_run {
-        return edit::dry_run_switch(asking, &policy, on).await;
-    }
-    let why = &why.options;
     let sent = match on {
         true => send(asking, ops::EnableFlag::new(environment, flag), why).await,
         false => send(asking, ops::DisableFlag::new(environment, flag), why).await,
     };
-    let answer = match sent {
-        Ok(answer) => answer,
-        Err(failure) => return Err(hints::with_place(asking, &policy, failure).await),
-    };
+    let answer = hints::at(asking, &policy, sent).await?;
     let state = match on {
         true => asking.terminal.paint("enabled", Paint::Good),
         false => asking.terminal.paint("disabled", Paint::Warn),
@@ -375,11 +329,7 @@ pub(crate) async fn change(command: ChangeCommand, asking: Asking) -> Result<(),
     post_and_report(&asking, &read_file(&command.file)?, &command.why).await
 }
 
-async fn post_and_report(
-    asking: &Asking,
-    changes: &Value,
-    why: &ReasonArgs,
-) -> Result<(), Failure> {
+async fn post_and_report(asking: &Asking, changes: &Value, why: &WriteArgs) -> Result<(), Failure> {
     let written = post(asking, changes, why).await?;
     let terminal = &asking.terminal;
     if !terminal.is_table() {
@@ -402,7 +352,7 @@ async fn post_and_report(
 pub(crate) async fn post(
     asking: &Asking,
     changes: &Value,
-    why: &ReasonArgs,
+    why: &WriteArgs,
 ) -> Result<Response<ChangesWritten>, Failure> {
     send(asking, ops::PostChanges::new(changes), why).await
 }
@@ -449,7 +399,7 @@ fn again(failure: Failure, place: &ObjectName, verb: &str) -> Failure {
 pub(crate) async fn send<O: WriteOperation>(
     asking: &Asking,
     operation: O,
-    why: &ReasonArgs,
+    why: &WriteArgs,
 ) -> Result<Response<O::Response>, Failure> {
     let response = why.send(asking, operation).await?;
     if let Some(pending) = response.pending()? {
@@ -459,7 +409,7 @@ pub(crate) async fn send<O: WriteOperation>(
     Ok(response)
 }
 
-impl ReasonArgs {
+impl WriteArgs {
     /// The same, with a reason when none was given.
     pub(crate) fn or(&self, reason: String) -> Self {
         let mut why = self.clone();
@@ -494,6 +444,10 @@ impl ReasonArgs {
         why
     }
 
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.dry.dry_run
+    }
+
     pub(crate) fn is_scheduled(&self) -> bool {
         self.at.is_some()
     }
@@ -523,11 +477,28 @@ impl ReasonArgs {
         let operation = operation
             .reason(self.reason.as_deref())
             .at(self.at.as_deref());
-        let admin = match self.ack {
-            Ack::Committed => asking.admin.clone(),
-            Ack::Applied => asking.admin.clone().with_ack(admin::Ack::Applied),
-            Ack::Delivered => asking.admin.clone().with_ack(admin::Ack::Delivered),
+        let mut asking = asking.clone();
+        asking.admin = match self.ack {
+            Ack::Committed => asking.admin,
+            Ack::Applied => asking.admin.with_ack(admin::Ack::Applied),
+            Ack::Delivered => asking.admin.with_ack(admin::Ack::Delivered),
         };
-        Ok(admin.call(operation.approval(approval)).await?)
+        self.dry.call(&asking, operation.approval(approval)).await
+    }
+
+    /// Sends a conditional put, or without a value a delete.
+    pub(crate) async fn write(
+        &self,
+        asking: &Asking,
+        object: &ObjectName,
+        value: Option<&Value>,
+        expected: Expected,
+    ) -> Result<Response<Written>, Failure> {
+        let Some(value) = value else {
+            let delete = ops::DeleteObject::new(object).expecting(expected);
+            return send(asking, delete, self).await;
+        };
+        let put = ops::PutObject::new(object, value).expecting(expected);
+        send(asking, put, self).await
     }
 }

@@ -128,6 +128,17 @@ fn guessed(text: &str) -> Result<Value, String> {
     })
 }
 
+pub(crate) fn finite(text: &str) -> Result<f64, &'static str> {
+    let number = text.trim().parse::<f64>().ok();
+    number
+        .filter(|number| number.is_finite())
+        .ok_or("expected a number")
+}
+
+pub(crate) fn percent(text: &str) -> Result<f64, &'static str> {
+    finite(text.trim().trim_end_matches('%')).map_err(|_| "expected a percentage such as 10 or 0.5")
+}
+
 /// Parses a duration such as `7d` into seconds.
 pub(crate) fn seconds(text: &str) -> Result<u32, &'static str> {
     let seconds = crate::duration::parse(text)

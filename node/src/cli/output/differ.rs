@@ -6,25 +6,16 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value, json};
-use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
 
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Paint, Terminal, pretty, shown};
+use crate::present::diff::ordered;
 
 /// Lines around a difference that are shown with it.
 const CONTEXT: usize = 3;
+const SKIPPED: &str = "  …";
 /// After this time the diff is still correct, but no longer minimal.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// What became of a line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
-    Kept,
-    Removed,
-    Added,
-    /// Lines that are kept and not shown.
-    Skipped,
-}
 
 /// Every difference as `{pointer, before?, after?}`; a side that has nothing there has no field.
 pub(crate) fn pointers(before: Option<&Value>, after: Option<&Value>) -> Vec<Value> {
@@ -61,18 +52,18 @@ fn descend(at: &str, before: Option<&Value>, after: Option<&Value>, found: &mut 
 }
 
 /// The differences of the indented texts, each with some lines around it.
-pub(crate) fn lines(before: Option<&Value>, after: Option<&Value>) -> Vec<(Fate, String)> {
+pub(crate) fn lines(before: Option<&Value>, after: Option<&Value>) -> Vec<String> {
     let before = match (before, after) {
         (Some(before), Some(after)) => Some(in_order_of(before, after)),
         (before, _) => before.cloned(),
     };
     let text = |side: Option<&Value>| side.map(pretty).unwrap_or_default();
-    let (old, new) = (text(before.as_ref()), text(after));
-    let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
+    let [old, new] = [before.as_ref(), after].map(text);
     if old == new {
         return Vec::new();
     }
-    with_context(compare(&old, &new))
+    let [old, new] = [old, new].map(|text| Vec::from_iter(text.lines().map(String::from)));
+    with_context(ordered(&old, &new, Some(Instant::now() + DIFF_TIMEOUT)))
 }
 
 /// The value with the fields of its objects in the order in which another has them.
@@ -99,58 +90,45 @@ fn in_order_of(value: &Value, model: &Value) -> Value {
     }
 }
 
-fn compare(old: &[&str], new: &[&str]) -> Vec<(Fate, String)> {
-    let deadline = Instant::now() + DIFF_TIMEOUT;
-    let ops = capture_diff_slices_deadline(Algorithm::Myers, old, new, Some(deadline));
-    let changes = ops.iter().flat_map(|op| op.iter_changes(old, new));
-    let lines = changes.map(|change| {
-        let fate = match change.tag() {
-            ChangeTag::Equal => Fate::Kept,
-            ChangeTag::Delete => Fate::Removed,
-            ChangeTag::Insert => Fate::Added,
-        };
-        (fate, change.value().to_owned())
-    });
-    lines.collect()
-}
-
-/// Prints what became of lines.
+/// Prints lines that start with `+`, `-` or a space.
 pub(crate) fn print_lines(
     terminal: &Terminal,
     indent: &str,
-    lines: &[(Fate, String)],
+    lines: &[String],
 ) -> Result<(), Failure> {
-    for (fate, line) in lines {
-        let (mark, paint) = match fate {
-            Fate::Kept => (' ', None),
-            Fate::Removed => ('-', Some(Paint::Bad)),
-            Fate::Added => ('+', Some(Paint::Good)),
-            Fate::Skipped => (' ', Some(Paint::Dim)),
+    lines.iter().try_for_each(|line| {
+        let paint = match line.chars().next() {
+            Some('+') => Paint::Good,
+            Some('-') => Paint::Bad,
+            _ => Paint::Dim,
         };
-        let line = format!("{indent}{mark} {}", shown(line));
-        terminal.line(match paint {
-            Some(paint) => terminal.paint(line, paint),
-            None => line,
-        })?;
-    }
-    Ok(())
+        let line = format!("{indent}{}", shown(&line.replace('\n', "\\n")));
+        terminal.line(terminal.paint(line, paint))
+    })
 }
 
-fn with_context(all: Vec<(Fate, String)>) -> Vec<(Fate, String)> {
-    let differs: Vec<usize> = (0..all.len())
-        .filter(|at| all[*at].0 != Fate::Kept)
-        .collect();
+pub(crate) fn print_diff(
+    terminal: &Terminal,
+    title: &str,
+    lines: &[String],
+) -> Result<(), Failure> {
+    terminal.line(terminal.paint(shown(title), Paint::Bold))?;
+    print_lines(terminal, "", lines)
+}
+
+fn with_context(all: Vec<String>) -> Vec<String> {
+    let differs = Vec::from_iter((0..all.len()).filter(|at| !all[*at].starts_with(' ')));
     let near = |at: usize| {
         let next = differs.partition_point(|differs| *differs < at);
         let after = differs.get(next).is_some_and(|next| next - at <= CONTEXT);
         after || next > 0 && at - differs[next - 1] <= CONTEXT
     };
-    let mut shown: Vec<(Fate, String)> = Vec::new();
+    let mut shown = Vec::new();
     for (at, line) in all.into_iter().enumerate() {
         if near(at) {
             shown.push(line);
-        } else if shown.last().is_none_or(|(fate, _)| *fate != Fate::Skipped) {
-            shown.push((Fate::Skipped, "…".to_owned()));
+        } else if shown.last().is_none_or(|last| last != SKIPPED) {
+            shown.push(SKIPPED.to_owned());
         }
     }
     shown
@@ -193,22 +171,10 @@ mod tests {
             let items = (0..20).map(|n| if n == 9 { changed } else { n });
             json!(items.collect::<Vec<u32>>())
         };
-        let marks: Vec<String> = lines(Some(&list(9)), Some(&list(900)))
-            .into_iter()
-            .map(|(fate, line)| {
-                let mark = match fate {
-                    Fate::Kept => ' ',
-                    Fate::Removed => '-',
-                    Fate::Added => '+',
-                    Fate::Skipped => '~',
-                };
-                format!("{mark}{}", line.trim())
-            })
-            .collect();
-        let wanted = [
-            "~…", " 6,", " 7,", " 8,", "-9,", "+900,", " 10,", " 11,", " 12,", "~…",
-        ];
-        assert_eq!(marks, wanted);
+        let shown = lines(Some(&list(9)), Some(&list(900)))
+            .join("|")
+            .replace(' ', "");
+        assert_eq!(shown, "…|6,|7,|8,|-9,|+900,|10,|11,|12,|…");
     }
 
     #[test]
@@ -216,26 +182,17 @@ mod tests {
         let texts = ["", "a", "ab", "abcabba", "cbabac", "xaxbxc", "cba", "aaaa"];
         for old in texts {
             for new in texts {
-                let (o, n): (Vec<String>, Vec<String>) = (split(old), split(new));
-                let (o, n): (Vec<&str>, Vec<&str>) = (refs(&o), refs(&n));
-                let all = compare(&o, &n);
-                let side = |gone: Fate| {
-                    let kept = all.iter().filter(|(fate, _)| *fate != gone);
-                    kept.map(|(_, line)| line.as_str()).collect::<String>()
+                let all = ordered(&split(old), &split(new), None);
+                let side = |gone: char| {
+                    let kept = all.iter().filter(|line| !line.starts_with(gone));
+                    kept.map(|line| &line[2..]).collect::<String>()
                 };
-                assert_eq!(
-                    (side(Fate::Added), side(Fate::Removed)),
-                    (old.into(), new.into())
-                );
+                assert_eq!((side('+'), side('-')), (old.into(), new.into()));
             }
         }
     }
 
     fn split(text: &str) -> Vec<String> {
         text.chars().map(String::from).collect()
-    }
-
-    fn refs(lines: &[String]) -> Vec<&str> {
-        lines.iter().map(String::as_str).collect()
     }
 }

@@ -156,11 +156,6 @@ impl Terminal {
         }
     }
 
-    /// Returns the format that was asked for.
-    pub(crate) fn format(&self) -> Format {
-        self.format
-    }
-
     /// Says whether people read this.
     pub(crate) fn is_table(&self) -> bool {
         self.format == Format::Table
@@ -196,6 +191,14 @@ impl Terminal {
     /// As [`Terminal::line`].
     pub(crate) fn value(&self, value: &Value) -> Result<(), Failure> {
         self.line(self.rendered(value).trim_end())
+    }
+
+    /// Prints the text, or with `-o json` or `-o yaml` the value.
+    pub(crate) fn result(&self, value: &Value, text: impl AsRef<str>) -> Result<(), Failure> {
+        match self.is_table() {
+            true => self.line(text),
+            false => self.value(value),
+        }
     }
 
     /// Prints one of many values, as they come: JSON on one line, or a YAML document.
@@ -403,16 +406,7 @@ pub(crate) fn agree(question: &str, beforehand: &str) -> Result<(), Failure> {
         let text = format!("cannot prompt for confirmation without a terminal; {beforehand}");
         return Err(Failure::usage(text));
     }
-    let mut answer = String::new();
-    let asked = write!(io::stderr(), "{question} [y/N] ").and_then(|()| io::stderr().flush());
-    let read = asked.and_then(|()| io::stdin().lock().read_line(&mut answer));
-    read.map_err(|why| {
-        Failure::new(
-            Exit::Failure,
-            format!("cannot read the confirmation: {why}"),
-        )
-    })?;
-    match answer.trim() {
+    match ask(&format!("{question} [y/N] "))?.as_str() {
         "y" | "Y" | "yes" => Ok(()),
         _ => Err(Failure::new(Exit::Failure, "nothing was changed")),
     }
@@ -425,15 +419,17 @@ pub(crate) fn is_interactive() -> bool {
 
 /// Asks for the reason of a change, which must not be empty.
 pub(crate) fn ask_reason() -> Result<String, Failure> {
-    let mut reason = String::new();
-    match write!(io::stderr(), "Reason: ").and_then(|()| io::stdin().lock().read_line(&mut reason))
-    {
-        Ok(_) if !reason.trim().is_empty() => Ok(reason.trim().into()),
-        _ => Err(Failure::new(
-            Exit::Failure,
-            "a reason is required; nothing was changed",
-        )),
-    }
+    let missing = || Failure::new(Exit::Failure, "a reason is required; nothing was changed");
+    let reason = Some(ask("Reason: ")?).filter(|reason| !reason.is_empty());
+    reason.ok_or_else(missing)
+}
+
+fn ask(prompt: &str) -> Result<String, Failure> {
+    let mut answer = String::new();
+    write!(io::stderr(), "{prompt}")
+        .and_then(|()| io::stdin().lock().read_line(&mut answer))
+        .map_err(|why| Failure::new(Exit::Failure, format!("cannot read the answer: {why}")))?;
+    Ok(answer.trim().into())
 }
 
 /// Says whether the environment allows colours (<https://no-color.org>).

@@ -52,6 +52,18 @@ pub(crate) async fn with_flag(asking: &Asking, flag: &str, failure: Failure) -> 
     }
 }
 
+/// The result of a request in an environment, with [`with_environment`] applied to its failure.
+pub(crate) async fn in_environment<T>(
+    asking: &Asking,
+    env: &str,
+    result: Result<T, Failure>,
+) -> Result<T, Failure> {
+    match result {
+        Ok(found) => Ok(found),
+        Err(failure) => Err(with_environment(asking, env, failure).await),
+    }
+}
+
 /// Adds, to a failure because something does not exist, the environment that was probably meant.
 pub(crate) async fn with_environment(asking: &Asking, env: &str, failure: Failure) -> Failure {
     if failure.exit() != Exit::NotFound {
@@ -86,15 +98,21 @@ pub(crate) async fn with_environment(asking: &Asking, env: &str, failure: Failur
 }
 
 /// Adds, to a failure because an object does not exist, the environment and the flag that were probably meant.
-pub(crate) async fn with_place(asking: &Asking, place: &ObjectName, failure: Failure) -> Failure {
-    let missing = failure.exit() == Exit::NotFound;
-    let failure = match &place.environment {
-        Some(env) => with_environment(asking, env, failure).await,
-        None => failure,
+pub(crate) async fn at<T>(
+    asking: &Asking,
+    place: &ObjectName,
+    result: Result<T, Failure>,
+) -> Result<T, Failure> {
+    let mut failure = match result {
+        Err(failure) if failure.exit() == Exit::NotFound => failure,
+        other => return other,
     };
+    if let Some(env) = &place.environment {
+        failure = with_environment(asking, env, failure).await;
+    }
     match place.kind.as_str() {
-        "flag" | "policy" if missing => with_flag(asking, &place.key, failure).await,
-        _ => failure,
+        "flag" | "policy" => Err(with_flag(asking, &place.key, failure).await),
+        _ => Err(failure),
     }
 }
 

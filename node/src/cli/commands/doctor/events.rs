@@ -3,22 +3,15 @@
 use pennon_client::api::ops;
 use pennon_raft_store::command::ObjectKind;
 
-use super::finding::{Finding, State};
-
-use crate::cli::failure::{Exit, Failure};
+use super::finding::{Finding, State, checked};
+use crate::cli::failure::Failure;
 use crate::cli::remote::connection::Asking;
 
 const CHECK: &str = "events";
 
 pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Finding> {
-    match tokio::time::timeout(asking.timeout, findings(asking, environment)).await {
-        Ok(Ok(found)) => found,
-        _ => vec![Finding::new(
-            State::Unknown,
-            CHECK,
-            "event storage was not checked: it needs a quorum and a writer or admin token",
-        )],
-    }
+    let unknown = "event storage was not checked: it needs a quorum and a writer or admin token";
+    checked(asking, CHECK, unknown, findings(asking, environment)).await
 }
 
 async fn findings(asking: &Asking, environment: Option<&str>) -> Result<Vec<Finding>, Failure> {
@@ -30,11 +23,7 @@ async fn findings(asking: &Asking, environment: Option<&str>) -> Result<Vec<Find
         .map(|one| one.key.as_str())
         .filter(|key| environment.is_none_or(|wanted| wanted == *key))
     {
-        let status = match asking.call(ops::GetEventStatus::new(key)).await {
-            // An older node has no such route.
-            Err(failure) if failure.exit() == Exit::NotFound => return Ok(found),
-            status => status?,
-        };
+        let status = asking.call(ops::GetEventStatus::new(key)).await?;
         (retained, evicted) = (retained + status.retained, evicted + status.evicted);
         found.extend(
             status

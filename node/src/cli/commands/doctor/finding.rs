@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
+use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Paint, Terminal, shown};
+use crate::cli::remote::connection::Asking;
 
 /// The widest word for a state, and a gap.
 const WORD_WIDTH: usize = 9;
@@ -19,6 +21,21 @@ pub(super) struct Finding {
     pub(super) text: String,
     /// What to do about it.
     pub(super) todo: Option<String>,
+}
+
+/// The findings of a check that reads the configuration. `unknown` says why it may have had no response.
+pub(super) async fn checked(
+    asking: &Asking,
+    check: &'static str,
+    unknown: &str,
+    findings: impl Future<Output = Result<Vec<Finding>, Failure>>,
+) -> Vec<Finding> {
+    match tokio::time::timeout(asking.timeout, findings).await {
+        Ok(Ok(found)) => found,
+        // An older node has no such route.
+        Ok(Err(failure)) if failure.exit() == Exit::NotFound => Vec::new(),
+        _ => vec![Finding::new(State::Unknown, check, unknown)],
+    }
 }
 
 /// How good that is.

@@ -2,28 +2,25 @@
 
 use pennon_raft_store::values::Obstacle;
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, State, checked};
 use crate::cli::commands::pending::{find, now_ms};
-use crate::cli::failure::Exit;
+use crate::cli::failure::Failure;
 use crate::cli::output::terminal::shown;
 use crate::cli::remote::connection::Asking;
 
 const CHECK: &str = "releases";
 
 pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Finding> {
+    let unknown =
+        "pending changes were not checked: reading them needs a quorum and a writer or admin token";
+    checked(asking, CHECK, unknown, findings(asking, environment)).await
+}
+
+async fn findings(asking: &Asking, environment: Option<&str>) -> Result<Vec<Finding>, Failure> {
     let is_here = |names: &[String]| {
         names.is_empty() || environment.is_none_or(|wanted| names.iter().any(|name| name == wanted))
     };
-    let all = find(asking, |change| is_here(&change.environments));
-    let all = match tokio::time::timeout(asking.timeout, all).await {
-        Ok(Ok(all)) => all,
-        // An older node has no such route.
-        Ok(Err(failure)) if failure.exit() == Exit::NotFound => return Vec::new(),
-        _ => {
-            let text = "pending changes were not checked: reading them needs a quorum and a writer or admin token";
-            return vec![Finding::new(State::Unknown, CHECK, text)];
-        }
-    };
+    let all = find(asking, |change| is_here(&change.environments)).await?;
     let mut found = Vec::from_iter(all.iter().filter_map(|(object, change)| {
         let (key, (obstacle, why)) = (&object.key, change.obstacle(now_ms())?);
         let (state, todo) = match obstacle {
@@ -39,7 +36,7 @@ pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Fin
                 State::Warning,
                 format!("Request it again if it is needed, then: pennon pending cancel {key}"),
             ),
-            _ => (State::Warning, format!("See: pennon pending show {key}")),
+            _ => (State::Warning, format!("See: pennon pending get {key}")),
         };
         let text = format!(
             "{key} ({}) is {}: {why}",
@@ -59,5 +56,5 @@ pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Fin
             format!("pending changes: {open} open, none stuck"),
         ));
     }
-    found
+    Ok(found)
 }

@@ -4,23 +4,16 @@ use futures_util::future::try_join_all;
 use pennon_client::api::ops;
 use pennon_raft_store::command::ObjectKind;
 
-use super::finding::{Finding, State};
+use super::finding::{Finding, State, checked};
 use crate::cli::commands::objects::webhook::problems;
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 use crate::cli::remote::connection::Asking;
 
 const CHECK: &str = "webhooks";
 
 pub(super) async fn check(asking: &Asking) -> Vec<Finding> {
-    match tokio::time::timeout(asking.timeout, findings(asking)).await {
-        Ok(Ok(found)) => found,
-        // An older node has no such route.
-        Ok(Err(failure)) if failure.exit() == Exit::NotFound => Vec::new(),
-        _ => {
-            let text = "webhooks were not checked: it needs a quorum and an admin token";
-            vec![Finding::new(State::Unknown, CHECK, text)]
-        }
-    }
+    let unknown = "webhooks were not checked: it needs a quorum and an admin token";
+    checked(asking, CHECK, unknown, findings(asking)).await
 }
 
 async fn findings(asking: &Asking) -> Result<Vec<Finding>, Failure> {

@@ -83,7 +83,7 @@ pub(crate) struct EnvironmentFields {
     #[arg(long, value_name = "BOOL")]
     require_approval: Option<bool>,
     /// Maximum lag at which clients report FRESH, from 1s to 10m
-    #[arg(long, value_name = "TIME", value_parser = crate::duration::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     staleness_bound: Option<std::time::Duration>,
 }
 
@@ -111,7 +111,7 @@ impl EnvironmentFields {
             value[name] = given;
         }
         review
-            .save(asking, draft(&object, base, value), "edit")
+            .save(asking, draft(&object, base, value), "edit", &[])
             .await
     }
 }

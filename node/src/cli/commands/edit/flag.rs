@@ -8,8 +8,9 @@ use serde_json::json;
 
 use super::fields::FlagFields;
 use super::rule::read_split;
-use super::{PolicyArgs, ReviewArgs, document, draft, print_diff, read_or_null};
+use super::{PolicyArgs, ReviewArgs, document, draft, read_or_null};
 use crate::cli::failure::{Exit, Failure};
+use crate::cli::output::differ::print_diff;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
 use crate::editing::targeting::Edit;
@@ -18,12 +19,10 @@ use crate::editing::targeting::Edit;
 pub(crate) enum EditVerb {
     /// Change the description, tags, variants, project or owner of a flag
     Edit {
-        /// Key of the flag
-        flag: String,
         #[command(flatten)]
         fields: FlagFields,
         #[command(flatten)]
-        review: ReviewArgs,
+        flag: Definition,
     },
     /// Serve variants to percentages of subjects, moving as few as possible
     #[command(after_help = "Examples:
@@ -98,13 +97,11 @@ in use do. A disabled flag stays disabled.")]
     },
     /// Archive a flag in all environments, so that callers get the default in their code
     Archive {
-        /// Key of the flag
-        flag: String,
         /// Restore an archived flag
         #[arg(long)]
         restore: bool,
         #[command(flatten)]
-        review: ReviewArgs,
+        flag: Definition,
     },
     /// Hide a flag from browser tokens in all environments, or show it to them
     #[command(after_help = "Examples:
@@ -113,13 +110,20 @@ in use do. A disabled flag stays disabled.")]
 
 For a browser token, a server-only flag looks like one that does not exist.")]
     Visibility {
-        /// Key of the flag
-        flag: String,
-        /// Which tokens can evaluate it
-        visibility: Visibility,
         #[command(flatten)]
-        review: ReviewArgs,
+        flag: Definition,
+        /// Which tokens can evaluate it
+        #[arg(help_heading = None::<&str>)]
+        visibility: Visibility,
     },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Definition {
+    /// Key of the flag
+    flag: String,
+    #[command(flatten)]
+    review: ReviewArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -145,14 +149,7 @@ pub(crate) struct Between {
 impl EditVerb {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         match self {
-            Self::Edit {
-                flag,
-                fields,
-                review,
-            } => {
-                let request = definition_draft(asking, &flag, |one| fields.apply(one)).await?;
-                review.save(asking, request, "edit").await
-            }
+            Self::Edit { fields, flag } => flag.save(asking, "edit", |one| fields.apply(one)).await,
             Self::Rollout {
                 policy,
                 shares,
@@ -162,7 +159,7 @@ impl EditVerb {
             } => {
                 let split = read_split(&shares, bucket_by)?;
                 let edit = Edit::Rollout { rule, split };
-                review.edit(asking, &policy, edit, "rollout").await
+                review.edit(asking, &policy, edit, Vec::new()).await
             }
             Self::Target {
                 policy,
@@ -175,9 +172,7 @@ impl EditVerb {
                     subjects: ids,
                     variant: serve,
                 };
-                review
-                    .edit(asking, &policy, edit, "change individual targets")
-                    .await
+                review.edit(asking, &policy, edit, Vec::new()).await
             }
             Self::Require {
                 policy,
@@ -195,9 +190,7 @@ impl EditVerb {
                         return Err(Failure::new(Exit::Failure, text));
                     }
                 };
-                review
-                    .edit(asking, &policy, edit, "change prerequisites")
-                    .await
+                review.edit(asking, &policy, edit, Vec::new()).await
             }
             Self::Compare(between) => between.compare(asking).await,
             Self::Promote {
@@ -215,7 +208,7 @@ impl EditVerb {
                     segments
                 }));
                 let request = build!(PreviewRequest { promote });
-                let saved = review.save(asking, request, &summary).await;
+                let saved = review.save(asking, request, &summary, &[]).await;
                 saved.map_err(
                     |failure| match failure.text().contains("keep or overwrite") {
                         true => failure.hint("Use --segments keep or --segments overwrite."),
@@ -223,51 +216,43 @@ impl EditVerb {
                     },
                 )
             }
-            Self::Archive {
-                flag,
-                restore,
-                review,
-            } => {
+            Self::Archive { restore, flag } => {
                 let archive = |one: &mut Flag| {
                     one.archived = !restore;
                     Ok(())
                 };
-                let request = definition_draft(asking, &flag, archive).await?;
-                let summary = if restore {
-                    "restore from archive"
-                } else {
-                    "archive"
+                let summary = match restore {
+                    true => "restore from archive",
+                    false => "archive",
                 };
-                review.save(asking, request, summary).await
+                flag.save(asking, summary, archive).await
             }
-            Self::Visibility {
-                flag,
-                visibility,
-                review,
-            } => {
+            Self::Visibility { flag, visibility } => {
                 let hide = |one: &mut Flag| {
                     one.server_only = visibility == Visibility::ServerOnly;
                     Ok(())
                 };
-                let request = definition_draft(asking, &flag, hide).await?;
-                review.save(asking, request, "change visibility").await
+                flag.save(asking, "change visibility", hide).await
             }
         }
     }
 }
 
-/// The request to preview an edit of a flag's definition.
-async fn definition_draft(
-    asking: &Asking,
-    key: &str,
-    edit: impl FnOnce(&mut Flag) -> Result<(), Failure>,
-) -> Result<PreviewRequest, Failure> {
-    let place = ObjectName::new(ObjectKind::Flag.as_str(), None, key);
-    let base = asking.get(&place).await?.value;
-    let mut flag: Flag = document(&base)?;
-    edit(&mut flag)?;
-    let value = flag.to_json_like(&base);
-    Ok(draft(&place, base, value))
+impl Definition {
+    async fn save(
+        &self,
+        asking: &Asking,
+        summary: &str,
+        edit: impl FnOnce(&mut Flag) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let place = ObjectName::new(ObjectKind::Flag.as_str(), None, &self.flag);
+        let base = asking.get(&place).await?.value;
+        let mut flag: Flag = document(&base)?;
+        edit(&mut flag)?;
+        let value = flag.to_json_like(&base);
+        let request = draft(&place, base, value);
+        self.review.save(asking, request, summary, &[]).await
+    }
 }
 
 impl Between {

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{PolicyArgs, ReviewArgs};
 use crate::cli::failure::Failure;
-use crate::cli::input::values::split;
+use crate::cli::input::values::{percent, split};
 use crate::cli::output::terminal::shown;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
@@ -41,37 +41,32 @@ Values are separated by commas. Put one in double quotes to keep a comma or to m
     #[command(group = ArgGroup::new("change").args(["when", "serve", "id"]).required(true).multiple(true))]
     Edit {
         #[command(flatten)]
-        policy: PolicyArgs,
-        /// Position or id of the rule
-        rule: String,
-        #[command(flatten)]
         fields: RuleFields,
         #[command(flatten)]
-        review: ReviewArgs,
+        target: RuleArgs,
     },
     /// List the rules of a flag in evaluation order
     List(PolicyArgs),
     /// Move a rule to another position
     Move {
-        #[command(flatten)]
-        policy: PolicyArgs,
-        /// Position or id of the rule
-        rule: String,
         /// New position, from 1
         #[arg(long, value_name = "POSITION")]
         to: usize,
         #[command(flatten)]
-        review: ReviewArgs,
+        target: RuleArgs,
     },
     /// Remove a rule
-    Remove {
-        #[command(flatten)]
-        policy: PolicyArgs,
-        /// Position or id of the rule
-        rule: String,
-        #[command(flatten)]
-        review: ReviewArgs,
-    },
+    Remove(RuleArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RuleArgs {
+    #[command(flatten)]
+    policy: PolicyArgs,
+    /// Position or id of the rule
+    rule: String,
+    #[command(flatten)]
+    review: ReviewArgs,
 }
 
 #[derive(Args, Debug)]
@@ -118,46 +113,37 @@ impl RuleCommand {
                     serve,
                     position,
                 };
-                review
-                    .edit_noting(asking, &policy, edit, "add a rule", notes)
-                    .await
+                review.edit(asking, &policy, edit, notes).await
             }
-            Self::Edit {
-                policy,
-                rule,
-                fields,
-                review,
-            } => {
-                let (when, notes) = fields.clauses(&policy)?;
-                let edit = Edit::ChangeRule {
+            Self::Edit { fields, target } => {
+                let (when, notes) = fields.clauses(&target.policy)?;
+                let serve = fields.serve.first().map(|_| fields.choice()).transpose()?;
+                let edit = |rule| Edit::ChangeRule {
                     rule,
                     when: Some(when).filter(|when| !when.is_empty()),
-                    serve: fields.serve.first().map(|_| fields.choice()).transpose()?,
+                    serve,
                     id: fields.id,
                 };
-                review
-                    .edit_noting(asking, &policy, edit, "change a rule", notes)
-                    .await
+                target.save(asking, edit, notes).await
             }
-            Self::Move {
-                policy,
-                rule,
-                to,
-                review,
-            } => {
-                let edit = Edit::MoveRule { rule, position: to };
-                review.edit(asking, &policy, edit, "move a rule").await
+            Self::Move { to, target } => {
+                let edit = |rule| Edit::MoveRule { rule, position: to };
+                target.save(asking, edit, Vec::new()).await
             }
-            Self::Remove {
-                policy,
-                rule,
-                review,
-            } => {
-                review
-                    .edit(asking, &policy, Edit::RemoveRule(rule), "remove a rule")
-                    .await
-            }
+            Self::Remove(target) => target.save(asking, Edit::RemoveRule, Vec::new()).await,
         }
+    }
+}
+
+impl RuleArgs {
+    async fn save(
+        self,
+        asking: &Asking,
+        edit: impl FnOnce(String) -> Edit,
+        notes: Vec<Warning>,
+    ) -> Result<(), Failure> {
+        let edit = edit(self.rule);
+        self.review.edit(asking, &self.policy, edit, notes).await
     }
 }
 
@@ -214,11 +200,7 @@ pub(super) fn read_split(shares: &[String], bucket_by: Option<String>) -> Result
     };
     for share in shares {
         let (variant, text) = split("the share", share)?;
-        let percent: f64 = text.trim().trim_end_matches('%').parse().map_err(|_| {
-            Failure::usage(format!(
-                "{share:?}: expected a percentage such as 10 or 0.5"
-            ))
-        })?;
+        let percent = percent(text).map_err(|why| Failure::usage(format!("{share:?}: {why}")))?;
         if read.percentages.insert(variant.into(), percent).is_some() {
             return Err(Failure::usage(format!(
                 "the variant {variant:?} is given twice"

@@ -1,16 +1,16 @@
 //! Edits a policy as the changes that are scheduled before the edit will leave it.
 
 use pennon_client::api::{Change, Environment, ObjectName, Preview};
-use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::merge::merge;
 use pennon_raft_store::values::{PendingChange, PendingWrite};
 use serde_json::{Value, json};
 
 use super::{PolicyArgs, ReviewArgs, print_review};
+use crate::cli::commands::backup::id_of;
 use crate::cli::commands::pending;
-use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::commands::write::{self, DRY_RUN, WriteArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::remote::connection::{Asking, decode};
 use crate::present::diff;
@@ -19,7 +19,7 @@ use crate::present::diff;
 pub(super) async fn expected(
     asking: &Asking,
     policy: &PolicyArgs,
-    why: &ReasonArgs,
+    why: &WriteArgs,
     current: &Value,
 ) -> Result<Option<Value>, Failure> {
     let Some(at_ms) = why.at_ms() else {
@@ -32,7 +32,7 @@ pub(super) async fn expected(
     };
     let mut earlier = pending::find(asking, is_earlier).await?;
     earlier.sort_by_key(|(_, change)| change.at_ms);
-    let object = Some(policy.object()?);
+    let object = Some(id_of(&policy.place())?);
     let writes = earlier.iter().flat_map(|(_, change)| &change.writes);
     let effects = writes
         .filter(|write| PendingWrite::object(write) == object)
@@ -48,16 +48,6 @@ pub(super) fn unchanged() -> Failure {
         Exit::Failure,
         "nothing was scheduled: the edit does not change the value at that time",
     )
-}
-
-impl PolicyArgs {
-    fn object(&self) -> Result<ObjectId, Failure> {
-        let environment = EnvironmentKey::try_from(self.scope.env.as_str());
-        Ok(ObjectId::policy(
-            environment.map_err(|why| Failure::usage(why.to_string()))?,
-            self.flag.as_str(),
-        ))
-    }
 }
 
 impl ReviewArgs {
@@ -82,7 +72,7 @@ impl ReviewArgs {
         }
         let name = ObjectName::new(ObjectKind::Environment.as_str(), None, &policy.scope.env);
         let environment: Environment = decode(&asking.get(&name).await?.value)?;
-        let diff = diff::of(&policy.object()?, &base, &value);
+        let diff = diff::of(&id_of(&policy.place())?, &base, &value);
         let mut change = Change::new(diff.object.clone(), Some(value), None);
         change.base = Some(base);
         let preview = build!(Preview {
@@ -98,15 +88,11 @@ impl ReviewArgs {
             terminal.line("After the changes that are scheduled before it:")?;
             print_review(terminal, &preview)?;
         }
-        match (self.dry_run, terminal.is_table()) {
-            (true, true) => terminal.line("dry run: nothing was changed"),
-            (true, false) => terminal.value(&json!(preview)),
-            (false, _) => {
-                let why = self.confirm(&preview, false)?.or(summary.into());
-                write::post(asking, &preview.changes.into(), &why)
-                    .await
-                    .map(drop)
-            }
+        if self.why.is_dry_run() {
+            return terminal.result(&json!(preview), DRY_RUN);
         }
+        let why = self.confirm(&preview, false)?.or(summary.into());
+        let changes = preview.changes.into();
+        write::post(asking, &changes, &why).await.map(drop)
     }
 }

@@ -74,7 +74,7 @@ impl SegmentVerb {
         }));
         let request = build!(PreviewRequest { members });
         let summary = format!("{action} subjects");
-        let saved = args.review.save(asking, request, &summary).await;
+        let saved = args.review.save(asking, request, &summary, &[]).await;
         saved.map_err(
             |failure| match failure.text().contains("name the one column") {
                 true => failure.hint("Use --column NAME."),

@@ -13,12 +13,12 @@ use super::flag::FlagVerb;
 use super::metric::MetricVerb;
 use super::past::{DiffCommand, RevertCommand};
 use super::webhook::WebhookVerb;
+use crate::cli::commands::edit::segment::SegmentVerb;
 use crate::cli::commands::edit::{ReviewArgs, fields::EnvironmentFields};
 use crate::cli::commands::pending::PendingVerb;
 use crate::cli::commands::projects::ListCommand;
 use crate::cli::commands::token::TokenCommand;
 use crate::cli::commands::write::{DeleteCommand, PutCommand, WriteArgs};
-use crate::cli::commands::{edit::segment::SegmentVerb, usage::StaleArgs};
 use crate::cli::input::values::EnvArgs;
 use crate::kinds::{KINDS, KindSpec};
 
@@ -69,8 +69,7 @@ pub(crate) enum ObjectCommand {
     Flag(FlagVerb),
     DeleteWithPolicies(DeleteCommand),
     Segment(SegmentVerb),
-    StaleFlags(StaleArgs, Option<String>),
-    ListFlags(ListCommand, Option<String>),
+    ListFlags(ListCommand),
     Experiment(ExperimentVerb),
     Metric(MetricVerb),
     Environment(EnvironmentVerb),
@@ -91,8 +90,9 @@ pub(crate) enum Verb {
     History(KeyArgs),
     /// Compare two versions of {object}
     Diff(DiffCommand),
-    /// Revert {object} to an earlier version, even after deletion
-    Revert(RevertCommand),
+    /// Undo all changes to {object} after a version, even its deletion
+    #[command(alias = "revert")]
+    Undo(RevertCommand),
 }
 
 #[derive(Args, Debug)]
@@ -173,21 +173,14 @@ fn specialize(verb: Command, spec: &KindSpec) -> Command {
 fn with_flag_options(verb: Command) -> Command {
     let env = Arg::new("env").short('e').long("env").value_name("ENV");
     match verb.get_name() {
-        "list" => ListCommand::augment_args(StaleArgs::augment_args(verb))
-            .mut_group("StaleArgs", |group| {
-                group.conflicts_with_all(["project", "owner", "long"])
-            })
-            .arg(
-                env.env("PENNON_ENV")
-                    .help("Also show each flag's state in this environment"),
-            ),
+        "list" => ListCommand::augment_args(verb),
         "delete" => verb.arg(
             Arg::new("with_policies")
                 .long("with-policies")
                 .action(ArgAction::SetTrue)
                 .help("Also delete its policies in all environments, atomically"),
         ),
-        "history" | "diff" | "revert" => verb
+        "history" | "diff" | "undo" => verb
             .arg(env.help("Use the flag's policy in this environment instead of its definition")),
         _ => verb,
     }
@@ -214,56 +207,41 @@ impl Subcommand for ObjectCommand {
     }
 }
 
+/// Reads the verb, if it is one of `V`.
+fn own_verb<V: Subcommand>(
+    matches: &ArgMatches,
+    command: fn(V) -> ObjectCommand,
+) -> Option<Result<ObjectCommand, Error>> {
+    V::has_subcommand(matches.subcommand_name()?).then(|| V::from_arg_matches(matches).map(command))
+}
+
 impl FromArgMatches for ObjectCommand {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         let missing = || Error::new(ErrorKind::MissingSubcommand);
         let (name, matches) = matches.subcommand().ok_or_else(missing)?;
         let (verb, args) = matches.subcommand().ok_or_else(missing)?;
-        Ok(match find(name).ok_or_else(missing)? {
-            ObjectKind::Token => Self::Token(TokenCommand::from_arg_matches(matches)?),
-            ObjectKind::Pending => Self::Pending(PendingVerb::from_arg_matches(matches)?),
-            ObjectKind::Webhook if WebhookVerb::has_subcommand(verb) => {
-                Self::Webhook(WebhookVerb::from_arg_matches(matches)?)
-            }
-            ObjectKind::Flag if FlagVerb::has_subcommand(verb) => {
-                Self::Flag(FlagVerb::from_arg_matches(matches)?)
+        let kind = find(name).ok_or_else(missing)?;
+        let special = match kind {
+            ObjectKind::Flag if verb == "list" => {
+                Some(ListCommand::from_arg_matches(args).map(Self::ListFlags))
             }
             ObjectKind::Flag if verb == "delete" && args.get_flag("with_policies") => {
-                Self::DeleteWithPolicies(DeleteCommand::from_arg_matches(args)?)
+                Some(DeleteCommand::from_arg_matches(args).map(Self::DeleteWithPolicies))
             }
-            ObjectKind::Environment if EnvironmentVerb::has_subcommand(verb) => {
-                Self::Environment(EnvironmentVerb::from_arg_matches(matches)?)
-            }
-            ObjectKind::Experiment if ExperimentVerb::has_subcommand(verb) => {
-                Self::Experiment(ExperimentVerb::from_arg_matches(matches)?)
-            }
-            ObjectKind::Autopilot if AutopilotVerb::has_subcommand(verb) => {
-                Self::Autopilot(AutopilotVerb::from_arg_matches(matches)?)
-            }
-            ObjectKind::Metric if MetricVerb::has_subcommand(verb) => {
-                Self::Metric(MetricVerb::from_arg_matches(matches)?)
-            }
-            ObjectKind::Segment if SegmentVerb::has_subcommand(verb) => {
-                Self::Segment(SegmentVerb::from_arg_matches(matches)?)
-            }
-            ObjectKind::Flag
-                if verb == "list" && StaleArgs::from_arg_matches(args)?.period().is_some() =>
-            {
-                Self::StaleFlags(
-                    StaleArgs::from_arg_matches(args)?,
-                    args.get_one("env").cloned(),
-                )
-            }
-            ObjectKind::Flag if verb == "list" => Self::ListFlags(
-                ListCommand::from_arg_matches(args)?,
-                args.get_one("env").cloned(),
-            ),
-            kind => Self::Generic {
-                kind,
-                env: args.try_get_one("env").ok().flatten().cloned(),
-                verb: Verb::from_arg_matches(matches)?,
-            },
-        })
+            ObjectKind::Flag => own_verb(matches, Self::Flag),
+            ObjectKind::Token => own_verb(matches, Self::Token),
+            ObjectKind::Pending => own_verb(matches, Self::Pending),
+            ObjectKind::Webhook => own_verb(matches, Self::Webhook),
+            ObjectKind::Environment => own_verb(matches, Self::Environment),
+            ObjectKind::Experiment => own_verb(matches, Self::Experiment),
+            ObjectKind::Autopilot => own_verb(matches, Self::Autopilot),
+            ObjectKind::Metric => own_verb(matches, Self::Metric),
+            ObjectKind::Segment => own_verb(matches, Self::Segment),
+            _ => None,
+        };
+        let env = args.try_get_one("env").ok().flatten().cloned();
+        let generic = |verb| Self::Generic { kind, env, verb };
+        special.unwrap_or_else(|| Verb::from_arg_matches(matches).map(generic))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
@@ -278,7 +256,7 @@ mod tests {
 
     #[test]
     fn every_kind_except_tokens_has_the_generic_verbs() {
-        let verbs = "list,get k,put k --value {},delete k,history k,diff k,revert k --to 1";
+        let verbs = "list,get k,put k --value {},delete k,history k,diff k,undo k --to 1";
         for spec in KINDS
             .iter()
             .filter(|spec| !matches!(spec.kind, ObjectKind::Token | ObjectKind::Pending))
@@ -291,7 +269,7 @@ mod tests {
                 let parsed = ObjectCommand::from_arg_matches(&matches.unwrap()).unwrap();
                 let (kind, env) = match parsed {
                     ObjectCommand::Generic { kind, env, .. } => (kind, env),
-                    ObjectCommand::ListFlags(_, env) => (ObjectKind::Flag, env),
+                    ObjectCommand::ListFlags(_) => (ObjectKind::Flag, None),
                     _ => panic!("{line}: {parsed:?}"),
                 };
                 assert_eq!(kind, spec.kind, "{line}");

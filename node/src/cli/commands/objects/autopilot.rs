@@ -31,7 +31,7 @@ These apply while the leader runs with pennon serve --autopilot."
         #[arg(long, value_name = "N")]
         voters: Option<u32>,
         /// Remove a learner, or replace a voter, that has been unreachable for this long [default: 10m]
-        #[arg(long, value_name = "TIME", value_parser = seconds)]
+        #[arg(long, value_name = "DURATION", value_parser = seconds)]
         remove_after: Option<u32>,
         #[command(flatten)]
         why: WriteArgs,
@@ -57,7 +57,7 @@ impl AutopilotVerb {
                     value[name] = given.into();
                 }
             }
-            match why.send(asking, &place, Some(&value), precondition).await {
+            match why.write(asking, &place, Some(&value), precondition).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {}
                 answer => {
                     let option = |pointer: &str| match pointer {

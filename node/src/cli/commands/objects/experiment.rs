@@ -8,9 +8,9 @@ use pennon_client::api::{
 };
 use pennon_raft_store::command::ObjectKind;
 
-use crate::cli::commands::write::{self, ReasonArgs};
+use crate::cli::commands::write::{self, WriteArgs};
 use crate::cli::failure::Failure;
-use crate::cli::input::values::{EnvArgs, seconds};
+use crate::cli::input::values::{EnvArgs, percent, seconds};
 use crate::cli::output::results;
 use crate::cli::output::terminal::shown;
 use crate::cli::remote::connection::Asking;
@@ -21,24 +21,13 @@ pub(crate) enum ExperimentVerb {
     /// Start an experiment, or give metrics to one that a policy already has
     Start(Box<Start>),
     /// End the enrollment of an experiment; its results become final when its windows have closed
-    Stop {
-        #[command(flatten)]
-        target: Target,
-        #[command(flatten)]
-        ending: Ending,
-        #[command(flatten)]
-        why: ReasonArgs,
-    },
+    Stop(Ending),
     /// Stop an experiment and serve one variant to its whole audience
     Ship {
         #[command(flatten)]
-        target: Target,
+        ending: Ending,
         /// The variant to serve
         variant: String,
-        #[command(flatten)]
-        ending: Ending,
-        #[command(flatten)]
-        why: ReasonArgs,
     },
     /// Show the verdict, lift and intervals of an experiment
     Results {
@@ -73,10 +62,14 @@ pub(crate) struct Backend {
 #[derive(Args, Debug)]
 pub(crate) struct Ending {
     #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
     backend: Backend,
     /// How long to wait for late events after the last window has closed, such as 0s or 7d [default: 2d]
-    #[arg(long, value_name = "TIME", value_parser = crate::duration::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     late: Option<Duration>,
+    #[command(flatten)]
+    why: WriteArgs,
 }
 
 #[derive(Args, Debug)]
@@ -119,7 +112,7 @@ pub(crate) struct Start {
     #[arg(long, value_name = "ATTRIBUTE", num_args = 1.., value_delimiter = ',')]
     breakdown: Option<Vec<String>>,
     /// Reduce variance with CUPED. TIME is the look-back period, 14d if omitted
-    #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "14d", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "14d", value_parser = seconds)]
     cuped: Option<u32>,
     /// The smallest lift that matters, such as 5%; results say how long it takes to find
     #[arg(long, value_name = "PERCENT", value_parser = percentage)]
@@ -131,7 +124,7 @@ pub(crate) struct Start {
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 fn weight(text: &str) -> Result<Weight, &'static str> {
@@ -145,8 +138,7 @@ fn weight(text: &str) -> Result<Weight, &'static str> {
 }
 
 fn percentage(text: &str) -> Result<f64, &'static str> {
-    text.trim_end_matches('%')
-        .parse()
+    percent(text)
         .ok()
         .filter(|share| (0.01..=100.0).contains(share))
         .ok_or("expected a percentage from 0.01 to 100")
@@ -162,7 +154,7 @@ impl Target {
         &self,
         asking: &Asking,
         operation: impl WriteOperation<Response = Written>,
-        why: &ReasonArgs,
+        why: &WriteArgs,
         done: &str,
     ) -> Result<(), Failure> {
         let answer = write::send(asking, operation, why).await;
@@ -211,28 +203,20 @@ impl ExperimentVerb {
                 let operation = ops::StartExperiment::new(&target.env.env, &target.key, &body);
                 target.act(asking, operation, &start.why, "started").await
             }
-            Self::Stop {
-                target,
-                ending,
-                why,
-            } => {
+            Self::Stop(ending) => {
+                let target = &ending.target;
                 let stop = ops::StopExperiment::new(&target.env.env, &target.key)
                     .backend(ending.backend.backend.as_deref())
                     .late(ending.late);
-                target.act(asking, stop, &why, "stopped").await
+                target.act(asking, stop, &ending.why, "stopped").await
             }
-            Self::Ship {
-                target,
-                variant,
-                ending,
-                why,
-            } => {
-                let done = format!("shipped {variant}");
+            Self::Ship { ending, variant } => {
+                let (target, done) = (&ending.target, format!("shipped {variant}"));
                 let body = build!(ExperimentShip { variant });
                 let ship = ops::ShipExperiment::new(&target.env.env, &target.key, &body)
                     .backend(ending.backend.backend.as_deref())
                     .late(ending.late);
-                target.act(asking, ship, &why, &done).await
+                target.act(asking, ship, &ending.why, &done).await
             }
             Self::Results {
                 target,
@@ -244,10 +228,8 @@ impl ExperimentVerb {
                     .backend(backend.backend.as_deref())
                     .phase(phase)
                     .effect(target_effect.map(|percent| percent / 100.0));
-                match asking.call(get).await {
-                    Ok(body) => asking.print(&body, results::render(&asking.terminal, &body)),
-                    Err(failure) => Err(hints::with_place(asking, &target.place(), failure).await),
-                }
+                let body = hints::at(asking, &target.place(), asking.call(get).await).await?;
+                asking.print(&body, results::render(&asking.terminal, &body))
             }
         }
     }

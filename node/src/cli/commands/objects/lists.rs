@@ -1,17 +1,16 @@
 //! Lists of objects, whole or as tables, and the words in which a table sums an object up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use pennon_client::admin::Response;
 use pennon_client::api::{
-    Application, Environment, FlagConfig, FlagDescription, List, Object, ObjectName, Token, ops,
+    Application, Environment, FlagConfig, FlagDescription, Object, ObjectName, Token, ops,
 };
 use pennon_evaluator::Setting;
 use pennon_evaluator::document::{Document, Segment};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::ExperimentConfig;
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cli::commands::backup::id_of;
 use crate::cli::failure::Failure;
@@ -96,7 +95,7 @@ pub(crate) async fn run(
 }
 
 /// The value of an object. One that this release cannot read leaves its cells empty.
-fn value<T: DeserializeOwned + Default>(item: &Object) -> T {
+pub(crate) fn value<T: DeserializeOwned + Default>(item: &Object) -> T {
     decode(&item.value).unwrap_or_default()
 }
 
@@ -134,53 +133,42 @@ fn print_labelled<'a>(
     print_rows(asking, &header, rows.into_iter().map(|(_, row)| row))
 }
 
-/// Lists flags, with what they do in an environment if one is given.
-pub(crate) async fn flags(
+/// Lists these flags of a response's `body`, with what they do in an environment if they are `described`.
+pub(crate) fn flags(
     asking: &Asking,
-    all: &Response<List>,
-    env: Option<&str>,
+    mut body: Value,
+    items: &[Object],
+    described: Option<&BTreeMap<String, FlagDescription>>,
 ) -> Result<(), Failure> {
-    let items = &all.items;
-    let Some(env) = env else {
-        let row = |item| {
-            vec![
-                key(item),
-                flag_type(item),
-                number(item),
-                DESCRIPTION.1(item),
-            ]
-        };
-        let rows = items.iter().map(|item| (item, row(item)));
-        return match asking.terminal.is_table() {
-            true => print_labelled(asking, &["FLAG", "TYPE", "VERSION", "DESCRIPTION"], rows),
-            false => asking.terminal.value(&all.json()),
-        };
-    };
-    let described = describe(asking, env, items).await?;
     if !asking.terminal.is_table() {
-        let mut body = all.json();
-        let shown = body["items"].as_array_mut().into_iter().flatten();
-        for (flag, item) in shown.zip(items) {
-            let one = described.get(&item.key);
+        let keys = BTreeSet::from_iter(items.iter().map(|item| item.key.as_str()));
+        let mut shown: Vec<Value> = decode(&body["items"])?;
+        shown.retain(|flag| flag["key"].as_str().is_some_and(|key| keys.contains(key)));
+        for (flag, item) in shown.iter_mut().zip(items).filter(|_| described.is_some()) {
+            let one = described.and_then(|all| all.get(&item.key));
             flag["enabled"] = json!(one.and_then(|one| one.enabled));
             flag["state"] = json!(one.map(|one| &one.state));
             flag["activity"] = json!(one.map(|one| &one.activity));
         }
+        body["items"] = shown.into();
         return asking.terminal.value(&body);
     }
+    let header: &[&str] = match described {
+        Some(_) => &["FLAG", "STATE", "TYPE", "VERSION", "SERVES"],
+        None => &["FLAG", "TYPE", "VERSION", "DESCRIPTION"],
+    };
     let rows = items.iter().filter_map(|item| {
-        let one = described.get(&item.key)?;
-        let row = vec![
-            key(item),
-            state(one),
-            flag_type(item),
-            number(item),
-            summary(one).into(),
-        ];
+        let mut row = vec![key(item), flag_type(item), number(item)];
+        if let Some(described) = described {
+            let one = described.get(&item.key)?;
+            row.insert(1, state(one));
+            row.push(summary(one).into());
+        } else {
+            row.push(DESCRIPTION.1(item));
+        }
         Some((item, row))
     });
-    let header = ["FLAG", "STATE", "TYPE", "VERSION", "SERVES"];
-    print_labelled(asking, &header, rows)
+    print_labelled(asking, header, rows)
 }
 
 /// Lists what the flags do in an environment.

@@ -29,10 +29,10 @@ pub(crate) enum MetricVerb {
         #[arg(long, value_parser = ["increase", "decrease"], default_value = "increase")]
         direction: String,
         /// Count only events within this time after the first exposure or the delay, such as 72h or 7d [default: no limit]
-        #[arg(long, value_name = "TIME", value_parser = seconds)]
+        #[arg(long, value_name = "DURATION", value_parser = seconds)]
         window: Option<u32>,
         /// Ignore events until this long after the first exposure, such as 7d for week-two retention
-        #[arg(long, value_name = "TIME", value_parser = seconds)]
+        #[arg(long, value_name = "DURATION", value_parser = seconds)]
         delay: Option<u32>,
         /// The name of the outcomes to read, which several metrics can share [default: the key]
         #[arg(long, value_name = "NAME")]

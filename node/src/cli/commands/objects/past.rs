@@ -41,7 +41,7 @@ pub(crate) struct RevertCommand {
     /// Key of the object
     pub(crate) key: String,
 
-    /// Version to revert to
+    /// Version to go back to
     #[arg(long, value_name = "VERSION")]
     to: Version,
 
@@ -118,9 +118,8 @@ impl RevertCommand {
             None => write::current(asking, place).await?,
         };
         let value = then.value.unwrap_or_default();
-        let mut why = self.why.clone();
-        why.options = why.options.or(format!("revert to version {}", self.to));
-        let retry = format!("{} --to {}", hints::command(place, "revert"), self.to);
+        let why = self.why.or(format!("revert to version {}", self.to));
+        let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);
         write::put(asking, place, &value, Some(precondition), &why)
             .await
             .map_err(|failure| match failure.exit() {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use clap::Subcommand;
 use clap::builder::PossibleValuesParser;
+use clap::{Args, Subcommand};
 use pennon_client::api::{
     Expected, ObjectName, Operation, WebhookQueueChanged, WebhookStatus, WebhookTest, ops,
 };
@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use serde_json::{Value, json};
 
 use crate::cli::commands::pending::now_ms;
-use crate::cli::commands::write::WriteArgs;
+use crate::cli::commands::write::{DryRunArgs, WriteArgs};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{counted, shown};
 use crate::cli::output::warnings;
@@ -43,26 +43,19 @@ pub(crate) enum WebhookVerb {
         why: WriteArgs,
     },
     /// Show how far delivery has come
-    Status {
-        /// Key of the webhook
-        key: String,
-    },
+    Status(Named),
     /// Send a test event and show the result
-    Test {
-        /// Key of the webhook
-        key: String,
-    },
+    Test(Named),
     /// List undelivered events
-    Deliveries {
-        /// Key of the webhook
-        key: String,
-    },
+    Deliveries(Named),
     /// Send undelivered events again now, including the failed ones
     Redeliver {
         /// Key of the webhook
         key: String,
         /// ID of one event [default: all]
         id: Option<String>,
+        #[command(flatten)]
+        dry: DryRunArgs,
     },
     /// Discard the failed events, and reset the counts of lost ones
     Discard {
@@ -70,11 +63,15 @@ pub(crate) enum WebhookVerb {
         key: String,
         /// Discard only this event, even if it is still retried
         id: Option<String>,
+        #[command(flatten)]
+        dry: DryRunArgs,
     },
     /// Resume a webhook that a 410 response disabled
     Enable {
         /// Key of the webhook
         key: String,
+        #[command(flatten)]
+        dry: DryRunArgs,
     },
     /// Replace the signing secret and print the new one
     RotateSecret {
@@ -86,6 +83,12 @@ pub(crate) enum WebhookVerb {
         #[command(flatten)]
         why: WriteArgs,
     },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Named {
+    /// Key of the webhook
+    key: String,
 }
 
 /// Something that is wrong with a webhook.
@@ -168,12 +171,12 @@ impl WebhookVerb {
                 }));
                 put_with_new_secret(asking, &key, value, Expected::Absent, &why).await
             }
-            Self::Status { key } => status(asking, &key).await,
-            Self::Test { key } => test(asking, &key).await,
-            Self::Deliveries { key } => deliveries(asking, &key).await,
-            Self::Redeliver { key, id } => {
+            Self::Status(Named { key }) => status(asking, &key).await,
+            Self::Test(Named { key }) => test(asking, &key).await,
+            Self::Deliveries(Named { key }) => deliveries(asking, &key).await,
+            Self::Redeliver { key, id, dry } => {
                 let redeliver = ops::RedeliverWebhook::new(&key).id(id.as_deref());
-                change_queue(asking, redeliver, "queued").await?;
+                change_queue(asking, dry, redeliver, "queued").await?;
                 if asking
                     .call(ops::GetWebhookStatus::new(&key))
                     .await?
@@ -185,12 +188,13 @@ impl WebhookVerb {
                 }
                 Ok(())
             }
-            Self::Discard { key, id } => {
+            Self::Discard { key, id, dry } => {
                 let discard = ops::DiscardWebhookEvents::new(&key).id(id.as_deref());
-                change_queue(asking, discard, "discarded").await
+                change_queue(asking, dry, discard, "discarded").await
             }
-            Self::Enable { key } => {
-                change_queue(asking, ops::EnableWebhook::new(&key), "enabled; sending").await
+            Self::Enable { key, dry } => {
+                let enable = ops::EnableWebhook::new(&key);
+                change_queue(asking, dry, enable, "enabled; sending").await
             }
             Self::RotateSecret { key, overlap, why } => {
                 rotate_secret(asking, &key, overlap, &why).await
@@ -214,7 +218,7 @@ async fn put_with_new_secret(
     let secret = format!("whsec_{}", BASE64_STANDARD.encode(bytes));
     value["secret"] = secret.as_str().into();
     let written = why
-        .send(asking, &name(key), Some(&value), precondition)
+        .write(asking, &name(key), Some(&value), precondition)
         .await?;
     warnings::report(&asking.terminal, &written.warnings);
     if asking.terminal.is_table() {
@@ -291,10 +295,11 @@ async fn deliveries(asking: &Asking, key: &str) -> Result<(), Failure> {
 
 async fn change_queue(
     asking: &Asking,
+    dry: DryRunArgs,
     operation: impl Operation<Response = WebhookQueueChanged>,
     done: &str,
 ) -> Result<(), Failure> {
-    let changed = asking.call(operation).await?;
+    let changed = dry.call(asking, operation).await?;
     let events = counted(changed.events as usize, "event");
     asking.print(&changed, format!("{done} {events}"))
 }

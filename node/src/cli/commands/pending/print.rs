@@ -6,21 +6,19 @@ use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::{PendingChange, PendingState};
 use serde_json::{Value, json};
 
-use crate::cli::commands::edit::print_diff;
 use crate::cli::commands::objects::lists::print_rows;
 use crate::cli::failure::{Exit, Failure};
+use crate::cli::output::differ::print_diff;
 use crate::cli::output::terminal::{Cell, Paint, object_name, shown};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::describe;
+use crate::clock::{Clock, SystemClock};
 use crate::releases::wording;
 
 /// This machine's time, in Unix milliseconds.
 pub(crate) fn now_ms() -> u64 {
-    jiff::Timestamp::now()
-        .as_millisecond()
-        .try_into()
-        .unwrap_or(0)
+    SystemClock.unix_ms()
 }
 
 fn time(ms: u64) -> String {
@@ -194,7 +192,7 @@ pub(crate) async fn report(
     warnings::report(terminal, &written.warnings);
     match (change.state, change.obstacle(now_ms())) {
         (PendingState::AwaitingApproval, _) => terminal.note(format!(
-            "Nothing is applied until another person runs: pennon approval approve {id}"
+            "Nothing is applied until another person runs: pennon pending approve {id}"
         )),
         (_, Some((_, why))) => terminal.note(shown(why)),
         _ => {}

@@ -6,9 +6,9 @@ use pennon_raft_store::values::{Ramp, RolloutGuard};
 use serde_json::json;
 
 use super::{FlagArgs, report};
-use crate::cli::commands::write::ReasonArgs;
+use crate::cli::commands::write::WriteArgs;
 use crate::cli::failure::Failure;
-use crate::cli::input::values::seconds;
+use crate::cli::input::values::{finite, percent, seconds};
 use crate::cli::remote::connection::Asking;
 
 #[derive(Args, Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct StartArgs {
     #[arg(long, value_name = "PERCENT,…", value_delimiter = ',', required = true, value_parser = percent)]
     steps: Vec<f64>,
     /// Time between steps, for example 30m or 1d
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
     every: u32,
     /// Variant to roll out [default: the other one of two]
     #[arg(long)]
@@ -46,10 +46,10 @@ pub(crate) struct StartArgs {
     #[arg(long, value_name = "N", requires = "guard_query")]
     failures: Option<u32>,
     /// Roll back if a step is held for this long [default: never]
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
     hold_max: Option<u32>,
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 #[derive(Args)]
@@ -124,17 +124,6 @@ impl FromArgMatches for Queries {
 /// A guard with only a tolerance, and the metric if one is named.
 #[derive(Clone, Debug)]
 struct Loss(RolloutGuard);
-
-fn finite(text: &str) -> Result<f64, &'static str> {
-    let number = text.trim().parse::<f64>().ok();
-    number
-        .filter(|number| number.is_finite())
-        .ok_or("expected a number")
-}
-
-fn percent(text: &str) -> Result<f64, &'static str> {
-    finite(text.trim().trim_end_matches('%')).map_err(|_| "expected a percentage such as 10 or 0.5")
-}
 
 fn loss(text: &str) -> Result<Loss, &'static str> {
     let (metric, text) = text

@@ -18,7 +18,7 @@ use super::ASKED_MAX;
 use super::cluster::{Cluster, rollout_of};
 use super::files::{self, Files};
 use crate::cli::commands::change_sets::{self, ChangeSets, Posted};
-use crate::cli::commands::write::ReasonArgs;
+use crate::cli::commands::write::{DRY_RUN, WriteArgs};
 use crate::cli::commands::{delivery, pending};
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::document::read_text;
@@ -73,14 +73,11 @@ pub(crate) struct ImportCommand {
     /// Overwrite local edits, kill switches and the objects of other sources
     #[arg(long)]
     force: bool,
-    /// Show the preview and write nothing
-    #[arg(long)]
-    dry_run: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
-    why: ReasonArgs,
+    why: WriteArgs,
 }
 
 impl ImportCommand {
@@ -113,7 +110,7 @@ impl ImportCommand {
         let mut deferred = None;
         let done = match &self.out {
             _ if report.changes.is_empty() => "nothing to change".into(),
-            _ if self.dry_run => "dry run: nothing was changed".into(),
+            _ if self.why.is_dry_run() => DRY_RUN.into(),
             Some(root) => save(root, &files, &plan)?,
             None => {
                 deferred = self.write(asking, &import, &mut plan, &mut report).await?;
