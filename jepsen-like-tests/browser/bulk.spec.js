@@ -1,7 +1,6 @@
 // Projects and owners in the flag form, changes to many flags at once, and the clean-up page.
 
 import { createHash } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
 import { expect } from '@playwright/test';
 import { BOOLEAN, put } from './cluster.js';
 import { test } from './fixtures.js';
@@ -105,54 +104,48 @@ test('the clean-up page archives only what is unused everywhere', async ({ page,
   expect((await valueOf(cluster, 'late')).archived).toBeFalsy();
 });
 
-test.describe('with tokens', () => {
-  test.use({
-    // eslint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
-    prepare: ({}, use) => use((cluster) => {
-      cluster.token = 'a'.repeat(32);
-      writeFileSync(`${cluster.folder}/admin`, cluster.token);
-      cluster.options = ['--admin-token-file', 'admin'];
-    }),
-  });
+async function createToken(cluster, id, token) {
+  const secret = `pn_${token.kind}_${id}_${'c'.repeat(64)}`;
+  await cluster.write(put('token', id, { ...token, sha256: createHash('sha256').update(secret).digest('hex') }));
+  return secret;
+}
 
-  test('a project\'s editor creates and selects only the flags of that project', async ({ page, ui, cluster }) => {
-    await cluster.furnish();
-    await cluster.write(
-      put('flag', 'live', { ...BOOLEAN, project: 'shop' }),
-      put('policy', 'live', { enabled: true, default: { variant: 'on' } }, 'production'),
-    );
-    const secret = `pn_writer_0123456789ab_${'b'.repeat(64)}`;
-    await cluster.write(put('token', '0123456789ab', {
-      kind: 'writer', environments: ['*'], limited_roles: { staging: ['editor:shop'] },
-      sha256: createHash('sha256').update(secret).digest('hex'),
-    }));
-    await page.addInitScript((token) => sessionStorage.setItem('pennon-token', token), secret);
-    await ui.open('flags/+');
-    await expect(ui.field('Project')).toHaveValue('shop');
-    await ui.fill('Key', 'pay');
-    await ui.fill('Owner', 'Zoë');
-    await ui.fill('Remove by', '2999-01-31');
-    await ui.choose('Type', 'string');
-    await ui.save();
-    await ui.open('flags/pay/variants');
-    await ui.fill('Description', 'Payments');
-    await ui.save();
-    const labels = { project: 'shop', owner: 'Zoë', remove_by: '2999-01-31' };
-    expect(await valueOf(cluster, 'pay')).toMatchObject({ ...labels, description: 'Payments' });
-
-    // `live` has a policy in production, where this user is only a viewer.
-    await ui.open('flags');
-    await ui.sees('Your roles do not cover 2 of them');
-    await ui.click('Select all 1');
-    await ui.fill('Tag name', 'mine');
-    await ui.click('Review');
-    await ui.confirm('Add tag');
-    expect(await valueOf(cluster, 'pay')).toMatchObject({ ...labels, tags: ['mine'] });
-    for (const [key, undos] of [['pay', 1], ['checkout', 0]]) {
-      await ui.open(`history?key=${key}`);
-      await page.locator('.changes summary').first().click();
-      await expect(page.locator('.changes table')).toBeVisible();
-      await expect(page.getByRole('button', { name: 'Undo' })).toHaveCount(undos);
-    }
+test('a project\'s editor creates and selects only the flags of that project', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(
+    put('flag', 'live', { ...BOOLEAN, project: 'shop' }),
+    put('policy', 'live', { enabled: true, default: { variant: 'on' } }, 'production'),
+  );
+  cluster.token = await createToken(cluster, '00000000000a', { kind: 'admin' });
+  const secret = await createToken(cluster, '00000000000b', {
+    kind: 'writer', environments: ['*'], limited_roles: { staging: ['editor:shop'] },
   });
+  await page.addInitScript((token) => sessionStorage.setItem('pennon-token', token), secret);
+  await ui.open('flags/+');
+  await expect(ui.field('Project')).toHaveValue('shop');
+  await ui.fill('Key', 'pay');
+  await ui.fill('Owner', 'Zoë');
+  await ui.fill('Remove by', '2999-01-31');
+  await ui.choose('Type', 'string');
+  await ui.save();
+  await ui.open('flags/pay/variants');
+  await ui.fill('Description', 'Payments');
+  await ui.save();
+  const labels = { project: 'shop', owner: 'Zoë', remove_by: '2999-01-31' };
+  expect(await valueOf(cluster, 'pay')).toMatchObject({ ...labels, description: 'Payments' });
+
+  // `live` has a policy in production, where this user is only a viewer.
+  await ui.open('flags');
+  await ui.sees('Your roles do not cover 2 of them');
+  await ui.click('Select all 1');
+  await ui.fill('Tag name', 'mine');
+  await ui.click('Review');
+  await ui.confirm('Add tag');
+  expect(await valueOf(cluster, 'pay')).toMatchObject({ ...labels, tags: ['mine'] });
+  for (const [key, undos] of [['pay', 1], ['checkout', 0]]) {
+    await ui.open(`history?key=${key}`);
+    await page.locator('.changes summary').first().click();
+    await expect(page.locator('.changes table')).toBeVisible();
+    await expect(page.getByRole('button', { name: 'Undo' })).toHaveCount(undos);
+  }
 });
