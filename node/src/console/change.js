@@ -139,9 +139,9 @@ export function problem(why) {
   const race = `${current?.updated_by ?? 'Someone'} saved a conflicting change. Nothing was saved; cancel and review again.`;
   return h(
     'div', { class: 'problem', role: 'alert' },
-    h('p', { class: 'no' }, isRace ? race : why.message),
+    h('p', { class: 'no' }, isRace ? race : why.message.replace(', or in the same change set (POST /v1/changes)', '')),
     // One alone is the message.
     faults.length > 1 && h('ul', null, faults.map(({ pointer, message }) => h('li', null, pointer && h('code', null, pointer), ' ', message))),
-    users.length > 0 && h('p', null, `Used by ${users.join(', ')}.`),
+    users.some((user) => !why.message.includes(user)) && h('p', null, `Used by ${users.join(', ')}.`),
   );
 }

@@ -101,7 +101,7 @@ export async function flagPage(page, key, tab) {
   const deletion = async () => ({ drafts: [...await policyDeletions(page, key), { object, base: now().value }] });
   const deleteButton = reviewButton(page, 'Delete flag', deletion, page.link('flags'));
   const header = live(page, () => [
-    heading(key, flagSwitch(page, page.env, now(), policies), !lacked && [archiveButton(page, now()), deleteButton]),
+    heading(key, flagSwitch(page, page.env, now(), policies), !lacked && h('div', { class: 'heading' }, archiveButton(page, now()), deleteButton)),
     hint(badge(now().value.type), now().value.server_only && badge('server-only', 'warn'), now().value.description),
   ]);
   // The other tabs name the missing role beside their own controls.
