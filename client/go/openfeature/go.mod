@@ -1,15 +1,15 @@
 module pennon/openfeature
 
-go 1.22
+go 1.25.0
 
 require (
-	github.com/open-feature/go-sdk v1.14.1
+	github.com/open-feature/go-sdk v1.17.2
 	pennon v0.0.0
 )
 
 require (
-	github.com/go-logr/logr v1.4.2 // indirect
-	golang.org/x/exp v0.0.0-20240506185415-9bf2ced13842 // indirect
+	github.com/go-logr/logr v1.4.3 // indirect
+	go.uber.org/mock v0.6.0 // indirect
 )
 
 replace pennon => ../

@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -160,4 +161,29 @@ func TestARejectedTokenIsAnError(t *testing.T) {
 		awaitState(t, client, openfeature.ErrorState)
 		expect(t, flags.Close(), nil)
 	}
+}
+
+// SDKs before 1.17.2 ignore the events of a provider whose initialization failed.
+func TestAFailedInitializationIsFollowedByReady(t *testing.T) {
+	var isAccepted atomic.Bool
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if !isAccepted.Load() {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("Pennon-Cluster", "c")
+		w.Header().Set("Pennon-Staleness-Bound-Ms", "60000")
+		w.Header().Set("Pennon-Staleness-Ms", "0")
+		io.WriteString(w, `{"type": "snapshot", "environment": "production", "version": 1, "states": [], "digest": "`+strings.Repeat("0", 32)+`"}`)
+	}))
+	defer node.Close()
+	flags, err := pennon.Start(pennon.Config{URLs: []string{node.URL}, Environment: "production", Polling: pennon.PollingOnly})
+	expect(t, err, nil)
+	defer flags.Close()
+	client, err := register(t, flags)
+	expect(t, err != nil, true)
+	isAccepted.Store(true)
+	eventually(t, "a fresh snapshot", func() bool { return flags.Status().Fresh })
+	awaitState(t, client, openfeature.ReadyState)
 }
