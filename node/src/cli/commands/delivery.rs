@@ -10,6 +10,7 @@ use pennon_client::api::{
     Delivery, ExposureCount, FlagStatus, Laggard, LaggardState, NodePart, ObjectName,
     WriteDelivery, ops,
 };
+use pennon_evaluator::Version;
 
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, counted, json_name, or_dash, shown};
@@ -178,10 +179,15 @@ fn summary(delivery: &Delivery) -> String {
     let connected = usize::try_from(delivery.connected.unwrap_or(0)).unwrap_or(usize::MAX);
     let who = counted(connected, "application");
     let is_whole = delivery.nodes.iter().all(|node| node.answers);
+    let mut laggards = delivery.laggards.iter().flatten();
+    let has_laggards = laggards.any(|one| one.fresh_for.is_some_and(|time| !time.is_zero()));
     let mut text = match (connected, delivery.acknowledged.unwrap_or(0)) {
         (0, _) if is_whole => "no application is connected".to_owned(),
         (0, _) => "no application is connected to the reachable nodes".to_owned(),
         (all, have) if have != all as u64 => format!("delivered to {have} of {who}"),
+        _ if is_whole && has_laggards => {
+            format!("delivered to {who}, but not to those that poll or are disconnected")
+        }
         _ if is_whole => format!("delivered to all: {who}"),
         _ => format!("delivered to {who} on the reachable nodes"),
     };
@@ -215,7 +221,8 @@ fn row(laggard: &Laggard) -> Vec<Cell> {
         laggard.id.as_str().into(),
         Cell::painted(json_name(&laggard.state), paint),
         laggard.node.as_str().into(),
-        laggard.version.to_string().into(),
+        // A short-lived client can leave before its first receipt.
+        or_dash((laggard.version != Version::ZERO).then(|| laggard.version.to_string())).into(),
         format!("{} ago", or_dash(laggard.last_seen.map(seconds))).into(),
         or_dash(laggard.fresh_for.map(seconds)).into(),
     ]
@@ -289,6 +296,18 @@ mod tests {
         assert!(of(3, 3, 0).starts_with("delivered to all: 3 applications; "));
         assert!(of(3, 2, 1).starts_with("delivered to 2 of 3 applications; 1 unnamed"));
         assert_eq!(seconds(Duration::from_millis(4_260)), "4.2 s");
+    }
+
+    #[test]
+    fn a_poller_that_serves_the_old_version_as_fresh_is_not_all() {
+        let nodes = json!([{"name": "n1", "answers": true, "applied": true}]);
+        let laggards = json!([{"id": "p", "state": "disconnected", "node": "n1", "version": 3, "fresh_for_ms": 900}]);
+        let body = json!({"connected": 2, "acknowledged": 2, "laggards": laggards, "nodes": nodes});
+        let said = summary(&decode(&body).unwrap());
+        assert!(
+            said.starts_with("delivered to 2 applications, but not"),
+            "{said}"
+        );
     }
 
     #[test]
