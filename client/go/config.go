@@ -165,6 +165,9 @@ func (c *Config) settings() (s live.Settings, err error) {
 	if err := c.check(); err != nil {
 		return s, err
 	}
+	if 0 < c.StalenessMax && c.StalenessMax < 4*time.Second {
+		c.Logger.Warn("StalenessMax is below 4 s, but nodes send a heartbeat only every 2 s, so results can turn stale on a healthy cluster; lower the environment's staleness bound instead")
+	}
 	s.Environment, s.Application, s.ClientID, s.StalenessMax = c.Environment, c.Application, c.ClientID, c.StalenessMax
 	s.Polling = map[Polling]session.Polling{PollingNever: session.PollingNever, PollingOnly: session.PollingOnly}[c.Polling]
 	s.Endpoints = make([]string, len(c.URLs))

@@ -183,6 +183,8 @@ impl ClientBuilder {
     }
 
     /// Sets a staleness bound stricter than that of the environment. A looser one has no effect.
+    ///
+    /// It does not make heartbeats more frequent, so a bound below 4 seconds logs a warning.
     pub fn staleness_max(mut self, staleness_max: Duration) -> ClientBuilder {
         self.staleness_max = Some(staleness_max);
         self
@@ -470,6 +472,15 @@ impl ClientBuilder {
         let name = environment.to_string();
         let application = identity.application.clone();
         let cache = self.cache_file.map(|path| Cache::new(path, identity));
+        if self
+            .staleness_max
+            .is_some_and(|bound| bound < Duration::from_secs(4))
+        {
+            tracing::warn!(
+                "staleness_max is below 4 s, but nodes send a heartbeat only every 2 s, so results can turn \
+                 stale on a healthy cluster; lower the environment's staleness bound instead"
+            );
+        }
         let session = Session::new(Settings {
             environment: environment.clone(),
             endpoints: endpoints.iter().map(ToString::to_string).collect(),

@@ -52,6 +52,10 @@ export class Client extends BaseClient {
     super(core);
     this.#core = core;
     reportUnknown(options, OPTIONS, core.log);
+    if ((options.stalenessMaxMs ?? Infinity) < 4000) {
+      core.log.warn('stalenessMaxMs is below 4 s, but nodes send a heartbeat only every 2 s, so results can turn stale on a healthy ' +
+        "cluster; lower the environment's staleness bound instead");
+    }
     if (urls === null) return;
     const clientId = options.clientId ?? `${os.hostname().slice(0, 48)}-${process.pid}-${crypto.randomBytes(4).toString('hex')}`;
     this.#connection = new Connection(core, urls, { ...(options as Options), clientId });

@@ -127,6 +127,9 @@ class NodeClient(DrivenClient):
         has_fields = isinstance(result, dict) and method != "all_flags"
         return snake(result) if has_fields else result
 
+    def flush(self):
+        return self.call("flush")["lost"]
+
     def error_type(self, name):
         return ValueError if name == "TypeError" else ConnectionError
 

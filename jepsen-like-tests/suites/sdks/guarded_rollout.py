@@ -117,7 +117,8 @@ def run(by_query: bool) -> list[Any]:
         cluster.kill(leader)
         time.sleep(2)
         cluster.start(leader)
-        until(lambda: cluster.call("flags"))
+        # A receipt is complete only if every node answers.
+        until(lambda: cluster.status().get("verdict"), "healthy")
         traffic = threading.Thread(target=service.take_requests, args=[clients])
         traffic.start()
         stack.callback(traffic.join)

@@ -16,6 +16,11 @@ def test_a_batch_job_delivers_all_its_exposures(cluster, connect):
     assert len(exported) == 100_000
 
 
+def test_a_bound_too_short_for_the_heartbeat_is_logged(cluster, connect, capfd, caplog):
+    connect(cluster.urls, staleness_max=2)
+    until(lambda: "is below 4 s" in capfd.readouterr().err + caplog.text)
+
+
 def test_a_rotated_token_is_read_from_its_file(cluster, connect, tmp_path):
     cluster.flag("a", track=True)
     file = tmp_path / "client-token"

@@ -17,6 +17,7 @@ import java.util.function.Function;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 import pennon.internal.Current;
+import pennon.internal.Log;
 import pennon.internal.Threads;
 import pennon.internal.events.Recorder;
 import pennon.internal.io.Addresses;
@@ -205,6 +206,10 @@ public final class ClientBuilder {
   /** Starts the client without waiting. Evaluations return defaults until a snapshot arrives. */
   public Client start() {
     validate();
+    if (stalenessMax != null && stalenessMax.compareTo(Duration.ofSeconds(4)) < 0) {
+      Log.warn(
+          "stalenessMax is below 4 s, but nodes send a heartbeat only every 2 s, so results can turn stale on a healthy cluster; lower the environment's staleness bound instead");
+    }
     Session.Settings session =
         new Session.Settings(
             environment,
