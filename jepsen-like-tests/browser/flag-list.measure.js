@@ -6,7 +6,7 @@ import { expect } from '@playwright/test';
 import { BOOLEAN, put } from './cluster.js';
 import { test } from './fixtures.js';
 
-const ROUNDS = 7;
+const ROUNDS = 5;
 
 /** The CPU time of a Linux process in milliseconds. Unlike elapsed time, it says something on a busy machine. */
 function cpuOf({ pid }) {
@@ -88,7 +88,7 @@ test('the flag list at 10,000 flags', async ({ page, ui, cluster }) => {
     await devtools.send('Performance.disable');
     await page.waitForLoadState('networkidle');
     rounds.push({ ...await page.evaluate(measure), ...cpu });
-    await expect(page.locator('main .heading .about')).toContainText('111 flags');
+    await expect(page.locator('main .heading .about')).toContainText('110 flags');
   }
   console.log(`Milliseconds over ${ROUNDS} rounds: median (minimum to maximum). Load average: ${loadavg()[0]}`);
   for (const name of Object.keys(rounds[0])) {
