@@ -75,6 +75,8 @@ test('10,000 flags arrive live, page, and stay text', async ({ page, ui, cluster
 });
 
 test('opening and saving any policy of the decision catalogue changes nothing', async ({ page, ui, cluster }) => {
+  // It opens one page for each policy and segment.
+  test.slow();
   await cluster.furnish();
   await ui.open('flags');
   const files = readdirSync(process.env.CATALOGUE).filter((name) => name.endsWith('.json'));
