@@ -320,7 +320,7 @@ impl<'a> Edit<'a> {
             && rule_id == self.key
         {
             let message =
-                format!("this experiment is the guard of rollout {key}; abort that instead");
+                format!("this experiment is the guard of rollout {key}; cancel that instead");
             return Err(Fault::new("", message));
         }
         let removed = self.positions().into_iter().filter_map(|index| {

@@ -206,7 +206,7 @@ fn the_reference_states_shared_options_once() {
         "--ack <",
         "--attr-json <",
         "--create`",
-        "--webhook-allow <",
+        "--request-approval`",
         "--url <",
     ] {
         assert_eq!(page.matches(&format!("| `{option}")).count(), 1, "{option}");

@@ -309,7 +309,7 @@ impl Planner<'_> {
         let current = Policy::from_json(&written).unwrap_or_else(|_| vendor.clone());
         if let Some(owner) = self.existing.owner(object).filter(|_| current != vendor) {
             let end = if owner.is_rollout() {
-                "finish or abort"
+                "finish or cancel"
             } else {
                 "stop"
             };
