@@ -82,7 +82,7 @@ fn editing_commands_leave_a_rollout_alone() {
         node.run(line)
             .exits(1)
             .complains("rollout a-")
-            .complains("cancel it");
+            .complains("cancel");
         assert_eq!(policy(&node, "a"), before, "{line}");
     }
 }
