@@ -226,9 +226,9 @@ fn document<D: Document>(value: &Value) -> Result<D, Failure> {
 #[derive(Args, Debug)]
 pub(crate) struct PolicyArgs {
     /// Key of the flag
-    flag: String,
+    pub(super) flag: String,
     #[command(flatten)]
-    scope: EnvArgs,
+    pub(super) scope: EnvArgs,
 }
 
 impl PolicyArgs {

@@ -7,6 +7,7 @@ use clap::Args;
 use pennon_client::api::{Evaluation, EvaluationRequest, ops};
 use serde_json::Value;
 
+use super::objects::lists::print_rows;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::{AttributeArgs, EnvArgs};
 use crate::cli::output::terminal::{Cell, Paint, brief, cut, shown};
@@ -182,11 +183,7 @@ fn all(asking: &Asking, evaluations: &[Evaluation]) -> Result<(), Failure> {
             .into(),
         ]
     });
-    asking.terminal.line(
-        asking
-            .terminal
-            .table(&["FLAG", "VALUE", "VARIANT", "REASON"], rows),
-    )
+    print_rows(asking, &["FLAG", "VALUE", "VARIANT", "REASON"], rows)
 }
 
 /// The value, or null if the caller's default applies.

@@ -13,9 +13,8 @@ use pennon_raft_store::values::{PendingChange, PendingState};
 pub(crate) use self::print::{now_ms, report};
 use self::start::StartArgs;
 
-use super::write::DryRunArgs;
+use super::{edit::PolicyArgs, write::DryRunArgs};
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{agree, is_interactive};
 use crate::cli::remote::connection::{Asking, decode};
 
@@ -33,14 +32,6 @@ pub(crate) struct ListArgs {
 pub(crate) struct IdArgs {
     /// ID of the pending change
     id: String,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct FlagArgs {
-    /// Key of the flag
-    flag: String,
-    #[command(flatten)]
-    scope: EnvArgs,
 }
 
 #[derive(Args, Debug)]
@@ -117,14 +108,14 @@ pub(crate) enum RolloutCommand {
     List(ListArgs),
     /// Show the latest rollout of a flag
     #[command(alias = "status")]
-    Get(FlagArgs),
+    Get(PolicyArgs),
     /// Hold back further steps; the guard keeps watching
-    Pause(ActionArgs<FlagArgs>),
+    Pause(ActionArgs<PolicyArgs>),
     /// Resume a paused or suspended rollout
-    Resume(ActionArgs<FlagArgs>),
+    Resume(ActionArgs<PolicyArgs>),
     /// Stop a rollout and take it back
     #[command(alias = "abort")]
-    Cancel(ActionArgs<FlagArgs>),
+    Cancel(ActionArgs<PolicyArgs>),
 }
 
 /// The matching changes, oldest first.
@@ -163,7 +154,7 @@ impl ListArgs {
     }
 }
 
-impl FlagArgs {
+impl PolicyArgs {
     /// The id of the flag's latest rollout.
     async fn rollout(&self, asking: &Asking) -> Result<String, Failure> {
         let (flag, env) = (&self.flag, &self.scope.env);

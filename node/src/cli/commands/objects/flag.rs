@@ -7,12 +7,12 @@ use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Map, Value, json};
 
-use crate::cli::commands::edit::flag::EditVerb;
+use crate::cli::commands::edit::{PolicyArgs, flag::EditVerb};
 use crate::cli::commands::projects::{CleanupCommand, LabelArgs};
 use crate::cli::commands::write::{self, WriteArgs};
 use crate::cli::failure::Failure;
 use crate::cli::input::document;
-use crate::cli::input::values::{EnvArgs, split};
+use crate::cli::input::values::split;
 use crate::cli::remote::connection::{Asking, decode};
 
 #[derive(Debug, Subcommand)]
@@ -31,11 +31,8 @@ pub(crate) enum FlagVerb {
 
 #[derive(Args, Debug)]
 pub(crate) struct SwitchCommand {
-    /// Key of the flag
-    flag: String,
-
     #[command(flatten)]
-    scope: EnvArgs,
+    policy: PolicyArgs,
 
     #[command(flatten)]
     why: WriteArgs,
@@ -94,7 +91,8 @@ impl FlagVerb {
                 write::create(asking, &place, &command.value()?, &command.why).await
             }
             Self::Enable(args) | Self::Disable(args) => {
-                write::switch(asking, &args.scope.env, &args.flag, on, &args.why).await
+                let PolicyArgs { flag, scope } = &args.policy;
+                write::switch(asking, &scope.env, flag, on, &args.why).await
             }
         }
     }

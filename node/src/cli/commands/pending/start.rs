@@ -5,7 +5,7 @@ use pennon_client::api::ops;
 use pennon_raft_store::values::{Ramp, RolloutGuard};
 use serde_json::json;
 
-use super::{FlagArgs, report};
+use super::{PolicyArgs, report};
 use crate::cli::commands::write::WriteArgs;
 use crate::cli::failure::Failure;
 use crate::cli::input::values::{finite, percent, seconds};
@@ -14,7 +14,7 @@ use crate::cli::remote::connection::Asking;
 #[derive(Args, Debug)]
 pub(crate) struct StartArgs {
     #[command(flatten)]
-    target: FlagArgs,
+    target: PolicyArgs,
     /// Increasing percentages
     #[arg(long, value_name = "PERCENT,…", value_delimiter = ',', required = true, value_parser = percent)]
     steps: Vec<f64>,
@@ -189,7 +189,7 @@ impl StartArgs {
     }
 
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        let FlagArgs { flag, scope } = &self.target;
+        let PolicyArgs { flag, scope } = &self.target;
 
         let option = |pointer: &str| match pointer.rsplit('/').next()? {
             "" => None,
