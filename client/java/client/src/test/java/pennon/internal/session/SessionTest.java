@@ -101,7 +101,13 @@ class SessionTest {
   }
 
   private static long usedHeap() {
-    System.gc();
-    return Runtime.getRuntime().totalMemory() - Runtime.getRuntime().freeMemory();
+    // The serial collector leaves some dead objects in place, except on every fourth run.
+    long least = Long.MAX_VALUE;
+    for (int run = 0; run < 4; run++) {
+      System.gc();
+      Runtime runtime = Runtime.getRuntime();
+      least = Math.min(least, runtime.totalMemory() - runtime.freeMemory());
+    }
+    return least;
   }
 }
