@@ -404,6 +404,49 @@ async fn a_recreated_key_is_out_of_the_former_editors_reach() {
 }
 
 #[tokio::test]
+async fn a_new_flag_inherits_no_schedule_of_a_deleted_one() {
+    let (node, api) = furnished().await;
+    let (admin, _) = teams(&api).await;
+    let enable = switch(&admin, &format!("cart:enable?{LATER}")).await;
+    let disable = switch(&admin, &format!("cart:disable?{LATER}")).await;
+    delete(&admin, &policy("cart")).await.ok();
+    let deleted = delete(&admin, "/v1/flags/cart").await.ok();
+    assert!(warning(&deleted, "pending-change").contains("cart was deleted"));
+    assert_ne!(state_of(&admin, &enable).await, "active");
+    assert_eq!(state_of(&admin, &disable).await, "lapsed");
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_recreated_key_does_not_capture_the_experiments_of_another_project() {
+    let (node, api) = furnished().await;
+    let (admin, editor) = teams(&api).await;
+    admin
+        .create("/v1/metrics/buy", json!({"kind": "conversion"}))
+        .await;
+    let experiment = format!("{PROD}/experiments/x");
+    let start = json!({"flag": "rank", "control": "off", "metrics": ["buy"]});
+    admin.post(&format!("{experiment}:start"), start).await.ok();
+    admin
+        .post(&format!("{experiment}:stop"), json!({}))
+        .await
+        .ok();
+    delete(&admin, &policy("rank")).await.ok();
+    delete(&admin, "/v1/flags/rank").await.ok();
+    let create = [("if-none-match", "*")];
+    let own = Some(definition("checkout"));
+    forbidden(
+        editor.send("PUT", "/v1/flags/rank", &create, own).await,
+        "experiment x",
+    );
+    delete(&admin, &experiment).await.ok();
+    editor
+        .create("/v1/flags/rank", definition("checkout"))
+        .await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_change_of_a_dependency_names_the_other_project() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;

@@ -237,28 +237,33 @@ impl<'a> Others<'a> {
         }
     }
 
-    /// Stops the changes of a flag's former editors when it leaves their project or is deleted.
+    /// Stops all changes of a flag that is deleted, and those of its former editors when it leaves their project.
     ///
     /// A disable runs whatever its author's roles are by then, so it must end here. Otherwise it could turn off the
     /// flag of another project, or a later one with the same key.
     fn leave_project(&mut self, flag: &ObjectId, value: Option<&str>) {
         let machine = &self.draft.machine;
-        let Some(former) = machine.project_of(flag) else {
-            return;
-        };
         let project = value.and_then(project_in);
-        if project.as_ref() == Some(&former) {
-            return;
-        }
-        let why = format!(
-            "{} left project {former}, and its author may no longer change it",
-            flag.key()
-        );
+        let why = match (value, machine.project_of(flag)) {
+            (None, _) => format!("{} was deleted", flag.key()),
+            (Some(_), Some(former)) if project.as_ref() != Some(&former) => format!(
+                "{} left project {former}, and its author may no longer change it",
+                flag.key()
+            ),
+            _ => return,
+        };
         for environment in machine.environments() {
             let policy = ObjectId::policy(environment.clone(), flag.key_arc());
             self.each_on(&policy, |other| {
                 let change = &mut other.change;
-                if roles::author_keeps(machine, change, environment.as_str(), project.as_deref()) {
+                if value.is_some()
+                    && roles::author_keeps(
+                        machine,
+                        change,
+                        environment.as_str(),
+                        project.as_deref(),
+                    )
+                {
                     return;
                 }
                 if !change.only_disables() {

@@ -4,6 +4,7 @@
 //! either wholly before the request or wholly after it. A write needs its role in the project that its object has
 //! before the change set, and in the one that it has afterwards.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::document::{Document, Policy, Rule};
@@ -145,6 +146,8 @@ struct Rights<'a> {
     token: &'a Token,
     /// The values that the change set puts.
     puts: BTreeMap<&'a ObjectId, Vec<&'a str>>,
+    /// The stored experiments by the key of their flag.
+    experiments: OnceCell<BTreeMap<String, Vec<ObjectId>>>,
 }
 
 impl<'a> Rights<'a> {
@@ -163,6 +166,7 @@ impl<'a> Rights<'a> {
             machine,
             token,
             puts,
+            experiments: OnceCell::new(),
         }
     }
 
@@ -223,7 +227,36 @@ impl<'a> Rights<'a> {
             let projects = self.projects(&experiment);
             self.require(TokenRole::Editor, &experiment, &projects, own)?;
         }
+        // The experiments of a deleted flag are in no project, and would join that of a new flag with its key.
+        if object.kind() == ObjectKind::Flag && self.machine.object(object).is_none() {
+            for orphan in self.experiments_on(object.key()) {
+                let environment = orphan.environment().map(|key| key.as_str());
+                self.require(
+                    TokenRole::Editor,
+                    orphan,
+                    &BTreeSet::from([None]),
+                    environment,
+                )?;
+            }
+        }
         Ok(())
+    }
+
+    fn experiments_on(&self, flag: &str) -> &[ObjectId] {
+        let by_flag = self.experiments.get_or_init(|| {
+            let mut by_flag = BTreeMap::<_, Vec<_>>::new();
+            for environment in self.machine.environments() {
+                for (id, stored) in
+                    self.machine
+                        .objects(ObjectKind::Experiment, Some(environment), None)
+                {
+                    let flag = flag_of_experiment(&stored.value);
+                    by_flag.entry(flag).or_default().push(id.clone());
+                }
+            }
+            by_flag
+        });
+        by_flag.get(flag).map_or(&[], Vec::as_slice)
     }
 
     /// The stored experiments that a policy names for the first time.

@@ -232,8 +232,16 @@ fn refused(call: &Call, caller: &Caller) -> Problem {
 
 /// Says that a write of a change set is not theirs to make.
 pub(crate) fn refused_write(caller: &Caller, at: usize, object: &ObjectId) -> Problem {
+    let needs = match (object.kind(), object.environment()) {
+        (_, Some(environment)) => format!(", which needs the editor role in {environment}"),
+        (ObjectKind::Flag, None) => {
+            ", which needs the editor role in all environments (\"*\") or for its project"
+                .to_owned()
+        }
+        _ => String::new(),
+    };
     Problem::forbidden(format!(
-        "{}, but item {at} of the change set writes the {object}; nothing was changed",
+        "{}, but item {at} of the change set writes the {object}{needs}; nothing was changed",
         described(caller)
     ))
 }
