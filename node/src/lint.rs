@@ -187,13 +187,27 @@ pub(crate) fn left_running(after: &Machine, object: &ObjectId, previous: &str) -
                 .any(|one| one.op == PendingOp::Enable && one.object().as_ref() == Some(object));
             let message = "a pending change will enable the flag, which without a policy serves \
                            it to all subjects; cancel that change";
-            Vec::from_iter(is_enabled_later.then(|| message.to_owned()))
+            let enabled_later = is_enabled_later.then(|| message.to_owned());
+            enabled_later
+                .into_iter()
+                .chain(ended_experiments(after, object, previous))
+                .collect()
         }
         (ObjectKind::Experiment, None) => Vec::from_iter(orphaned_rule(after, object, previous)),
         _ => Vec::new(),
     };
     let warning = |message| Warning::new("left-running", message);
     messages.into_iter().map(warning).collect()
+}
+
+/// The experiments that lost their rule with a deleted policy, without having been stopped.
+fn ended_experiments(after: &Machine, policy: &ObjectId, previous: &str) -> Vec<String> {
+    let rules = Policy::parse(previous).map_or(Vec::new(), |policy| policy.rules);
+    let owners = Owners::of(after, policy, &rules).0.into_iter();
+    owners
+        .filter(|owner| !owner.is_rollout())
+        .map(|owner| format!("{owner} was not stopped, and gets no more subjects"))
+        .collect()
 }
 
 fn orphaned_rule(after: &Machine, experiment: &ObjectId, previous: &str) -> Option<String> {

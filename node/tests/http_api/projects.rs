@@ -427,11 +427,8 @@ async fn a_recreated_key_does_not_capture_the_experiments_of_another_project() {
     let experiment = format!("{PROD}/experiments/x");
     let start = json!({"flag": "rank", "control": "off", "metrics": ["buy"]});
     admin.post(&format!("{experiment}:start"), start).await.ok();
-    admin
-        .post(&format!("{experiment}:stop"), json!({}))
-        .await
-        .ok();
-    delete(&admin, &policy("rank")).await.ok();
+    let ended = delete(&admin, &policy("rank")).await.ok();
+    assert!(warning(&ended, "left-running").contains("experiment x"));
     delete(&admin, "/v1/flags/rank").await.ok();
     let create = [("if-none-match", "*")];
     let own = Some(definition("checkout"));
