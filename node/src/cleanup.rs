@@ -8,6 +8,7 @@ use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
 
+use crate::managed::Owners;
 use crate::stored::document;
 
 /// Across environments, the first of these that any one of them reports counts.
@@ -107,7 +108,7 @@ impl Survey<'_> {
             .then(|| first.clone())
     }
 
-    /// Whether a pending change is about the flag, or a flag that is not archived has it as a prerequisite.
+    /// Whether a pending change or a running experiment is about the flag, or a flag that is not archived has it as a prerequisite.
     fn is_needed(&self, key: &str) -> bool {
         let view = self.view;
         let Ok(state) = StateKey::new(StateKind::Flag, key) else {
@@ -117,9 +118,14 @@ impl Survey<'_> {
             document::<Flag>(view, &ObjectId::flag(user.key())).is_some_and(|flag| !flag.archived)
         };
         let is_pending = |object: ObjectId| view.pending_on(&object).next().is_some();
+        let is_managed = |object: ObjectId| {
+            let policy = document::<Policy>(view, &object);
+            policy.is_some_and(|policy| !Owners::of(view, &object, &policy.rules).0.is_empty())
+        };
         is_pending(ObjectId::flag(key))
             || view.environments().any(|environment| {
                 is_pending(ObjectId::policy(environment.clone(), key))
+                    || is_managed(ObjectId::policy(environment.clone(), key))
                     || view.users_of(environment, &state).any(is_live)
             })
     }

@@ -9,6 +9,7 @@ use pennon_raft_store::machine::{Machine, project_in};
 use pennon_raft_store::plan::{Operation, Rejection, Request, RequestedWrite, check_projects};
 
 use crate::auth::Caller;
+use crate::editing::bookkeeping;
 
 /// The maximum number of flags that one warning names.
 const NAMED_MAX: usize = 5;
@@ -21,7 +22,10 @@ pub(crate) fn review(
 ) -> Result<Vec<Warning>, Rejection> {
     request.writes.extend(caller.relies_on(view));
     check_projects(view, &request)?; // I12
-    let mut warnings = dependents(view, caller, request.changes().map(|write| &write.object));
+    let written = request
+        .changes()
+        .filter(|write| !bookkeeping::is_write(view, write));
+    let mut warnings = dependents(view, caller, written.map(|write| &write.object));
     warnings.extend(request.changes().filter_map(|write| left(view, write)));
     Ok(warnings)
 }

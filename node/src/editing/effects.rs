@@ -18,12 +18,9 @@ const FLAGS_MAX: usize = 20;
 /// The recompiled flags, followed by those that depend on a change.
 pub(crate) fn affected<'a>(
     after: &'a Machine,
-    compiled: &'a [CompiledChange],
+    compiled: impl Iterator<Item = &'a CompiledChange>,
 ) -> Vec<(&'a EnvironmentKey, &'a StateKey)> {
-    let mut all: Vec<_> = compiled
-        .iter()
-        .map(|one| (&one.environment, &one.key))
-        .collect();
+    let mut all: Vec<_> = compiled.map(|one| (&one.environment, &one.key)).collect();
     let (mut seen, mut at) = (BTreeSet::from_iter(all.clone()), 0);
     while let Some(&(environment, key)) = all.get(at) {
         all.extend(
@@ -58,10 +55,8 @@ pub(crate) fn effects(
         };
         let moved = (0..editor.sample_size)
             .map(|n| results(Subject::new(format!("sample-{n}"))))
-            // The default in the code is unknown; for a boolean flag it is usually false.
-            .filter(|results| {
-                results[0] != results[1] && !matches!(results, [None, Some((_, "false"))])
-            })
+            // The default in the code is unknown, so it differs from every variant.
+            .filter(|results| results[0] != results[1])
             .count();
         let subjects = editor.subjects.iter().map(|subject| {
             let [before, after] =

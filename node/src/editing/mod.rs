@@ -3,6 +3,7 @@
 //! [`targeting`] turns a policy and an edit into a new policy. [`review`] turns new values into a change set, with its
 //! diffs, its warnings and the subjects that it moves.
 
+pub(crate) mod bookkeeping;
 pub(crate) mod draft;
 mod effects;
 pub(crate) mod ids;
@@ -16,6 +17,7 @@ pub(crate) mod review;
 pub(crate) mod rule_shares;
 pub(crate) mod targeting;
 pub(crate) mod values;
+mod variants;
 
 use pennon_evaluator::Fault;
 use pennon_evaluator::lint::Warning;

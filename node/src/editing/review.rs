@@ -21,7 +21,10 @@ use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite
 use serde_json::{Value, json};
 
 use super::targeting::refuse;
-use super::{EditError, Edited, draft, effects, ids, invalid, note, notes, promote, rule_shares};
+use super::{
+    EditError, Edited, bookkeeping, draft, effects, ids, invalid, note, notes, promote,
+    rule_shares, variants,
+};
 use crate::auth::Caller;
 use crate::present::diff::{self, Outline};
 use crate::present::named;
@@ -139,6 +142,9 @@ impl Editor {
         };
         let (ObjectKind::Policy, Some(environment)) = (kind, object.environment()) else {
             let value = self.merged(&object, &base, &value)?;
+            if kind == ObjectKind::Flag {
+                variants::check_draft(&self.view, &self.caller, &object, &value)?;
+            }
             let follower = self.variant_flag_after(&object, &value);
             let segments = self.generated_segments_after(&object, &value);
             let values = [(object, value)].into_iter().chain(follower);
@@ -512,10 +518,26 @@ impl Editor {
             let message = format!("{more} more warnings are not shown");
             preview.warnings.push(note(message));
         }
-        let written = run.writes.iter().map(|write| &write.object);
-        let affected = projects::dependents(after, &self.caller, written);
+        let (inert, written): (Vec<_>, Vec<_>) = run.writes.iter().partition(|write| {
+            let value = write.value.as_deref();
+            value.is_some_and(|text| bookkeeping::is_put(before, &write.object, text))
+        });
+        let [inert, written] = [inert, written]
+            .map(|writes| BTreeSet::from_iter(writes.into_iter().map(|write| &write.object)));
+        let affected = projects::dependents(after, &self.caller, written.iter().copied());
         preview.warnings.extend(affected);
-        let flags = effects::affected(after, &run.compiled);
+        let changed = run.compiled.iter().filter(|one| {
+            let (environment, key) = (one.environment.clone(), one.key.key());
+            match one.key.kind() {
+                StateKind::Flag => {
+                    !inert.contains(&ObjectId::flag(key))
+                        || written.contains(&ObjectId::policy(environment, key))
+                }
+                StateKind::Segment => !inert.contains(&ObjectId::segment(environment, key)),
+                _ => true,
+            }
+        });
+        let flags = effects::affected(after, changed);
         preview.effects = effects::effects([before, after], &flags, self);
         preview.effects_total = flags.len();
         preview

@@ -17,6 +17,7 @@ use serde_json::Value;
 
 use super::{consequences, wording};
 use crate::auth::Caller;
+use crate::editing::bookkeeping;
 use crate::lint::{self, Objects};
 use crate::present::diff::{self, Outline};
 use crate::projects;
@@ -148,7 +149,7 @@ impl Review<'_> {
         }
         found.extend(self.conflicts());
         found.truncate(WARNINGS_MAX);
-        let objects = Vec::from_iter(change.objects());
+        let objects = bookkeeping::other_objects(view, change);
         found.extend(projects::dependents(view, self.caller, &objects));
         found
     }

@@ -112,15 +112,32 @@ async fn an_unknown_or_needed_flag_is_never_offered_for_archiving() {
     admin
         .create("/v1/environments/test/policies/rank", policy)
         .await;
+    admin
+        .create("/v1/flags/tested", definition("search", "bob"))
+        .await;
+    admin
+        .create("/v1/environments/test/policies/tested", serving("off"))
+        .await;
+    admin
+        .create("/v1/metrics/buy", json!({"kind": "conversion"}))
+        .await;
+    let experiment = json!({"flag": "tested", "control": "off", "metrics": ["buy"]});
+    admin
+        .post("/v1/environments/test/experiments/x:start", experiment)
+        .await
+        .ok();
     let has_aged = async {
-        while item(&admin, "1ms", "cart").await["usage"] != "unused" {
-            tokio::task::yield_now().await;
+        for key in ["cart", "tested"] {
+            while item(&admin, "1ms", key).await["usage"] != "unused" {
+                tokio::task::yield_now().await;
+            }
         }
     };
     tokio::time::timeout(PATIENCE, has_aged).await.unwrap();
     for (holder, period, key, expected) in [
         (&admin, "1ms", "cart", json!(["unused", true])),
         (&admin, "1ms", "pay", json!(["unused", false])),
+        (&admin, "1ms", "tested", json!(["unused", false])),
         // The node has recorded usage for far less than this period.
         (&admin, "30d", "cart", json!(["unknown", false])),
         (&partial, "1ms", "cart", json!(["unknown", false])),

@@ -34,6 +34,7 @@ mod receipts;
 mod refusals;
 mod released;
 mod releases;
+mod reviews;
 mod rollouts;
 mod server_only;
 mod settings;

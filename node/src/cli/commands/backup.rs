@@ -304,12 +304,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     };
     report(&asking, &restored, &json, "did")?;
     if asking.terminal.is_table() {
-        let (unhidden, others): (Vec<_>, Vec<_>) = restored
-            .warnings
-            .into_iter()
-            .partition(|one| one.code == "visible-to-browsers");
-        warnings::report(&asking.terminal, &unhidden);
-        warnings::report_consequences(&asking.terminal, &others, &[]);
+        warnings::report(&asking.terminal, &restored.warnings);
     }
     delivery::report(&asking, restored.delivery)
 }

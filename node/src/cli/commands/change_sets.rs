@@ -69,20 +69,10 @@ impl<'a> ChangeSets<'a> {
         let depths = [depths(&writes, false), depths(&writes, true)];
         let place = |at: &usize| {
             let (node, deletes) = (node(writes[*at].object), writes[*at].after.is_none());
-            let order = (
-                i16::from(node.0),
-                i16::from(
-                    depths[usize::from(deletes)]
-                        .get(&node)
-                        .copied()
-                        .unwrap_or(0),
-                ),
-            );
-            (
-                deletes,
-                if deletes { (-order.0, -order.1) } else { order },
-                node,
-            )
+            let depth = depths[usize::from(deletes)].get(&node).copied();
+            let sign = if deletes { -1 } else { 1 };
+            let order = [node.0, depth.unwrap_or(0)].map(|rank| sign * i16::from(rank));
+            (deletes, order, node)
         };
         let mut order = Vec::from_iter(0..writes.len());
         order.sort_by_cached_key(place);
@@ -159,11 +149,8 @@ impl<'a> ChangeSets<'a> {
             } else {
                 why.committed()
             };
-            let response = match self
-                .send(asking, set, &why, restores)
-                .await
-                .map_err(|failure| failure.with_places(relocated))
-            {
+            let sent = self.send(asking, set, &why, restores).await;
+            let response = match sent.map_err(|failure| failure.with_places(relocated)) {
                 Ok(response) => response,
                 Err(failure) if done == 0 => return Err(failure),
                 Err(failure) => {
@@ -210,13 +197,15 @@ impl<'a> ChangeSets<'a> {
     }
 
     /// Names the other projects that the writes affect, and fails if a limited role does not allow them.
-    pub(crate) async fn check(&self, asking: &Asking) -> Result<Vec<Warning>, Failure> {
+    pub(crate) async fn check(
+        &self,
+        asking: &Asking,
+        why: &WriteArgs,
+    ) -> Result<Vec<Warning>, Failure> {
         let mut all = Vec::new();
         for set in self.sets.iter().filter(|set| !set.is_empty()) {
-            match asking
-                .question(ops::CheckChanges::new(&self.body(set)))
-                .await
-            {
+            let check = ops::CheckChanges::new(&self.body(set));
+            match asking.question(check).await {
                 Ok(checked) => all.extend(checked.into_inner().warnings),
                 // An older node has no projects, and a viewer may still see a dry run.
                 Err(failure) => {
@@ -227,6 +216,9 @@ impl<'a> ChangeSets<'a> {
                     break;
                 }
             }
+        }
+        if !why.is_dry_run() || why.is_deferred() {
+            all.retain(|one| !matches!(&*one.code, "approval-required" | "pending-change"));
         }
         warnings::report(&asking.terminal, &all);
         Ok(all)
@@ -283,10 +275,7 @@ fn node(object: &ObjectId) -> Node<'_> {
 /// The length of the longest chain of prerequisites or segments below each node that is put, or that is deleted.
 fn depths<'a>(writes: &[Write<'a>], deleted: bool) -> BTreeMap<Node<'a>, u8> {
     let mut edges = Vec::new();
-    for write in writes
-        .iter()
-        .filter(|write| write.after.is_none() == deleted)
-    {
+    for write in writes.iter().filter(|one| one.after.is_none() == deleted) {
         let (user, Some(value)) = (node(write.object), write.after.or(write.before)) else {
             continue;
         };

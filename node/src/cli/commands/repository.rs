@@ -152,7 +152,7 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
     }
     let sets = plan.change_sets();
     sets.announce(&asking);
-    let printed = sets.check(&asking).await?;
+    let printed = sets.check(&asking, &command.why).await?;
     if command.why.is_dry_run() {
         asking.terminal.note(DRY_RUN);
         return Ok(());

@@ -57,7 +57,7 @@ export function rolloutForm(page, { key, value }, metrics) {
   const typed = { steps: '1, 5, 25, 50, 100', minutes: 60, variant: suggested(value) };
   /** @type {Guard[]} */
   const guards = [];
-  const start = () => {
+  const start = async () => {
     const { steps, minutes, hours, ...rest } = typed;
     const body = {
       ...rest,
@@ -67,9 +67,10 @@ export function rolloutForm(page, { key, value }, metrics) {
       guards: guards.length > 0 ? guards.map(requested) : undefined,
     };
     const rules = guards.length > 0 ? guards.map((guard) => hint(sentence(guard, metrics))) : hint('It has no guard.');
+    const isOn = (await page.store.list('policy', page.env)).get(key)?.value.enabled;
     return act(page, page.env, `${path('environments', page.env, 'flags', key)}:rollout`, {
       title: `Roll out ${typed.variant} of ${key} in ${page.env}?`, label: 'Start', body,
-      about: [hint(`This turns the flag on. Steps: ${steps} percent.`), rules, unsavedNotice(page.env, key)],
+      about: [hint(`${isOn ? '' : 'This turns the flag on. '}Steps: ${steps} percent.`), rules, unsavedNotice(page.env, key)],
     });
   };
   return card('Start a rollout', form(

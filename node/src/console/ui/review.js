@@ -59,13 +59,15 @@ export const review = async (page, title, edit, { about, ...action } = {}) => {
   if (changes.length === 0) throw new api.Problem('unchanged', 'Nothing would change.');
   const scopes = /** @type {Change[]} */ (changes).flatMap((one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
   const request = { method: 'POST', where: api.path('changes'), text: JSON.stringify(changes) };
+  // The node counts a flag once in each environment, and lists only the first ones.
+  const flags = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((/** @type {FlagEffect} */ one) => one.flag)).size, 'flag')}`;
   const written = await change({
     title,
     about: [
       about,
       diffs.map(diffView),
       warningList(warnings),
-      total > 0 && [h('h3', null, `Effect on ${counted(total, 'flag')}`), h('ul', null, effects.map(effectView)), beforeAndAfter(edit)],
+      total > 0 && [h('h3', null, `Effect on ${flags}`), h('ul', null, effects.map(effectView)), beforeAndAfter(edit)],
     ],
     label: 'Save',
     ...action,

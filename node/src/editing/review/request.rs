@@ -3,38 +3,26 @@
 use std::collections::BTreeSet;
 
 use pennon_client::api;
+use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Rejection, Request};
+use pennon_raft_store::plan::{Rejection, Request, WRITES_MAX};
 use pennon_raft_store::values::{PendingChange, StoredValue};
 
-use super::Editor;
+use super::{DryRun, Editor};
 use crate::editing::EditError;
 use crate::present::diff;
+use crate::releases::consequences;
 use crate::releases::review::Review;
 use crate::stored;
 
 impl Editor {
     /// Fails as the request would, except that a missing approval is only a warning.
-    pub(crate) fn request(&self, mut request: Request) -> Result<api::Preview, EditError> {
+    pub(crate) fn request(&self, request: Request) -> Result<api::Preview, EditError> {
         let asked = BTreeSet::from_iter(request.writes.iter().map(|one| one.object.clone()));
-        request.origin.request = None;
-        request.writes.extend(self.caller.relies_on(&self.view)); // I12
         let mut preview = api::Preview::default();
-        let planned = match self.decide(&request) {
-            Err(EditError::Refused(why))
-                if matches!(Rejection::from(&*why), Rejection::ApprovalRequired(..)) =>
-            {
-                let message = "this needs an approval, and is refused unless one is requested";
-                let warning = Warning::new("approval-required", message.into());
-                preview.warnings.push(warning);
-                request.overrides_approval = true;
-                self.decide(&request)?
-            }
-            planned => planned?,
-        };
-        let Some(mut run) = planned else {
+        let Some(mut run) = self.decide_unapproved(request, &mut preview.warnings)? else {
             return Ok(preview);
         };
         // The planner chooses the key of a new pending change.
@@ -67,6 +55,54 @@ impl Editor {
             }
         }
         Ok(self.with_effects(preview, &run, requested))
+    }
+
+    /// The warnings about a missing approval and interrupted pending changes. A refusal is left to the write.
+    pub(crate) fn release_warnings(&self, request: Request) -> Vec<Warning> {
+        let view: &Machine = &self.view;
+        let mut warnings = Vec::new();
+        let is_gated = |key: &EnvironmentKey| view.requires_approval(key.as_str());
+        let may_warn = view.unfinished().next().is_some() || view.environments().any(is_gated);
+        if may_warn
+            && request.writes.len() <= WRITES_MAX
+            && let Ok(Some(run)) = self.decide_unapproved(request, &mut warnings)
+        {
+            let written = run.writes.iter().map(|write| &write.object);
+            let (after, version) = (run.draft.machine(), view.next_version());
+            warnings.extend(consequences::interrupted(
+                after,
+                &self.caller,
+                version,
+                written,
+            ));
+        }
+        warnings
+    }
+
+    /// Turns a missing approval into a warning.
+    fn decide_unapproved(
+        &self,
+        mut request: Request,
+        warnings: &mut Vec<Warning>,
+    ) -> Result<Option<DryRun>, EditError> {
+        request.origin.request = None;
+        request.writes.extend(self.caller.relies_on(&self.view)); // I12
+        match self.decide(&request) {
+            Err(EditError::Refused(why))
+                if matches!(Rejection::from(&*why), Rejection::ApprovalRequired(..)) =>
+            {
+                let message = match request.onto {
+                    None => "this needs an approval, and is refused unless one is requested",
+                    Some(_) => {
+                        "this needs an approval, so the restore is refused without an override"
+                    }
+                };
+                warnings.push(Warning::new("approval-required", message.into()));
+                request.overrides_approval = true;
+                self.decide(&request)
+            }
+            planned => planned,
+        }
     }
 
     /// Adds the new state of a pending change and, while it is open, what it will do.

@@ -24,13 +24,14 @@ use pennon_raft_store::backup::{Difference, differences};
 use pennon_raft_store::command::{ObjectId, ObjectKind, Outcome, RequestId, WriteResult};
 use pennon_raft_store::exposures::{Loss, LossCause};
 use pennon_raft_store::machine::View;
+use pennon_raft_store::plan::Request;
 use pennon_raft_store::raft::Blocking;
 use pennon_raft_store::window::Known;
 use tokio::sync::mpsc;
 
-use super::changes;
 use super::warnings::deleted_events;
 use super::write::{self, Submitted};
+use super::{changes, preview};
 use crate::core::Core;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -131,8 +132,14 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
             let deletions = differing.iter().filter(|one| one.then.is_none());
             let warnings = deletions.filter_map(|one| deleted_events(core, &one.object));
             let writes = Vec::from_iter(differing.iter().map(Difference::to_write));
-            let warnings = warnings.chain(consequences::unhidden(&view, &writes));
-            let notes = (None, warnings.collect());
+            let mut warnings = Vec::from_iter(warnings);
+            warnings.extend(consequences::unhidden(&view, &writes));
+            if !writes.is_empty() {
+                let mut request = Request::new(writes, write::origin(&call)?);
+                request.onto = Some(found);
+                warnings.extend(preview::release_warnings(&call, view.clone(), request).await?);
+            }
+            let notes = (None, warnings);
             return Ok(answer(&view, onto, decided, &wanted, &differing, notes));
         }
         let writes = differing.iter().map(Difference::to_write).collect();

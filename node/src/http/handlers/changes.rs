@@ -16,7 +16,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::write::{self, Submitted};
-use super::{objects, pending};
+use super::{objects, pending, preview};
 use crate::http::framework::access;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
@@ -88,12 +88,14 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
 pub(crate) async fn check(call: Call) -> Result<Answer, Problem> {
     let writes = read_writable(&call).await?.writes;
     let read = read::global(&call, Consistency::Linearizable).await?;
-    let (view, caller, origin) = (read.view, call.caller.clone(), write::origin(&call)?);
+    let request = Request::new(writes, write::origin(&call)?);
+    let (view, caller, asked) = (read.view.clone(), call.caller.clone(), request.clone());
     let checked = call
         .core()?
-        .compute(move || projects::review(&view, &caller, Request::new(writes, origin)));
+        .compute(move || projects::review(&view, &caller, asked));
     let warnings = checked.await.map_err(|why| Problem::internal(&why))?;
-    let warnings = warnings.map_err(|why| Problem::refusal(&why.into(), true))?;
+    let mut warnings = warnings.map_err(|why| Problem::refusal(&why.into(), true))?;
+    warnings.extend(preview::release_warnings(&call, read.view, request).await?);
     let body = build!(api::ChangesChecked { warnings });
     Ok(Answer::json(read.decided, json::text(&body)))
 }

@@ -12,6 +12,7 @@ use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
 
 use super::write::{self, Submitted};
 use super::{changes, pending, receipts};
+use crate::editing::bookkeeping;
 use crate::editing::import::{Existing, HISTORY_MAX, Import, Options, Plan, Write};
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
@@ -156,7 +157,11 @@ fn review_projects(call: &Call, plan: &Plan) -> Result<Vec<Warning>, Problem> {
     let view = call.core()?.view();
     let all = plan.switches.iter().chain(&plan.writes);
     if !call.caller.has_limited_roles() {
-        let written = all.map(|write| &write.object);
+        let written = all.filter(|write| {
+            let text = write.value.as_ref().map(ToString::to_string);
+            !text.is_some_and(|text| bookkeeping::is_put(&view, &write.object, &text))
+        });
+        let written = written.map(|write| &write.object);
         return Ok(projects::dependents(&view, &call.caller, written));
     }
     let mut writes = requested(call, &plan.switches)?;

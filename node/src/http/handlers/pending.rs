@@ -18,6 +18,7 @@ use serde_json::Value;
 
 use super::warnings::events_deleted_by;
 use super::{objects, preview, write};
+use crate::editing::bookkeeping;
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -283,7 +284,8 @@ async fn commit(
             consequences::interrupted(&view, &caller, decided.version, &Vec::from_iter(rivals));
         // The review of an open change names them itself.
         let was_applied = !change.state.is_open() && change.step > 0;
-        let applied = objects.iter().filter(|_| was_applied);
+        let changed = bookkeeping::other_objects(&before, &change);
+        let applied = changed.iter().filter(|_| was_applied);
         let affected = projects::dependents(&view, &caller, applied);
         let review = Review {
             view: &view,

@@ -120,6 +120,19 @@ pub(super) async fn dry_run(
     Ok(of_dry_run(decided, &preview))
 }
 
+/// What a request would find missing of approvals, and what it would do to pending changes.
+pub(super) async fn release_warnings(
+    call: &Call,
+    view: View,
+    request: Request,
+) -> Result<Vec<Warning>, Problem> {
+    let editor = editor(call, view, Vec::new())?;
+    let found = call
+        .core()?
+        .compute(move || editor.release_warnings(request));
+    found.await.map_err(|why| Problem::internal(&why))
+}
+
 /// Its own status keeps this body apart from that of the route's real response.
 pub(super) fn of_dry_run(decided: Decided, preview: &api::Preview) -> Answer {
     let answer = Answer::json(decided, json::text(preview));

@@ -5,6 +5,7 @@
 //! preconditions, body), so that the same key with another request is noticed; an outcome that is
 //! not known is said to be unknown.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ use super::warnings::{Review, deleted_events};
 use super::{objects, pending, preview, shape};
 use crate::auth::Caller;
 use crate::core::Core;
+use crate::editing::bookkeeping;
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -172,6 +174,12 @@ pub(crate) async fn submit_noting(
         .iter()
         .filter(|write| consequences::can_break(&before, write));
     let breaking = Vec::from_iter(breaking.map(|write| write.object.clone()));
+    let inert = writes
+        .iter()
+        .filter(|one| bookkeeping::is_write(&before, one));
+    let inert =
+        inert.filter_map(|one| Some((one.object.clone(), before.object(&one.object)?.version)));
+    let inert = BTreeMap::from_iter(inert);
     let mut request = Request::new(writes, origin(call)?);
     request.onto = onto;
     request.overrides_approval = is_override(call) && core.view().level() >= RELEASES;
@@ -200,7 +208,7 @@ pub(crate) async fn submit_noting(
         None => Vec::new(),
     };
     warnings.extend(foreseen);
-    warnings.extend(other_projects(core, &call.caller, decided.version, &results).await);
+    warnings.extend(other_projects(core, &inert, &call.caller, decided.version, &results).await);
     let implied = results.iter().map(|result| &result.object);
     let implied =
         implied.filter(|object| object.kind() == ObjectKind::Pending && !written.contains(object));
@@ -215,8 +223,10 @@ pub(crate) async fn submit_noting(
 }
 
 /// Names the other projects that depend on what was written at `version`.
+/// `inert` has the objects whose write changes no result if it replaces that version.
 async fn other_projects(
     core: &Core,
+    inert: &BTreeMap<ObjectId, Version>,
     caller: &Caller,
     version: Version,
     results: &[WriteResult],
@@ -227,7 +237,13 @@ async fn other_projects(
         let message = "this node lags, so it may not name every project that this affects";
         warnings.push(Warning::new("other-project", message.into()));
     }
-    let written = results.iter().filter(|result| result.version == version);
+    let is_bookkeeping = |result: &WriteResult| {
+        let compared = inert.get(&result.object).copied();
+        compared.is_some() && compared == result.previous
+    };
+    let written = results
+        .iter()
+        .filter(|result| result.version == version && !is_bookkeeping(result));
     let written = written.map(|result| &result.object);
     warnings.extend(projects::dependents(&core.view(), caller, written));
     warnings

@@ -104,8 +104,8 @@ impl ImportCommand {
             preview::show(terminal, &plan, &report)?;
         }
         if self.out.is_none() {
-            change_sets(&plan.switches).check(asking).await?;
-            change_sets(&plan.writes).check(asking).await?;
+            change_sets(&plan.switches).check(asking, &self.why).await?;
+            change_sets(&plan.writes).check(asking, &self.why).await?;
         }
         let mut deferred = None;
         let done = match &self.out {
