@@ -14,7 +14,7 @@ use pennon_client::api::{Problem, VersionConflictProblem};
 use pennon_evaluator::Version;
 use serde_json::{Map, Value, json};
 
-use crate::cli::output::terminal::shown;
+use crate::cli::output::terminal::{brief, shown};
 
 /// How a command ended, as a number that scripts look at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,11 +57,10 @@ pub(crate) struct Failure {
 impl Failure {
     /// A failure with one sentence.
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Failure {
-        let (message, hints) = (message.into(), Vec::new());
         Failure {
             exit,
-            message,
-            hints,
+            message: message.into(),
+            hints: Vec::new(),
             problem: None,
             silent: false,
             is_finished: false,
@@ -133,7 +132,7 @@ impl Failure {
 
     /// Says whether there is nothing left to say.
     pub(crate) fn is_silent(&self) -> bool {
-        self.silent || self.is_finished
+        self.silent
     }
 
     /// Returns the text for people, several lines.
@@ -277,14 +276,15 @@ impl Failure {
                  PENNON_URL. To start a local cluster: pennon dev",
             ),
             _ if error.slug() == "approval-required" => failure.hint(
-                "Add --request-approval, except to a restore. \
+                "An editor can add --request-approval, except to a restore. \
                  An admin can use --override --reason TEXT.",
             ),
-            // Another token of the same person would not help.
-            (Exit::Denied, _) if error.to_string().contains("their own change") => failure,
-            (Exit::Denied, _) => failure.hint(
-                "Provide a token with --token-file, --token or PENNON_TOKEN, or run pennon login.",
+            (Exit::Denied, _) if error.status() == Some(401) => failure.hint(
+                "Provide a valid token with --token-file, --token or PENNON_TOKEN, or run pennon login.",
             ),
+            (Exit::Denied, _) if error.to_string().contains("in no project") => {
+                failure.hint("To create a flag or segment in your project, add --project NAME.")
+            }
             (Exit::Timeout, _) => {
                 failure.hint("Increase --timeout, or try another node with --url.")
             }
@@ -302,10 +302,7 @@ impl From<Error> for Failure {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         match error.kind() {
-            io::ErrorKind::BrokenPipe => Failure {
-                is_finished: true,
-                ..Failure::new(Exit::Failure, "")
-            },
+            io::ErrorKind::BrokenPipe => Failure::finished(),
             _ => Failure::new(Exit::Failure, format!("cannot write the output: {error}")),
         }
     }
@@ -332,12 +329,8 @@ fn details(problem: &Map<String, Value>) -> Vec<String> {
         };
         format!("{}: {}", shown(place), shown(text("message")))
     });
-    let users = list("users").iter().skip(USERS_NAMED).map(|user| {
-        let user = user
-            .as_str()
-            .map_or_else(|| user.to_string(), str::to_owned);
-        format!("used by {}", shown(&user))
-    });
+    let users = list("users").iter().skip(USERS_NAMED);
+    let users = users.map(|user| format!("used by {}", shown(&brief(user))));
     faults.chain(users).collect()
 }
 

@@ -352,6 +352,41 @@ fn rule_edit_keeps_the_position_and_the_other_parts() {
 }
 
 #[test]
+fn rule_edit_warns_when_a_rule_stops_ignoring_case() {
+    let node = node();
+    let warns = |line: &str| {
+        let said = node.run_with(line, &["--when", "email ends_with @X.com"]);
+        said.exits(0).err.contains("no longer ignores case")
+    };
+    assert!(!warns("rule add f -e a --serve on --ignore-case"));
+    assert!(!warns("rule edit f 1 -e a --id kept --ignore-case"));
+    assert!(warns("rule edit f 1 -e a"));
+    assert!(!warns("rule edit f 1 -e a --serve off"));
+}
+
+#[test]
+fn a_pending_list_says_what_its_environment_hides() {
+    let node = node();
+    node.run("flag enable f -e a --at 2999-01-05T09:00:00Z")
+        .exits(0);
+    node.run("pending list -e b")
+        .complains("1 more in other environments");
+    assert_eq!(node.run("pending list -e a").exits(0).err, "");
+}
+
+#[test]
+fn an_experiment_key_that_is_taken_is_refused_with_its_flag() {
+    let node = node();
+    node.run("metric create m --kind conversion").exits(0);
+    node.run("flag enable f -e a").exits(0);
+    let start = "experiment start x -e a --control off --metric m --flag";
+    node.run_with(start, &["f"]).exits(0);
+    node.run_with(start, &["g"])
+        .exits(4)
+        .complains("experiment x exists on flag f");
+}
+
+#[test]
 fn rule_edit_leaves_a_managed_rule_alone() {
     let node = node();
     node.run("rollout start f -e a --steps 10,100 --every 1h")

@@ -70,6 +70,32 @@ fn a_limited_token_is_refused_outside_its_role() {
 }
 
 #[test]
+fn a_token_is_shown_with_its_roles() {
+    let teams = Teams::start();
+    let as_admin = |line: &str| teams.run(&teams.admin, line).exits(0);
+    as_admin("token create --kind writer --env prod --project checkout")
+        .complains("a writer token for prod with the role editor:checkout.");
+    as_admin("token create --kind writer --env *")
+        .complains("a writer token for all environments.");
+    as_admin("token create --kind admin").complains("an admin token for everything.");
+    let list = as_admin("token list").prints("editor:checkout").out;
+    assert!(!list.contains(" in *"), "{list}");
+}
+
+#[test]
+fn a_refusal_names_its_remedy() {
+    let teams = Teams::start();
+    let as_admin = |line: &str| teams.run(&teams.admin, line).exits(0);
+    as_admin("env create test");
+    let search = as_admin("token create --kind writer --env prod,test --project search").out;
+    let refused = teams.run(&search, "flag create new").exits(6);
+    let text = refused.complains("add --project").err;
+    assert!(!text.contains("--token"), "{text}");
+    let promote = "flag promote rank --from prod --to test --yes";
+    teams.run(&search, promote).complains("--segments keep");
+}
+
+#[test]
 fn files_keep_the_fields_and_a_dry_run_of_them_checks_the_project() {
     let teams = Teams::start();
     let editor = teams.token("--project checkout");

@@ -13,7 +13,7 @@ use pennon_client::api::{
     Change, DraftEdit, EvaluationRequest, HistoryLine, ObjectName, Preview, PreviewRequest,
     UndoEdit, ops,
 };
-use pennon_evaluator::document::{Document, Flag, Policy, Segment};
+use pennon_evaluator::document::{Document, Flag, Policy, Rule, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::plan::RuleShare;
@@ -189,7 +189,17 @@ impl ReviewArgs {
         if !base.is_null() && !targeting.policy.enabled && targeting.serves_on_by_default_only() {
             targeting.is_unlaunched = policy.was_never_enabled(asking).await?;
         }
+        let ignoring_case = |policy: &Policy| {
+            let ignores = |rule: &&Rule| rule.when.iter().any(|clause| clause.ignore_case);
+            policy.rules.iter().filter(ignores).count()
+        };
+        let is_change = matches!(edit, Edit::ChangeRule { .. });
+        let before = ignoring_case(&targeting.policy);
         notes.extend(targeting.apply(edit).map_err(|why| policy.failure(why))?);
+        if is_change && ignoring_case(&targeting.policy) < before {
+            let text = "the rule no longer ignores case; to keep that, add --ignore-case";
+            notes.push(Warning::new("note", text.to_owned()));
+        }
         if let Some(expected) = expected {
             let values = [targeting.policy.to_json_like(&expected), expected];
             return self.schedule(asking, policy, values, summary, notes).await;

@@ -141,22 +141,17 @@ async fn callback(listener: TcpListener, state: String) -> Option<BTreeMap<Strin
 }
 
 fn print(asking: &Asking, session: &Session, body: &Value) -> Result<(), Failure> {
-    if !asking.terminal.is_table() {
-        return asking.terminal.value(body);
-    }
     let Session { name, roles, .. } = session;
     let limited = session.limited_roles.iter().flatten();
     let limited = limited.flat_map(|(name, roles)| roles.iter().map(move |role| (name, role)));
     let roles = roles.iter().chain(limited);
     let roles = Vec::from_iter(roles.map(|(name, role)| format!("{role} in {name}")));
-    asking.terminal.line(shown(&format!(
-        "{}: {}",
-        if name.is_empty() { "anyone" } else { name },
-        match roles.is_empty() {
-            true => "no role in any existing environment".into(),
-            false => roles.join(", "),
-        }
-    )))
+    let name = if name.is_empty() { "anyone" } else { name };
+    let text = match roles.is_empty() {
+        true => format!("{name}: no role in any existing environment"),
+        false => format!("{name}: {}", roles.join(", ")),
+    };
+    asking.terminal.result(body, shown(&text))
 }
 
 pub(crate) async fn whoami(asking: &Asking) -> Result<(), Failure> {

@@ -144,13 +144,21 @@ impl ListArgs {
                 PendingKind::Schedule => change.at_ms.is_some(),
                 PendingKind::Rollout => change.rollout.is_some(),
             });
-            let is_here = self.env.as_ref().is_none_or(|env| {
-                change.environments.is_empty() || change.environments.contains(env)
-            });
             let is_current = change.state.is_open() || change.obstacle(now_ms()).is_some();
-            is_of_kind && is_here && (self.all || is_current)
+            is_of_kind && (self.all || is_current)
         };
-        print::list(asking, &find(asking, is_wanted).await?)
+        let mut found = find(asking, is_wanted).await?;
+        let total = found.len();
+        if let Some(env) = &self.env {
+            found.retain(|(_, one)| one.environments.is_empty() || one.environments.contains(env));
+        }
+        print::list(asking, &found)?;
+        if let (Some(env), more @ 1..) = (&self.env, total - found.len()) {
+            asking.terminal.note(format!(
+                "{more} more in other environments; --env or PENNON_ENV limits this list to {env}"
+            ));
+        }
+        Ok(())
     }
 }
 

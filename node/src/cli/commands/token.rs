@@ -157,24 +157,20 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         _ => None,
     };
     let created = created.map_err(|failure| failure.with_places(option));
-    let answer = match (created, env.first()) {
-        (Ok(answer), _) => answer,
-        // The first one may have closed the cluster, and nobody else has it.
-        (Err(failure), _) if failure.exit() == Exit::OutcomeUnknown => {
-            let shown = made(&token, &value);
-            asking.terminal.result(&shown, token.text())?;
-            asking.terminal.note(format!(
-                "Keep {}: the token may have been created, and it is not shown again.",
-                token.id()
-            ));
-            return Err(failure);
-        }
-        (Err(failure), Some(env)) => {
-            return Err(hints::with_environment(asking, env, failure).await);
-        }
-        (Err(failure), None) => return Err(failure),
+    let created = match env.first() {
+        Some(env) => hints::in_environment(asking, env, created).await,
+        None => created,
     };
-    let written = answer.into_inner();
+    // The first one may have closed the cluster, and nobody else has it.
+    if matches!(&created, Err(failure) if failure.exit() == Exit::OutcomeUnknown) {
+        let shown = made(&token, &value);
+        asking.terminal.result(&shown, token.text())?;
+        asking.terminal.note(format!(
+            "Keep {}: the token may have been created, and it is not shown again.",
+            token.id()
+        ));
+    }
+    let written = created?.into_inner();
     if !asking.terminal.is_table() {
         let mut shown = made(&token, &value);
         shown["version"] = json!(written.version);
@@ -182,10 +178,9 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     }
     asking.terminal.line(token.text())?;
     asking.terminal.note(format!(
-        "{} is {}. It is not shown again; to revoke it: pennon token revoke {}",
+        "{0} is {1}. It is not shown again; to revoke it: pennon token revoke {0}",
         token.id(),
-        described(&value),
-        token.id()
+        described(&value)
     ));
     if *kind == TokenKind::Admin {
         asking.terminal.note(
@@ -246,9 +241,13 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     })
 }
 
-/// `a server's for production (the shop)`.
+/// `a writer token for production with the role on-call (the pager)`.
 fn described(value: &Value) -> String {
     let token: Token = decode(value).unwrap_or_default();
+    let roles = match shown(&lists::token_roles(&token).join(", ")).as_str() {
+        "" => String::new(),
+        roles => format!(" with the role {roles}"),
+    };
     let place = match shown(&token.environments.unwrap_or_default().join(", ")).as_str() {
         "" => "everything".to_owned(),
         "*" => "all environments".to_owned(),
@@ -260,23 +259,5 @@ fn described(value: &Value) -> String {
     };
     let kind = shown(&token.kind);
     let article = if kind == "admin" { "an" } else { "a" };
-    format!("{article} {kind} token for {place}{what}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_token_is_described_in_a_few_words() {
-        let described = |value: Value| super::described(&value);
-        let shop = json!({"kind": "server", "environments": ["prod"], "description": "the shop"});
-        assert_eq!(described(shop), "a server token for prod (the shop)");
-        assert_eq!(
-            described(json!({"kind": "admin"})),
-            "an admin token for everything"
-        );
-        let all = json!({"kind": "writer", "environments": ["*"]});
-        assert_eq!(described(all), "a writer token for all environments");
-    }
+    format!("{article} {kind} token for {place}{roles}{what}")
 }

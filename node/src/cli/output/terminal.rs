@@ -9,7 +9,7 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::ValueEnum;
-use comfy_table::{ColumnConstraint, ContentArrangement, Row, Table, presets};
+use comfy_table::{ColumnConstraint, ContentArrangement, Row, Table, Width, presets};
 use pennon_client::api::ObjectName;
 use serde_json::Value;
 
@@ -21,6 +21,9 @@ const GAP: u16 = 2;
 
 /// The least room for the last column before the others are cut as well.
 const LAST_COLUMN_MIN: usize = 8;
+
+/// Like the first column, these hold what other commands take as arguments, and are never cut.
+const ARGUMENT_COLUMNS: [&str; 6] = ["BEFORE", "FLAG", "NEXT", "OBJECT", "RULE", "VERSION"];
 
 /// The format of what a command prints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -254,8 +257,8 @@ impl Terminal {
         }
     }
 
-    /// Lays out a table without lines around it. On a terminal every row is one line: the last
-    /// column gets what is left of the width and is cut there.
+    /// Lays out a table without lines around it. On a terminal every row is one line: empty
+    /// columns are left out, and the last column is cut first.
     pub(crate) fn table(
         &self,
         header: &[&str],
@@ -272,16 +275,11 @@ impl Terminal {
             }
             table.add_row(row);
         }
-        let only_last_is_cut = self
-            .width
-            .is_some_and(|width| fits(header, &rows, width.into()));
-        for (n, column) in table.column_iter_mut().enumerate() {
+        for column in table.column_iter_mut() {
             column.set_padding((0, GAP));
-            if only_last_is_cut && n + 1 < header.len() {
-                column.set_constraint(ColumnConstraint::ContentWidth);
-            }
         }
         if let Some(width) = self.width {
+            constrain(&mut table, header, &rows, width);
             // The gap behind the last column is cut off below.
             let width = width.saturating_add(GAP);
             table
@@ -304,21 +302,24 @@ impl Terminal {
     }
 }
 
-/// Says whether all columns but the last fit as they are, with a little room for the last.
-fn fits(header: &[&str], rows: &[Vec<Cell>], width: usize) -> bool {
-    let before_last = header
-        .iter()
-        .enumerate()
-        .take(header.len().saturating_sub(1));
-    let taken: usize = before_last
-        .map(|(n, name)| {
-            let cells = rows
-                .iter()
-                .filter_map(|row| Some(row.get(n)?.text.chars().count()));
-            cells.chain([name.chars().count()]).max().unwrap_or(0) + usize::from(GAP)
-        })
-        .sum();
-    taken + LAST_COLUMN_MIN <= width
+/// Decides which columns may be cut to fit a terminal. No heading is.
+fn constrain(table: &mut Table, header: &[&str], rows: &[Vec<Cell>], width: u16) {
+    let cells = |n: usize| rows.iter().filter_map(move |row| row.get(n));
+    let is_empty = |n| !rows.is_empty() && cells(n).all(|cell| cell.text.is_empty());
+    let last = (0..header.len()).rfind(|&n| !is_empty(n)).unwrap_or(0);
+    let widths = table.column_max_content_widths();
+    let before_last = (0..last).filter(|&n| !is_empty(n));
+    let taken = before_last.map(|n| usize::from(widths[n].saturating_add(GAP)));
+    let fits = taken.sum::<usize>() + LAST_COLUMN_MIN <= width.into();
+    table.set_constraints(header.iter().enumerate().map(|(n, name)| {
+        if is_empty(n) {
+            ColumnConstraint::Hidden
+        } else if n == 0 || ARGUMENT_COLUMNS.contains(name) || (fits && n < last) {
+            ColumnConstraint::ContentWidth
+        } else {
+            ColumnConstraint::LowerBoundary(Width::Fixed(name.len() as u16 + GAP))
+        }
+    }));
 }
 
 /// Replaces marks by colours. A cell that was wrapped ends its colour with the line.
@@ -501,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn on_a_terminal_a_row_is_one_line_and_only_the_last_column_is_cut() {
+    fn on_a_terminal_a_row_is_one_line_and_its_key_is_never_cut() {
         let narrow = Terminal {
             width: Some(20),
             ..PLAIN
@@ -511,6 +512,9 @@ mod tests {
             narrow.table(&["A", "B"], rows),
             "A        B\none two  three four…"
         );
+        let row = ["k3v9x0q2m5t7", "", "a long name"].map(Cell::from);
+        let table = narrow.table(&["ID", "EMPTY", "NAME"], [row.into()]);
+        assert!(table.starts_with("ID            NAME\nk3v9x0q2m5t7  a"));
     }
 
     #[test]

@@ -209,12 +209,15 @@ impl EditVerb {
                 }));
                 let request = build!(PreviewRequest { promote });
                 let saved = review.save(asking, request, &summary, &[]).await;
-                saved.map_err(
-                    |failure| match failure.text().contains("keep or overwrite") {
-                        true => failure.hint("Use --segments keep or --segments overwrite."),
-                        false => failure,
-                    },
-                )
+                saved.map_err(|failure| match failure.text() {
+                    text if text.contains("keep or overwrite") => {
+                        failure.hint("Use --segments keep or --segments overwrite.")
+                    }
+                    text if text.contains("but changing the segment") => failure.hint(
+                        "Use --segments keep. If the target lacks the segment, ask its editors to create it.",
+                    ),
+                    _ => failure,
+                })
             }
             Self::Archive { restore, flag } => {
                 let archive = |one: &mut Flag| {

@@ -97,8 +97,8 @@ fn required(option: Arg) -> Arg {
 
 impl RuleCommand {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        match self {
-            Self::List(policy) => list(asking, &policy).await,
+        let (review, policy, edit, notes) = match self {
+            Self::List(policy) => return list(asking, &policy).await,
             Self::Add {
                 policy,
                 rule,
@@ -113,37 +113,30 @@ impl RuleCommand {
                     serve,
                     position,
                 };
-                review.edit(asking, &policy, edit, notes).await
+                (review, policy, edit, notes)
             }
             Self::Edit { fields, target } => {
                 let (when, notes) = fields.clauses(&target.policy)?;
                 let serve = fields.serve.first().map(|_| fields.choice()).transpose()?;
-                let edit = |rule| Edit::ChangeRule {
-                    rule,
+                let edit = Edit::ChangeRule {
+                    rule: target.rule,
                     when: Some(when).filter(|when| !when.is_empty()),
                     serve,
                     id: fields.id,
                 };
-                target.save(asking, edit, notes).await
+                (target.review, target.policy, edit, notes)
             }
             Self::Move { to, target } => {
-                let edit = |rule| Edit::MoveRule { rule, position: to };
-                target.save(asking, edit, Vec::new()).await
+                let (rule, position) = (target.rule, to);
+                let edit = Edit::MoveRule { rule, position };
+                (target.review, target.policy, edit, Vec::new())
             }
-            Self::Remove(target) => target.save(asking, Edit::RemoveRule, Vec::new()).await,
-        }
-    }
-}
-
-impl RuleArgs {
-    async fn save(
-        self,
-        asking: &Asking,
-        edit: impl FnOnce(String) -> Edit,
-        notes: Vec<Warning>,
-    ) -> Result<(), Failure> {
-        let edit = edit(self.rule);
-        self.review.edit(asking, &self.policy, edit, notes).await
+            Self::Remove(target) => {
+                let edit = Edit::RemoveRule(target.rule);
+                (target.review, target.policy, edit, Vec::new())
+            }
+        };
+        review.edit(asking, &policy, edit, notes).await
     }
 }
 

@@ -9,10 +9,10 @@ use pennon_client::api::{
 use pennon_raft_store::command::ObjectKind;
 
 use crate::cli::commands::write::{self, WriteArgs};
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::{EnvArgs, percent, seconds};
 use crate::cli::output::results;
-use crate::cli::output::terminal::shown;
+use crate::cli::output::terminal::{brief, shown};
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
 
@@ -201,7 +201,18 @@ impl ExperimentVerb {
                 });
                 let target = &start.target;
                 let operation = ops::StartExperiment::new(&target.env.env, &target.key, &body);
-                target.act(asking, operation, &start.why, "started").await
+                let started = target.act(asking, operation, &start.why, "started").await;
+                if started
+                    .as_ref()
+                    .is_err_and(|one| one.exit() == Exit::Conflict)
+                    && let Ok(Some(taken)) = asking.find(&target.place()).await
+                {
+                    let (key, flag) = (&target.key, brief(&taken.value["flag"]));
+                    let text =
+                        format!("experiment {key} exists on flag {flag}; choose another key");
+                    return started.map_err(|failure| failure.reworded(text));
+                }
+                started
             }
             Self::Stop(ending) => {
                 let target = &ending.target;

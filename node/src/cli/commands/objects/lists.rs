@@ -106,13 +106,11 @@ pub(crate) fn print_rows(
     rows: impl Iterator<Item = Vec<Cell>>,
 ) -> Result<(), Failure> {
     let rows: Vec<_> = rows.collect();
-    match rows.is_empty() {
-        true => {
-            asking.terminal.note("no results");
-            Ok(())
-        }
-        false => asking.terminal.line(asking.terminal.table(header, rows)),
+    if rows.is_empty() {
+        asking.terminal.note("no results");
+        return Ok(());
     }
+    asking.terminal.line(asking.terminal.table(header, rows))
 }
 
 /// Prints a row for each object. After the key come its project and owner, if any of the objects has one.
@@ -330,15 +328,22 @@ fn token_environments(item: &Object) -> Cell {
 
 fn restrictions(item: &Object) -> Cell {
     let token: Token = value(item);
-    let mut all = Vec::from_iter(token.application.map(|app| format!("app {app}")));
+    let mut all = token_roles(&token);
+    all.extend(token.application.map(|app| format!("app {app}")));
     all.extend(token.expires_at.map(|time| format!("until {time}")));
     all.extend(token.rate_limit.map(|rate| format!("{rate}/s")));
-    let roles = token.roles.iter().flatten();
-    all.extend(roles.map(|(name, role)| format!("{role} in {name}")));
-    for (name, roles) in token.limited_roles.iter().flatten() {
-        all.extend(roles.iter().map(|role| format!("{role} in {name}")));
-    }
     all.join(", ").into()
+}
+
+/// A role under `*` holds in the token's environments, which need not be all.
+pub(crate) fn token_roles(token: &Token) -> Vec<String> {
+    let limited = token.limited_roles.iter().flatten();
+    let limited = limited.flat_map(|(name, roles)| roles.iter().map(move |role| (name, role)));
+    let all = token.roles.iter().flatten().chain(limited);
+    Vec::from_iter(all.map(|(name, role)| match name.as_str() {
+        "*" => role.to_string(),
+        _ => format!("{role} in {name}"),
+    }))
 }
 
 fn updated(item: &Object) -> Cell {

@@ -83,7 +83,7 @@ impl DiffCommand {
     pub(crate) async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
         let after = match self.to {
             Some(version) => as_of(asking, place, version).await,
-            None => now(asking, place).await,
+            None => asking.get(place).await.map(Side::of),
         };
         let (after, missing) = Side::or_missing(after)?;
         let before = match self.from {
@@ -142,10 +142,6 @@ fn conflict(failure: Failure, retry: &str) -> Failure {
 /// Whether the node said that the object is not, or was not, there.
 fn is_missing(failure: &Failure) -> bool {
     failure.refusal().r#type == "/problems/not-found"
-}
-
-async fn now(asking: &Asking, place: &ObjectName) -> Result<Side, Failure> {
-    Ok(Side::of(asking.get(place).await?))
 }
 
 async fn as_of(asking: &Asking, place: &ObjectName, version: Version) -> Result<Side, Failure> {
