@@ -14,6 +14,9 @@ const utf16 = (flags) => Buffer.from(`\ufeff${JSON.stringify({ flags })}`, 'utf1
 test('preview, import and import again', async ({ page, ui, cluster }) => {
   await cluster.write(put('environment', 'staging', {}));
   await ui.open('import');
+  await upload(ui, utf16({ city: flag('a') }));
+  await ui.click('Preview');
+  await expect(page.getByRole('alert')).toContainText('Choose flagd as the vendor');
   await ui.choose('Vendor', 'flagd');
   await upload(ui, Buffer.from('{"flags": '));
   await ui.click('Preview');

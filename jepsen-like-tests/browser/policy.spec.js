@@ -185,7 +185,7 @@ for (const [title, defer] of [
   }],
   ['Scheduled', async (ui) => {
     await ui.fill('Apply later', '2999-01-05T09:00');
-    await ui.click('Save');
+    await ui.click('Schedule change');
   }],
 ]) {
   test(`a pending change shows its warnings and is not called saved: ${title}`, async ({ page, ui, cluster }) => {

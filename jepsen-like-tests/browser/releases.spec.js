@@ -158,8 +158,8 @@ test('schedule a change, run a rollout and add a webhook', async ({ page, ui, cl
   await ui.sees('running');
   await page.getByRole('switch').click();
   await ui.fill('Apply later', '2999-01-05T09:00');
-  await ui.click('Turn off');
-  await ui.sees('The change is not applied yet');
+  await ui.click('Schedule change');
+  await ui.sees('The change is not applied yet. It is due on Jan 5, 2999');
   await ui.click('Close');
   await ui.sees('Jan 5, 2999');
   await ui.inspect('rollout');
@@ -174,5 +174,6 @@ test('schedule a change, run a rollout and add a webhook', async ({ page, ui, cl
   await ui.click('Create webhook');
   await ui.confirm('Create');
   await ui.sees(/Version \d+ of/);
+  await expect(ui.field('URL')).toHaveValue('');
   await ui.inspect('webhooks');
 });

@@ -106,7 +106,15 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await ui.click('Review and save');
   await expect(page.locator('dialog .notice')).toContainText([/project shop/]);
   await ui.click('Cancel');
-  await ui.click('Discard');
+
+  // The next user gets neither the selection nor the draft.
+  await ui.open('flags');
+  await ui.field('Select checkout').check();
+  await ui.click('Sign out');
+  await enter(secrets.admin);
+  await expect(ui.field('Select checkout')).not.toBeChecked();
+  await ui.open('segments/beta/project');
+  await expect(ui.field('Project')).toHaveValue('shop');
 
   await ui.click('Sign out');
   await enter(secrets.viewer);

@@ -5,7 +5,7 @@
 // key, one that certainly changed nothing says nothing about those before it. (I9)
 
 import * as api from './api.js';
-import { fill, h, keeper } from './dom.js';
+import { fill, h, keeper, zonedTime } from './dom.js';
 import { followAll } from './receipts.js';
 import { mayOverride } from './session.js';
 
@@ -35,6 +35,7 @@ export function change(plan) {
     const canWait = !plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where);
     const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel');
     const go = h('button', { type: 'submit', class: plan.danger ? 'danger' : 'primary' }, plan.label);
+    later.addEventListener('input', () => fill(go, later.value ? 'Schedule change' : plan.label));
     const outcome = h('div', { class: 'outcome', role: 'status' });
     const actions = h('div', { class: 'actions' }, cancel, go);
     const offerApproval = () => fill(
@@ -53,7 +54,7 @@ export function change(plan) {
     const fields = h(
       'fieldset', null,
       plan.needsApproval && h('p', { class: 'notice' }, 'This change needs another person\'s approval.'),
-      guarded.length > 0 && h('p', { class: 'notice' }, `The environment ${guarded.join(', ')} is protected. Give a reason for this change.`),
+      guarded.length > 0 && h('p', { class: 'notice' }, `The environment ${guarded.join(', ')} is protected.${plan.urgent ? '' : ' Give a reason for this change.'}`),
       h('label', null, 'Reason', reason),
       !api.token.get() && h('label', null, 'Your name', who),
       canWait && h('label', null, `Apply later (optional; ${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`, later),
@@ -83,7 +84,7 @@ export function change(plan) {
       const same = before === written.version;
       const who_has_it = h('div');
       const [, place] = location.hash.split(/[/?]/);
-      const when = approval === 'request' ? 'It waits for another person\'s approval.' : `It is due on ${new Date(at).toLocaleString()}.`;
+      const when = approval === 'request' ? 'It waits for another person\'s approval.' : `It is due on ${zonedTime(at)}.`;
       fill(
         outcome,
         waits

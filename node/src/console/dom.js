@@ -38,6 +38,9 @@ function shown(children) {
   return children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== false);
 }
 
+/** With the month in words and the time zone. @param {number | string} when */
+export const zonedTime = (when) => new Date(when).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long' });
+
 /** A moment, as how long ago it was; `main.js` keeps these up to date. */
 export function moment(text) {
   const when = new Date(text);

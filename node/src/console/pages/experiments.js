@@ -36,7 +36,7 @@ export const experimentsPage = async (page) => [
 async function creation(page) {
   const [flags, metrics, segments] = await Promise.all([page.store.list('flag'), page.store.list('metric'), page.store.list('segment', page.env)]);
   if (lackedCreator(page.env)) return lackNotice(lackedCreator(page.env), 'Creating an experiment');
-  const keys = sorted(flags).filter(({ value }) => mayEdit(page.env, value.project)).map(({ key }) => key);
+  const keys = sorted(flags).filter(({ value }) => !value.archived && mayEdit(page.env, value.project)).map(({ key }) => key);
   if (keys.length === 0 || metrics.size === 0) {
     return [hint('An experiment needs a metric, and a flag that you may edit.'), createLink(page, keys.length === 0 ? 'flag' : 'metric')];
   }

@@ -30,6 +30,11 @@ function sentence({ kind, environment, key, op, before, after }) {
   return [`${verb} `, h('b', null, key), environment && ` in ${environment}`];
 }
 
+/** The change that names a change set. Pending changes and experiments mostly follow from another. @param {Json[]} lines */
+const headline = (lines) => lines.find(({ kind, op }) => kind === 'flag' && op === 'delete')
+  ?? lines.find(({ kind, op }) => op === 'create' || !['pending', 'experiment'].includes(kind))
+  ?? lines[0];
+
 /** @param {Page} page @param {Json} line */
 async function mayUndo(page, { kind, environment = '*', key, before, after }) {
   if (mayEdit(environment)) return true;
@@ -49,7 +54,7 @@ function entry(page, lines, isWhole) {
       && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment } })),
   ];
   const details = h('details', null, h(
-    'summary', null, sentence(lines[0]), lines.length > 1 && `, and ${lines.length - 1} more`,
+    'summary', null, sentence(headline(lines)), lines.length > 1 && `, and ${lines.length - 1} more`,
     h('span', { class: 'about' }, ` · version ${version} · `, moment(at), ` by ${by}`),
     approver && badge(`${isOverride ? 'override' : 'approved'} by ${approver}`, isOverride ? 'warn' : 'yes'), reason && h('q', null, reason),
   ));

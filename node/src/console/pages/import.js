@@ -111,7 +111,11 @@ export async function importPage(page) {
     fill(result);
     const started = edits;
     const request = structuredClone({ ...values, text: await readText(file.files[0]) });
-    const report = await api.evaluate(api.path('import'), { ...request, dry_run: true });
+    const report = await api.evaluate(api.path('import'), { ...request, dry_run: true }).catch((why) => {
+      // The node's remedy is an option of the CLI.
+      const vendor = VENDORS.find(([key]) => why.message.includes(`use --from ${key}`))?.[1];
+      throw vendor ? new Error(`This file is in the format of ${vendor}. Choose ${vendor} as the vendor.`) : why;
+    });
     if (edits !== started) return;
     fill(result, reportView(report, button('Import', async () => {
       await apply(page, request, report);

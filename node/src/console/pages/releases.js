@@ -3,7 +3,7 @@
 
 import * as api from '../api.js';
 import { change, problem, warningList } from '../change.js';
-import { fill, h, moment } from '../dom.js';
+import { fill, h, moment, zonedTime } from '../dom.js';
 import { pretty } from '../json.js';
 import { session } from '../session.js';
 import { withPlainNumbers } from '../store.js';
@@ -26,7 +26,7 @@ const GUARD_TONES = { safe: 'yes', waiting: 'warn', no_data: 'warn', blind: 'no'
 const GUARDS_EVERY_MS = 10_000;
 
 /** @param {number} ms */
-const time = (ms) => new Date(Number(ms)).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long' });
+const time = (ms) => zonedTime(Number(ms));
 
 /** @param {string} name */
 const words = (name) => name.replace('_', ' ');

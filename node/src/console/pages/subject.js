@@ -71,7 +71,8 @@ export function subjectPage(page) {
     if (page.store.version > shownVersion) fill(changed, notice('The configuration has changed. Evaluate again.'));
   });
   return [
-    heading('Subject'), hint(`What every flag in ${page.env} serves to one subject. Open a flag to see why.`),
+    heading('Subject'), hint(`What the flags in ${page.env} serve to one subject. Open a flag to see why.`),
+    hint('Flags without targeting here are not listed. For them, applications use the default in their code.'),
     form(run, row(subjectFields(), submit('Evaluate'))), changed, output,
   ];
 }

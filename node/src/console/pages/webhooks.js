@@ -53,22 +53,33 @@ function delivery(key) {
   return element;
 }
 
-/** @param {Page} page */
-export async function webhooksPage(page) {
+/** A form that an empty one replaces when it has created a webhook. @type {(page: Page) => HTMLElement} */
+const creationForm = (page) => {
   /** @type {{key: string, url: string, slack?: boolean, events: string[], environments: string[]}} */
   const values = { key: '', url: '', events: [], environments: [] };
-  const create = () => {
+  const create = async () => {
     const { key, ...fields } = values;
-    return saveWithNewSecret(key, fields, 0, { title: `Create the webhook ${key}?`, label: 'Create' }).then(page.refresh);
+    if (await saveWithNewSecret(key, fields, 0, { title: `Create the webhook ${key}?`, label: 'Create' })) {
+      const empty = creationForm(page);
+      element.replaceWith(empty);
+      empty.querySelector('input')?.focus();
+    }
+    await page.refresh();
   };
+  const element = form(
+    create,
+    row(field('Key', values, 'key', KEY), field('URL', values, 'url', { required: true, type: 'url' }), option('Slack format', values, 'slack')),
+    choices('Only these events (default: all except token)', [...DEFAULT_GROUPS, 'token'], values.events),
+    choices('Only these environments', [...page.environments.keys()], values.environments), submit('Create webhook'),
+  );
+  return element;
+};
+
+/** @param {Page} page */
+export async function webhooksPage(page) {
   return [
     heading('Webhooks'), hint('Events arrive at least once. The nodes\' --webhook-allow must cover the URL.'),
-    card('New webhook', form(
-      create,
-      row(field('Key', values, 'key', KEY), field('URL', values, 'url', { required: true, type: 'url' }), option('Slack format', values, 'slack')),
-      choices('Only these events (default: all except token)', [...DEFAULT_GROUPS, 'token'], values.events),
-      choices('Only these environments', [...page.environments.keys()], values.environments), submit('Create webhook'),
-    )),
+    card('New webhook', creationForm(page)),
     objectTable(page, await page.store.list('webhook'), ['Webhook', 'Events', 'Delivered', 'Action'], ({ key, value }) => [
       [linkTo(page, 'webhooks', key), hint(value.url)],
       [...value.events ?? DEFAULT_GROUPS, ...value.environments ?? []].map((name) => badge(name)), delivery(key),

@@ -31,6 +31,14 @@ import { lackNotice, lackedRole } from './rights.js';
 /** @type {Map<string, Draft>} */
 const drafts = new Map();
 
+let author = '';
+
+/** Drops the drafts of anyone else. A person whose sign-in expired gets theirs back. @param {string} user */
+export function keepDraftsOf(user) {
+  if (user !== author) drafts.clear();
+  author = user;
+}
+
 /** @param {Draft} draft */
 const isDirty = (draft) => JSON.stringify(draft.value) !== draft.original || Boolean(draft.invalid?.length);
 
