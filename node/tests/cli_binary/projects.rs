@@ -96,6 +96,16 @@ fn a_refusal_names_its_remedy() {
 }
 
 #[test]
+fn the_dry_run_of_an_override_needs_the_admin_role() {
+    let teams = Teams::start();
+    let editor = teams.token("--project checkout");
+    let line = "flag rollout cart on=5 -e prod --override --reason x --dry-run";
+    let refused = teams.run(&editor, line).exits(6);
+    refused.complains("an override needs the admin role");
+    teams.run(&teams.admin, line).exits(0);
+}
+
+#[test]
 fn files_keep_the_fields_and_a_dry_run_of_them_checks_the_project() {
     let teams = Teams::start();
     let editor = teams.token("--project checkout");

@@ -217,6 +217,10 @@ impl<'a> ChangeSets<'a> {
                 }
             }
         }
+        if let Some(first) = self.sets.first().filter(|set| !set.is_empty()) {
+            why.check_override(asking, &self.body(first)).await?;
+        }
+        all.retain(|one| !why.is_override || one.code != "approval-required");
         if !why.is_dry_run() || why.is_deferred() {
             all.retain(|one| !matches!(&*one.code, "approval-required" | "pending-change"));
         }

@@ -85,6 +85,7 @@ impl ReviewArgs {
                 return terminal.result(&body, "nothing to change");
             }
             if self.why.is_dry_run() {
+                self.why.check_override(asking, &body["changes"]).await?;
                 return terminal.result(&body, DRY_RUN);
             }
             let why = self

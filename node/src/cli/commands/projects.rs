@@ -155,7 +155,9 @@ impl CleanupCommand {
         let rows = found.items.into_iter().map(|one| {
             let next = match (one.can_archive, one.usage.as_str(), one.variant) {
                 (true, ..) => format!("pennon flag archive {}", one.key),
-                (_, "unused", _) => "end the flags and pending changes that need it".into(),
+                (_, "unused", _) => {
+                    "end the flags, experiments and pending changes that need it".into()
+                }
                 (_, _, Some(variant)) => format!("keep variant {variant} in the code"),
                 _ => "ask its owner".into(),
             };

@@ -107,7 +107,7 @@ pub(crate) struct WriteArgs {
 
     /// As an admin, skip a required approval; audited
     #[arg(long = "override", requires = "reason")]
-    is_override: bool,
+    pub(super) is_override: bool,
 }
 
 #[derive(Args, Clone, Copy, Debug, Default)]
@@ -461,6 +461,16 @@ impl WriteArgs {
     /// Whether the write becomes a pending change.
     pub(crate) fn is_deferred(&self) -> bool {
         self.at.is_some() || self.request_approval
+    }
+
+    /// Fails if this is the dry run of an override that the node would refuse.
+    pub(crate) async fn check_override(&self, asking: &Asking, set: &Value) -> Result<(), Failure> {
+        if self.is_override && self.is_dry_run() {
+            let post = ops::PostChanges::new(set).reason(self.reason.as_deref());
+            let post = post.approval(Some(Approval::Override));
+            asking.question(DryRun::new(post)).await?;
+        }
+        Ok(())
     }
 
     /// Sends a write with these options. The response may be a pending change.

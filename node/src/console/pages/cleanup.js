@@ -20,7 +20,7 @@ const PERIODS = [['7d', '7 days'], ['', '30 days'], ['90d', '90 days']];
 /** @param {CleanupItem} item */
 function advice({ can_archive: canArchive, usage, variant }) {
   if (canArchive) return 'It can be archived.';
-  if (usage === 'unused') return 'Another flag or a pending change needs it.';
+  if (usage === 'unused') return 'Another flag, an experiment or a pending change needs it.';
   if (usage === 'unknown') return 'It may still be in use.';
   if (usage === 'new') return 'It changed within the period, so it is too early to tell.';
   return variant ? `Replace it in the code with the variant ${variant}.` : 'Remove it from the code first.';
