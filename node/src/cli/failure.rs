@@ -280,7 +280,7 @@ impl Failure {
                  An admin can use --override --reason TEXT.",
             ),
             (Exit::Denied, _) if error.status() == Some(401) => failure.hint(
-                "Provide a valid token with --token-file, --token or PENNON_TOKEN, or run pennon login.",
+                "Provide a token with --token-file, --token or PENNON_TOKEN, or run pennon login.",
             ),
             (Exit::Denied, _) if error.to_string().contains("in no project") => {
                 failure.hint("To create a flag or segment in your project, add --project NAME.")

@@ -213,9 +213,8 @@ impl EditVerb {
                     text if text.contains("keep or overwrite") => {
                         failure.hint("Use --segments keep or --segments overwrite.")
                     }
-                    text if text.contains("but changing the segment") => failure.hint(
-                        "Use --segments keep. If the target lacks the segment, ask its editors to create it.",
-                    ),
+                    text if text.contains("but changing the segment") => failure
+                        .hint("Use --segments keep, or ask its editors to promote the segment."),
                     _ => failure,
                 })
             }
