@@ -359,7 +359,7 @@ fn files(directory: &Path, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        let data = ["pennon-dev", "pennon-data", "node_modules"].contains(&name.as_str());
+        let data = ["pennon-dev", "pennon-data", "node_modules", "dist"].contains(&name.as_str());
         if path.is_symlink() || name == ".git" || name == "target" || data {
             continue;
         }

@@ -106,7 +106,10 @@ async fn a_node_and_the_client_tell_openfeature_the_same() {
     for (key, country) in [(Some("u"), "DE"), (Some("w"), "FR"), (None, "DE")] {
         let mut context = EvaluationContext::default().with_custom_field("country", country);
         context.targeting_key = key.map(str::to_owned);
-        let body = json!({"context": {"targetingKey": key, "country": country}});
+        let mut body = json!({"context": {"country": country}});
+        if let Some(key) = key {
+            body["context"]["targetingKey"] = key.into();
+        }
         for flag in flags.iter().map(|(flag, ..)| *flag).chain(["none"]) {
             let here = match flag {
                 "string" => told(flag, provider.resolve_string_value(flag, &context).await),

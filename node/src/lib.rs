@@ -30,6 +30,7 @@ mod macros;
 pub mod auth;
 #[doc(hidden)]
 pub mod broken;
+mod bookkeeping;
 mod cleanup;
 pub mod cli;
 pub mod clock;

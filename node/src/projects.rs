@@ -9,7 +9,7 @@ use pennon_raft_store::machine::{Machine, project_in};
 use pennon_raft_store::plan::{Operation, Rejection, Request, RequestedWrite, check_projects};
 
 use crate::auth::Caller;
-use crate::editing::bookkeeping;
+use crate::bookkeeping;
 
 /// The maximum number of flags that one warning names.
 const NAMED_MAX: usize = 5;

@@ -3,7 +3,6 @@
 //! [`targeting`] turns a policy and an edit into a new policy. [`review`] turns new values into a change set, with its
 //! diffs, its warnings and the subjects that it moves.
 
-pub(crate) mod bookkeeping;
 pub(crate) mod draft;
 mod effects;
 pub(crate) mod ids;

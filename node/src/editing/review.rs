@@ -22,10 +22,10 @@ use serde_json::{Value, json};
 
 use super::targeting::refuse;
 use super::{
-    EditError, Edited, bookkeeping, draft, effects, ids, invalid, note, notes, promote,
-    rule_shares, variants,
+    EditError, Edited, draft, effects, ids, invalid, note, notes, promote, rule_shares, variants,
 };
 use crate::auth::Caller;
+use crate::bookkeeping;
 use crate::present::diff::{self, Outline};
 use crate::present::named;
 use crate::releases::consequences;

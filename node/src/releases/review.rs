@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::{consequences, wording};
 use crate::auth::Caller;
-use crate::editing::bookkeeping;
+use crate::bookkeeping;
 use crate::lint::{self, Objects};
 use crate::present::diff::{self, Outline};
 use crate::projects;

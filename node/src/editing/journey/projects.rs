@@ -39,10 +39,12 @@ fn add_bystanders(world: &mut World) {
     let mut writes = Vec::from(["g", "h"].map(|key| put(ObjectId::flag(key), &definition)));
     for environment in ENVIRONMENTS {
         let id = |flag| ObjectId::policy(environment.parse().unwrap(), flag);
-        let mut policy = json!({"enabled": true, "default": {"variant": "on"}});
-        writes.push(put(id("h"), &policy));
-        policy["prerequisites"] = json!([{"flag": FLAG, "variants": ["on"]}]);
-        writes.push(put(id("g"), &policy));
+        let policy = |required| json!({"enabled": true, "prerequisites": required, "default": {"variant": "on"}});
+        writes.push(put(id("h"), &policy(json!([]))));
+        writes.push(put(
+            id("g"),
+            &policy(json!([{"flag": FLAG, "variants": ["on"]}])),
+        ));
     }
     world.commit(writes).unwrap();
 }

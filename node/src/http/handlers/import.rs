@@ -12,7 +12,7 @@ use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
 
 use super::write::{self, Submitted};
 use super::{changes, pending, receipts};
-use crate::editing::bookkeeping;
+use crate::bookkeeping;
 use crate::editing::import::{Existing, HISTORY_MAX, Import, Options, Plan, Write};
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};

@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use super::warnings::events_deleted_by;
 use super::{objects, preview, write};
-use crate::editing::bookkeeping;
+use crate::bookkeeping;
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;

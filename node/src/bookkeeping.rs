@@ -6,7 +6,6 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{PendingChange, PendingOp};
 
-use super::list;
 use crate::stored;
 
 /// A longer value is not parsed, and counts as a real change.
@@ -55,8 +54,8 @@ fn serve_alike(view: &Machine, mut old: Flag, new: Flag) -> bool {
         || applications.all(|(id, _)| {
             let application = stored::value(view, id);
             let selects = |flag: &Flag| {
-                let mut tags = flag.tags.iter();
-                tags.any(|tag| list(&application["tags"]).iter().any(|one| one == tag))
+                let mut selected = application["tags"].as_array().into_iter().flatten();
+                selected.any(|one| flag.tags.iter().any(|tag| one == tag))
             };
             selects(&old) == selects(&new)
         });
