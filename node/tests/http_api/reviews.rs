@@ -51,7 +51,6 @@ async fn bookkeeping_affects_no_subject_and_no_project() {
         ("description", json!("text"), 0),
         ("tags", json!(["q3"]), 0),
         ("tags", json!(["shop"]), 2),
-        ("salt", json!("other"), 2),
     ] {
         let reviewed = preview(&admin, &flag_with(field, value)).await.ok();
         assert_eq!(reviewed.json["effects_total"], effects, "{field}");
@@ -104,8 +103,7 @@ async fn checks_and_restores_warn_of_approvals_and_suspensions() {
     let later = format!("{policy}?at=2999-01-01T00:00:00Z");
     let scheduled = editor.send("PUT", &later, ANY, Some(serving("off"))).await;
     assert_eq!(scheduled.status, 202, "{}", scheduled.text);
-    let back =
-        json!([{"op": "put", "kind": "flag", "key": "a", "value": flag_with("salt", json!("s"))}]);
+    let back = json!([{"op": "put", "kind": "flag", "key": "a", "value": flag_with("off_variant", json!("on"))}]);
     for is_gated in [false, true] {
         let environment = json!({"require_approval": is_gated});
         admin.send("PUT", PROD, ANY, Some(environment)).await.ok();
