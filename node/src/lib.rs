@@ -28,9 +28,9 @@
 mod macros;
 
 pub mod auth;
+mod bookkeeping;
 #[doc(hidden)]
 pub mod broken;
-mod bookkeeping;
 mod cleanup;
 pub mod cli;
 pub mod clock;
