@@ -293,7 +293,10 @@ impl Api {
             return;
         };
         let status = reply.status.as_str();
-        let response = &operation["responses"][status];
+        let response = match status {
+            "203" => &document["paths"]["/v1/changes:preview"]["post"]["responses"]["200"],
+            _ => &operation["responses"][status],
+        };
         assert!(
             response.is_object(),
             "this status is not documented for {template}: {at}"

@@ -40,10 +40,10 @@ fn add_bystanders(world: &mut World) {
     for environment in ENVIRONMENTS {
         let id = |flag| ObjectId::policy(environment.parse().unwrap(), flag);
         let policy = |required| json!({"enabled": true, "prerequisites": required, "default": {"variant": "on"}});
-        writes.push(put(id("h"), &policy(json!([]))));
+        writes.push(put(id("h"), policy(json!([]))));
         writes.push(put(
             id("g"),
-            &policy(json!([{"flag": FLAG, "variants": ["on"]}])),
+            policy(json!([{"flag": FLAG, "variants": ["on"]}])),
         ));
     }
     world.commit(writes).unwrap();

@@ -443,12 +443,7 @@ fn responses(route: &Route) -> Value {
         let response = json!({ "description": about, "headers": stamps(), "content": content });
         responses.insert("202".into(), response);
     }
-    if route.operation != "restore" && route.params().any(|param| param.name == "dry_run") {
-        let content = json!({ "application/json": { "schema": reference("Preview") } });
-        let about = "With `dry_run=true`: what the request would do.";
-        let response = json!({ "description": about, "headers": stamps(), "content": content });
-        responses.insert("203".into(), response);
-    }
+    // The 203 of a dry run is left out: generated clients would add its `Preview` to the type of every write.
     if route.conditions == Conditions::Read {
         let mut headers = stamps();
         headers.extend(named);

@@ -181,7 +181,7 @@ pub(super) const ACTION: &[Param] = &[WRITE_TIMEOUT, REASON];
 pub(super) const DRY_RUN: &[Param] = &[param(
     "dry_run",
     ParamKind::Word(&["true", "false"]),
-    "Check the request and respond with its effects, without changing anything.",
+    "Check the request and respond with status 203 and a Preview, without changing anything.",
 )];
 
 pub(super) const APPROVAL_OVERRIDE: &[Param] = &[param(
