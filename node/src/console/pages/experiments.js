@@ -7,14 +7,15 @@ import { fill, h } from '../dom.js';
 import { mayEdit } from '../session.js';
 import { sorted, withPlainNumbers } from '../store.js';
 import { KEY, button, choices, field, form, numberField, select, submit } from '../ui/controls.js';
-import { unsavedNotice } from '../ui/draft.js';
+import { keptForm, unsavedNotice } from '../ui/draft.js';
 import { badge, card, createLink, environmentBadge, heading, hint, linkTo, notice, objectTable, refill, row } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
 import { act, proceed } from '../ui/review.js';
-import { lackNotice, lackedCreator, lackedRole } from '../ui/rights.js';
+import { lackNotice, lackedCreator, lackedEditor, lackedRole } from '../ui/rights.js';
 import { figures, outlook } from './results.js';
-/** @import { ExperimentConfig, ExperimentResults } from '../openapi.js' */
-/** @import { Json, Page } from '../store.js' */
+/** @import { ExperimentConfig, ExperimentResults, FlagConfig } from '../openapi.js' */
+/** @import { Item, Json, Page } from '../store.js' */
+/** @import { Kept } from '../ui/draft.js' */
 
 /** @param {ExperimentConfig} value */
 const stateOf = ({ shipped, phases = [] }) => {
@@ -32,6 +33,35 @@ export const experimentsPage = async (page) => [
   ]),
 ];
 
+/** The control and the weights that a flag starts with. @param {string} flag @param {Map<string, Item<FlagConfig>>} flags */
+function armsOf(flag, flags) {
+  const { variants = {}, off_variant: off = '' } = flags.get(flag)?.value ?? {};
+  // An off variant of null serves the default in the code, which is neither a control nor a treatment.
+  const used = Object.keys(variants).filter((name) => name !== off || variants[off] !== null);
+  const control = used.includes(off) ? off : used.find((name) => variants[name] === false) ?? used[0] ?? off;
+  return { flag, control, weights: Object.keys(variants).map((variant) => ({ variant, weight: Number(used.includes(variant)) })) };
+}
+
+/** @param {Page} page @param {Json} values @param {Map<string, Item<FlagConfig>>} flags @param {string[]} keys Those that may be chosen. */
+function variantsCard(page, values, flags, keys) {
+  const arms = h('div');
+  const namesOf = (/** @type {Json} */ { weights }) => [...weights].map(({ variant }) => variant);
+  const choose = (/** @type {string} */ flag) => {
+    const fresh = armsOf(flag, flags);
+    // The variants may have changed since the weights were entered.
+    if (flag !== values.flag || String(namesOf(fresh)) !== String(namesOf(values))) Object.assign(values, fresh);
+    return fill(arms, row(
+      select('Control', values.control, namesOf(values), (name) => { values.control = name; }),
+      [...values.weights].map((one) => numberField(`Weight of ${one.variant}`, one, 'weight', { min: 0, step: 1, required: true })),
+    ));
+  };
+  const whyNot = (/** @type {string} */ key) => {
+    const flag = flags.get(key)?.value;
+    return flag && (flag.archived ? `${key} is archived.` : `An experiment on ${key} needs ${lackedEditor(page.env, flag.project)}.`);
+  };
+  return card('Variants', row(picker('Flag', values.flag, keys, choose, { whyNot })), choose(values.flag));
+}
+
 /** @param {Page} page */
 async function creation(page) {
   const [flags, metrics, segments] = await Promise.all([page.store.list('flag'), page.store.list('metric'), page.store.list('segment', page.env)]);
@@ -40,21 +70,14 @@ async function creation(page) {
   if (keys.length === 0 || metrics.size === 0) {
     return [hint('An experiment needs a metric, and a flag that you may edit.'), createLink(page, keys.length === 0 ? 'flag' : 'metric')];
   }
-  /** @type {Json} */
-  const values = { primary: sorted(metrics)[0].key, metrics: [] };
-  const arms = h('div');
-  const choose = (/** @type {string} */ flag) => {
-    const { variants = {}, off_variant: off = '' } = flags.get(flag)?.value ?? {};
-    // An off variant of null serves the default in the code, which is neither a control nor a treatment.
-    const used = Object.keys(variants).filter((name) => name !== off || variants[off] !== null);
-    const control = used.includes(off) ? off : used.find((name) => variants[name] === false) ?? used[0] ?? off;
-    const weights = Object.keys(variants).map((variant) => ({ variant, weight: Number(used.includes(variant)) }));
-    Object.assign(values, { flag, control, weights });
-    return fill(arms, row(
-      select('Control', control, Object.keys(variants), (name) => { values.control = name; }),
-      weights.map((one) => numberField(`Weight of ${one.variant}`, one, 'weight', { min: 0, step: 1, required: true })),
-    ));
-  };
+  const initial = { primary: sorted(metrics)[0].key, metrics: [], ...armsOf(keys[0], flags) };
+  return keptForm(page.link('experiments', '+'), initial, (kept) => (
+    creationForm(page, kept, variantsCard(page, kept.values, flags, keys), [...metrics.keys()], [...segments.keys()])
+  ));
+}
+
+/** @param {Page} page @param {Kept<Json>} kept @param {HTMLElement} variants @param {string[]} metrics @param {string[]} segments */
+function creationForm(page, { values, reset }, variants, metrics, segments) {
   const start = async () => {
     const { key, primary, weights, target, cupedDays, attributes, ...body } = values;
     body.target_effect = target && target / 100;
@@ -68,24 +91,26 @@ async function creation(page) {
       unsavedNotice(page.env, body.flag),
     ];
     const where = `${path('environments', page.env, 'experiments', key)}:start`;
-    proceed(page, await act(page, page.env, where, { title: `Start ${key} in ${page.env}?`, about, label: 'Start', body }), page.link('experiments', key));
+    const written = await act(page, page.env, where, { title: `Start ${key} in ${page.env}?`, about, label: 'Start', body });
+    if (written) reset();
+    proceed(page, written, page.link('experiments', key));
   };
   return form(
     start, row(field('Key', values, 'key', KEY), field('Hypothesis', values, 'description')),
-    card('Variants', row(picker('Flag', keys[0], keys, choose)), choose(keys[0])),
+    variants,
     card(
-      'Metrics', row(select('Primary metric', values.primary, [...metrics.keys()], (key) => { values.primary = key; })),
-      choices('Also measure', [...metrics.keys()], values.metrics),
+      'Metrics', row(select('Primary metric', values.primary, metrics, (key) => { values.primary = key; })),
+      choices('Also measure', metrics, values.metrics),
     ),
     card('Audience', row(
       numberField('Traffic %', values, 'traffic', { min: 0, max: 100, placeholder: 100 }), field('Layer', values, 'layer', { placeholder: 'Optional' }),
-      picker('Holdout', '', [...segments.keys()], (key) => { values.holdout = key || undefined; }, { required: false }),
+      picker('Holdout', values.holdout ?? '', segments, (key) => { values.holdout = key || undefined; }, { required: false }),
     )),
     card('Analysis', row(
       field('Bucket by', values, 'bucket_by', { placeholder: 'The subject key' }), field('Breakdowns', values, 'attributes', { placeholder: 'country, platform' }),
       numberField('Target effect %', values, 'target', { min: 0, max: 100 }), numberField('CUPED look-back (days)', values, 'cupedDays', { min: 0, placeholder: 'Off' }),
     ), hint('Exposures carry the values of the bucketing attribute and of up to three breakdowns.')),
-    submit('Start experiment'),
+    row(submit('Start experiment'), button('Discard', reset)),
   );
 }
 

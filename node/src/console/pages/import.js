@@ -2,13 +2,15 @@
 // Importing another vendor's flags. The node plans the import, so the preview is the one of `pennon import`.
 
 import * as api from '../api.js';
-import { change } from '../change.js';
+import { change, warningList } from '../change.js';
 import { counted, fill, h } from '../dom.js';
 import { button, choices, field, form, option, select, submit } from '../ui/controls.js';
+import { keptForm } from '../ui/draft.js';
 import { badge, card, heading, hint, notice, pagedTable, row } from '../ui/layout.js';
 import { firstProject, lackNotice, lackedCreator, projectField } from '../ui/rights.js';
 /** @import { ImportChange, ImportReport, ImportedObject } from '../openapi.js' */
 /** @import { Json, Page } from '../store.js' */
+/** @import { Kept } from '../ui/draft.js' */
 
 const VENDORS = [['launchdarkly', 'LaunchDarkly'], ['unleash', 'Unleash'], ['flagd', 'flagd']];
 
@@ -60,17 +62,31 @@ const differences = ({ in_sync: inSync, flags, segments }) => !inSync && notice(
 const writeCounts = (changes) => [...new Set(changes.map(({ op }) => op))]
   .map((op) => `${changes.filter((one) => one.op === op).length} to ${op}`).join(', ');
 
+/** The environments that the changes affect. A flag's definition is shared by all. @type {(page: Page, changes: ImportChange[]) => string[]} */
+const environmentsOf = (page, changes) => [...new Set(changes.flatMap(({ environment, op }) => environment ?? (op === 'create' ? [] : [...page.environments.keys()])))];
+
+/** Those in which the import needs an approval. Turning a flag off never does. @type {(page: Page, report: ImportReport) => string[]} */
+const gatedEnvironments = (page, { changes }) => environmentsOf(page, changes.filter(({ op }) => op !== 'disable'))
+  .filter((env) => page.environments.get(env)?.value.require_approval);
+
+/** @param {Page} page @param {ImportReport} report */
+function approvalNotice(page, report) {
+  const gated = gatedEnvironments(page, report);
+  return gated.length > 0 && notice(
+    `Changes in ${gated.join(', ')} require approval, so this import waits until another person approves it.`,
+    report.changes.some(({ op }) => op === 'disable') && ' Only the flags that it turns off change at once.',
+  );
+}
+
 /** @type {(page: Page, request: Json, report: ImportReport) => Promise<api.Outcome | null>} */
 const apply = (page, request, report) => {
-  // A flag's definition is shared by all environments.
-  const scopes = report.changes.flatMap(({ environment, op }) => environment ?? (op === 'create' ? [] : [...page.environments.keys()]));
-  const environments = [...new Set(scopes)];
+  const environments = environmentsOf(page, report.changes);
   return change({
     title: `Import into ${page.env}?`,
     about: [h('p', null, `Objects: ${writeCounts(report.changes)}.`), differences(report)],
     after: differences(report),
     label: 'Import',
-    needsApproval: environments.some((env) => page.environments.get(env)?.value.require_approval),
+    needsApproval: gatedEnvironments(page, report).length > 0,
     guarded: environments.filter((env) => page.environments.get(env)?.value.protected),
     // With the digest, the node refuses a plan that is no longer the one shown.
     request: { method: 'POST', where: api.path('import'), text: JSON.stringify({ ...request, plan: report.plan }) },
@@ -78,9 +94,11 @@ const apply = (page, request, report) => {
   });
 };
 
-/** @type {(report: ImportReport, action: HTMLElement) => unknown} */
-const reportView = (report, action) => [
+/** @type {(page: Page, report: ImportReport, action: HTMLElement) => unknown} */
+const reportView = (page, report, action) => [
   h('h2', null, `Preview of ${report.source}`),
+  approvalNotice(page, report),
+  warningList(report.warnings),
   differences(report),
   report.notes.map((text) => hint(text)),
   resultTable(report.flags, 'Flag'),
@@ -93,56 +111,64 @@ const reportView = (report, action) => [
   ],
 ];
 
-/** @param {Page} page */
-export async function importPage(page) {
-  if (lackedCreator(page.env)) return [heading('Import'), lackNotice(lackedCreator(page.env), 'Importing')];
-  /** @type {Json} */
-  const values = { from: VENDORS[0][0], environment: page.env, project: firstProject(page.env) };
-  const file = h('input', { type: 'file', required: true, 'aria-label': 'File' });
+/** @param {Page} page @param {Kept<Json>} kept @param {Map<string, {value: {project?: string}}>} flags */
+function importForm(page, { values, upload, reset, release }, flags) {
+  Object.assign(upload, { required: true, ariaLabel: 'File' });
   const sdks = h('div');
   const result = h('div', { role: 'region', 'aria-label': 'Preview' });
   /** Counts the edits of the form, each of which outdates a preview. */
   let edits = 0;
+  const drawSdks = () => fill(sdks, choices('SDKs in use, where they assign subjects differently', SDKS[values.from], values.sdk));
   const choose = (/** @type {string} */ vendor) => {
     Object.assign(values, { from: vendor, sdk: [] });
-    fill(sdks, choices('SDKs in use, where they assign subjects differently', SDKS[vendor], values.sdk));
+    drawSdks();
   };
   async function preview() {
     fill(result);
     const started = edits;
-    const request = structuredClone({ ...values, text: await readText(file.files[0]) });
+    const [file] = upload.files ?? [];
+    const request = structuredClone({ ...values, text: await readText(file) });
     const report = await api.evaluate(api.path('import'), { ...request, dry_run: true }).catch((why) => {
       // The node's remedy is an option of the CLI.
       const vendor = VENDORS.find(([key]) => why.message.includes(`use --from ${key}`))?.[1];
       throw vendor ? new Error(`This file is in the format of ${vendor}. Choose ${vendor} as the vendor.`) : why;
     });
+    // Whether it needs approval depends on the current environments.
+    await page.refresh();
     if (edits !== started) return;
-    fill(result, reportView(report, button('Import', async () => {
-      await apply(page, request, report);
+    fill(result, reportView(page, report, button('Import', async () => {
+      if (await apply(page, request, report)) release();
       await page.refresh();
       settings.requestSubmit();
     }, { class: 'primary' })));
   }
-  choose(values.from);
   const settings = form(
     preview,
     row(select('Vendor', values.from, VENDORS, choose)),
-    row(h('label', null, 'File', file)),
-    sdks,
+    row(h('label', null, 'File', upload)),
+    drawSdks(),
     row(
       field('Source', values, 'source', { placeholder: 'The vendor\'s project' }),
-      field('Prefix', values, 'prefix'), projectField(page.env, values, await page.store.list('flag')),
+      field('Prefix', values, 'prefix'), projectField(page.env, values, flags),
       field('Vendor\'s environment', values, 'from_environment', { placeholder: 'If the file has several' }),
     ),
     row(
       option('Prune: remove what the vendor dropped', values, 'prune'),
       option('Force: overwrite local edits, kill switches and other sources', values, 'force'),
     ),
-    row(submit('Preview')),
+    row(submit('Preview'), button('Discard', reset)),
   );
   settings.addEventListener('input', () => {
     edits += 1;
     fill(result);
   });
-  return [heading('Import'), card(`Flags for ${page.env}`, hint('Subjects keep their variants. Nothing is written before you confirm the preview.'), settings), result];
+  return [card(`Flags for ${page.env}`, hint('Subjects keep their variants. Nothing is written before you confirm the preview.'), settings), result];
+}
+
+/** @param {Page} page */
+export async function importPage(page) {
+  if (lackedCreator(page.env)) return [heading('Import'), lackNotice(lackedCreator(page.env), 'Importing')];
+  const flags = await page.store.list('flag');
+  const initial = { from: VENDORS[0][0], sdk: [], environment: page.env, project: firstProject(page.env) };
+  return [heading('Import'), keptForm(page.link('import'), initial, (kept) => importForm(page, kept, flags))];
 }

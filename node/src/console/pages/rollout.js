@@ -5,11 +5,12 @@ import { path } from '../api.js';
 import { suggested } from '../builder/policy.js';
 import { h } from '../dom.js';
 import { button, field, form, iconButton, numberField, select, submit } from '../ui/controls.js';
-import { unsavedNotice } from '../ui/draft.js';
+import { keptForm, unsavedNotice } from '../ui/draft.js';
 import { card, hint, refill, row } from '../ui/layout.js';
 import { act } from '../ui/review.js';
 /** @import { FlagConfig, Metric, RolloutGuard } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
+/** @import { Kept } from '../ui/draft.js' */
 
 /** @typedef {RolloutGuard & {loss?: number, unit?: string}} Guard As the form holds it. */
 /** @typedef {Map<string, Item<Metric>>} Metrics */
@@ -43,6 +44,7 @@ function guardList(guards, metrics) {
     guards.splice(...edit);
     refill(list, guards.map((guard, at) => row(fields(guard), iconButton('×', 'Remove guard', () => splice(at, 1)))));
   };
+  splice(0, 0);
   const [metric] = metrics.keys();
   return [list, row(
     button('Add metric guard', () => splice(guards.length, 0, { metric, loss: 10, unit: 'percent' }), { disabled: !metric }),
@@ -50,13 +52,11 @@ function guardList(guards, metrics) {
   )];
 }
 
-/** @param {Page} page @param {Item<FlagConfig>} flag @param {Metrics} metrics */
-export function rolloutForm(page, { key, value }, metrics) {
+/** @param {Page} page @param {Item<FlagConfig>} flag @param {Metrics} metrics @param {Kept<Json>} kept */
+function startForm(page, { key, value }, metrics, { values: typed, reset }) {
   const variants = Object.keys(value.variants);
-  /** @type {Json} */
-  const typed = { steps: '1, 5, 25, 50, 100', minutes: 60, variant: suggested(value) };
   /** @type {Guard[]} */
-  const guards = [];
+  const guards = typed.guards;
   const start = async () => {
     const { steps, minutes, hours, ...rest } = typed;
     const body = {
@@ -68,23 +68,32 @@ export function rolloutForm(page, { key, value }, metrics) {
     };
     const rules = guards.length > 0 ? guards.map((guard) => hint(sentence(guard, metrics))) : hint('It has no guard.');
     const isOn = (await page.store.list('policy', page.env)).get(key)?.value.enabled;
-    return act(page, page.env, `${path('environments', page.env, 'flags', key)}:rollout`, {
+    const written = await act(page, page.env, `${path('environments', page.env, 'flags', key)}:rollout`, {
       title: `Roll out ${typed.variant} of ${key} in ${page.env}?`, label: 'Start', body,
       about: [hint(`${isOn ? '' : 'This turns the flag on. '}Steps: ${steps} percent.`), rules, unsavedNotice(page.env, key)],
     });
+    if (written) reset();
   };
-  return card('Start a rollout', form(
+  const hasMore = ['bucket_by', 'rule', 'failures', 'hours'].some((name) => typed[name] !== undefined);
+  return form(
     start,
     row(
       select('Variant', typed.variant, variants, (name) => { typed.variant = name; }),
-      field('Steps (%)', typed, 'steps', { required: true, pattern: '[0-9.,% ]+' }), numberField('Minutes between steps', typed, 'minutes', { required: true }),
+      field('Steps (%)', typed, 'steps', { required: true, pattern: '[0-9.,% ]+', title: 'Enter percentages with commas, such as 5, 25, 100.' }),
+      numberField('Minutes between steps', typed, 'minutes', { required: true }),
     ),
     hint('Each guard must allow a step, and rolls back on a regression. A flag that already has a split continues from there.'),
     guardList(guards, metrics),
-    h('details', null, h('summary', null, 'More options'), row(
+    h('details', { open: hasMore }, h('summary', null, 'More options'), row(
       field('Bucket by', typed, 'bucket_by'), field('Continue rule', typed, 'rule'),
       numberField('Query failures in a row', typed, 'failures', { min: 1, step: 1 }), numberField('Roll back if held (hours)', typed, 'hours', { min: 0 }),
     )),
-    row(submit('Start rollout')),
-  ));
+    row(submit('Start rollout'), button('Discard', reset)),
+  );
+}
+
+/** @param {Page} page @param {Item<FlagConfig>} flag @param {Metrics} metrics */
+export function rolloutForm(page, flag, metrics) {
+  const initial = { steps: '1, 5, 25, 50, 100', minutes: 60, variant: suggested(flag.value), guards: [] };
+  return card('Start a rollout', keptForm(page.link('flags', flag.key, 'releases'), initial, (kept) => startForm(page, flag, metrics, kept)));
 }

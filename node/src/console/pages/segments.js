@@ -4,7 +4,7 @@
 import { rulesCard } from '../builder/rules.js';
 import { ruleSuggestions } from '../builder/suggestions.js';
 import { h, moment } from '../dom.js';
-import { KEY, field, form, input, select, submit } from '../ui/controls.js';
+import { KEY, button, field, form, input, select, submit } from '../ui/controls.js';
 import { deleteButton, editor, keptForm } from '../ui/draft.js';
 import { card, createLink, environmentBadge, heading, hint, linkTo, live, objectTable, pagedTable, refill, row, tabs } from '../ui/layout.js';
 import { proceed, review } from '../ui/review.js';
@@ -12,6 +12,7 @@ import { firstProject, lackNotice, lackedCreator, lackedRole, projectField } fro
 import { changeList } from './history.js';
 /** @import { MembersEdit, SegmentPolicy, SegmentRule, TargetingPolicy } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
+/** @import { Kept } from '../ui/draft.js' */
 
 /** @param {TargetingPolicy | SegmentPolicy} value */
 const segmentsOf = ({ rules = [] }) => rules.flatMap((rule) => [
@@ -51,45 +52,39 @@ async function decode(file) {
   }
 }
 
-/** The file input of each form, which keeps its file across pages. @type {Map<string, HTMLInputElement>} */
-const uploads = new Map();
-
 /** @param {Page} page @param {string} key */
 async function membersForm(page, key) {
   const isNew = key === '+';
   const lacked = await lackedRole(page, { kind: 'segment', environment: page.env, key });
   if (lacked) return lackNotice(lacked);
-  const id = page.link('segments', key);
   /** @type {MembersEdit} */
   const initial = { environment: page.env, segment: isNew ? '' : key, action: 'add', project: isNew ? firstProject(page.env) : undefined };
-  const { values: edit, reset } = keptForm(id, initial);
-  const upload = uploads.get(id) ?? h('input', { type: 'file' });
-  uploads.set(id, upload);
   const [flags, segments] = await Promise.all([page.store.list('flag'), page.store.list('segment', page.env)]);
   const actions = [['add', 'Include'], ['exclude', 'Exclude'], ['remove', 'Remove']];
-  const fields = h('div');
-  async function save() {
-    const [file] = upload.files;
+  /** @param {Kept<MembersEdit>} kept */
+  async function save({ values: edit, upload, reset }) {
+    const file = upload.files?.[0];
     const { segment, project } = edit;
     if (isNew && segments.has(segment)) throw new Error(`The segment ${segment} already exists. Open it to add members.`);
     if (file && edit.text) throw new Error('Paste subject keys or choose a file, not both.');
     const text = file ? await decode(file) : edit.text;
     const empty = { draft: { object: { kind: 'segment', environment: page.env, key: segment }, value: { project } } };
     const written = await review(page, 'Review changes', isNew && text === undefined ? empty : { members: { ...edit, text } });
-    if (!written) return;
-    reset();
-    upload.value = '';
-    draw();
+    if (written) reset();
     if (isNew) proceed(page, written, page.link('segments', segment));
   }
-  const draw = () => refill(fields, [
-    row(isNew
-      ? [field('Key', edit, 'segment', KEY), projectField(page.env, edit, flags)]
-      : select('Action', edit.action, actions, (action) => { edit.action = /** @type {MembersEdit['action']} */ (action); })),
-    field('Subject keys', edit, 'text', { rows: 4, placeholder: 'Paste one per line' }),
-    row(h('label', null, 'Or a text or CSV file', upload), field('CSV column', edit, 'column', { placeholder: 'Optional' }), submit('Review and save')),
-  ]);
-  return card('Members', form(save, draw()));
+  return card('Members', keptForm(page.link('segments', key), initial, (kept) => {
+    const { values: edit, upload, reset } = kept;
+    return form(
+      () => save(kept),
+      row(isNew
+        ? [field('Key', edit, 'segment', KEY), projectField(page.env, edit, flags)]
+        : select('Action', edit.action, actions, (action) => { edit.action = /** @type {MembersEdit['action']} */ (action); })),
+      field('Subject keys', edit, 'text', { rows: 4, placeholder: 'Paste one per line' }),
+      row(h('label', null, 'Or a text or CSV file', upload), field('CSV column', edit, 'column', { placeholder: 'Optional' })),
+      row(submit('Review and save'), button('Discard', reset)),
+    );
+  }));
 }
 
 /** @param {Page} page @param {() => SegmentPolicy} current */

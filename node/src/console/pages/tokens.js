@@ -5,11 +5,13 @@ import * as api from '../api.js';
 import { change } from '../change.js';
 import { fill, h, moment } from '../dom.js';
 import { hasProvider, startSignIn } from '../session.js';
-import { choices, copyable, field, form, numberField, select, submit } from '../ui/controls.js';
+import { button, choices, copyable, field, form, numberField, select, submit } from '../ui/controls.js';
+import { keptForm } from '../ui/draft.js';
 import { card, heading, hint, notice, objectTable, row } from '../ui/layout.js';
 import { reviewButton } from '../ui/review.js';
 /** @import { Token } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
+/** @import { Kept } from '../ui/draft.js' */
 
 /**
  * @typedef {object} TokenForm
@@ -88,6 +90,7 @@ async function create(values) {
     environments: [],
   });
   if (isFirst && !written) api.token.forget();
+  return written;
 }
 
 /** The fields that depend on the role. @type {(page: Page, values: TokenForm) => unknown} */
@@ -105,25 +108,33 @@ const scopeFields = (page, values) => {
   ];
 };
 
-/** @param {Page} page */
-export async function tokensPage(page) {
-  const tokens = await page.store.list('token');
-  /** @type {TokenForm} */
-  const values = { role: tokens.size > 0 ? 'server' : 'admin', environment: page.env, environments: page.env ? [page.env] : [] };
+/** @param {Page} page @param {Kept<TokenForm>} kept */
+function creationForm(page, { values, reset }) {
   const scope = h('div', null, scopeFields(page, values));
   const role = select('Role', values.role, ROLES, (chosen) => {
     values.role = chosen;
     fill(scope, scopeFields(page, values));
   });
-  const creation = form(
-    () => create(values).then(page.refresh),
+  return form(
+    async () => {
+      if (await create(values)) reset();
+      await page.refresh();
+    },
     row(role, field('Name', values, 'name'), field('Description', values, 'description')),
     scope,
     row(
       field('Expires after (days)', values, 'days', { type: 'number', min: 1, max: 36_500 }),
-      numberField('Requests per second', values, 'rate_limit'), submit('Create token'),
+      numberField('Requests per second', values, 'rate_limit'), submit('Create token'), button('Discard', reset),
     ),
   );
+}
+
+/** @param {Page} page */
+export async function tokensPage(page) {
+  const tokens = await page.store.list('token');
+  /** @type {TokenForm} */
+  const initial = { role: tokens.size > 0 ? 'server' : 'admin', environment: page.env, environments: page.env ? [page.env] : [] };
+  const creation = keptForm('token', initial, (kept) => creationForm(page, kept));
   const columns = ['Token', 'Role', 'Environments', 'Restrictions', 'Updated', 'Action'];
   return [heading('Tokens'), card('New token', creation), objectTable(page, tokens, columns, ({ key, value, updated_at: at }) => [
     [key, (value.person ?? value).name && ` (${(value.person ?? value).name})`, hint(value.description)],
@@ -149,7 +160,7 @@ export function signInPage(error, proceed) {
     },
     // Password managers need a user name.
     h('input', { autocomplete: 'username', value: 'Pennon', hidden: true }),
-    field('Token', typed, 'token', { type: 'password', required: true, autocomplete: 'current-password', pattern: '\\s*[!-~]+\\s*' }),
+    field('Token', typed, 'token', { type: 'password', required: true, autocomplete: 'current-password', pattern: '\\s*[!-~]+\\s*', title: 'A token has only ASCII characters, and no spaces.' }),
     submit('Sign in'), error && notice(error),
   ));
 }

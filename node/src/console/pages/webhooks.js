@@ -4,7 +4,8 @@
 import * as api from '../api.js';
 import { change } from '../change.js';
 import { fill, h } from '../dom.js';
-import { KEY, choices, copyable, field, form, option, submit } from '../ui/controls.js';
+import { KEY, button, choices, copyable, field, form, option, submit } from '../ui/controls.js';
+import { keptForm } from '../ui/draft.js';
 import { badge, card, heading, hint, linkTo, notice, objectTable, pagedTable, polled, row } from '../ui/layout.js';
 import { reviewButton } from '../ui/review.js';
 /** @import { Webhook, WebhookDelivery, WebhookStatus } from '../openapi.js' */
@@ -53,27 +54,22 @@ function delivery(key) {
   return element;
 }
 
-/** A form that an empty one replaces when it has created a webhook. @type {(page: Page) => HTMLElement} */
-const creationForm = (page) => {
-  /** @type {{key: string, url: string, slack?: boolean, events: string[], environments: string[]}} */
-  const values = { key: '', url: '', events: [], environments: [] };
-  const create = async () => {
-    const { key, ...fields } = values;
-    if (await saveWithNewSecret(key, fields, 0, { title: `Create the webhook ${key}?`, label: 'Create' })) {
-      const empty = creationForm(page);
-      element.replaceWith(empty);
-      empty.querySelector('input')?.focus();
-    }
-    await page.refresh();
-  };
-  const element = form(
-    create,
+/** @param {Page} page */
+function creationForm(page) {
+  /** @type {{key?: string, url?: string, slack?: boolean, events: string[], environments: string[]}} */
+  const initial = { events: [], environments: [] };
+  return keptForm('webhook', initial, ({ values, reset }) => form(
+    async () => {
+      const { key = '', url = '', ...fields } = values;
+      if (await saveWithNewSecret(key, { url, ...fields }, 0, { title: `Create the webhook ${key}?`, label: 'Create' })) reset();
+      await page.refresh();
+    },
     row(field('Key', values, 'key', KEY), field('URL', values, 'url', { required: true, type: 'url' }), option('Slack format', values, 'slack')),
     choices('Only these events (default: all except token)', [...DEFAULT_GROUPS, 'token'], values.events),
-    choices('Only these environments', [...page.environments.keys()], values.environments), submit('Create webhook'),
-  );
-  return element;
-};
+    choices('Only these environments', [...page.environments.keys()], values.environments),
+    row(submit('Create webhook'), button('Discard', reset)),
+  ));
+}
 
 /** @param {Page} page */
 export async function webhooksPage(page) {

@@ -2,12 +2,13 @@
 // Changes the definitions of many flags through one review and one change set.
 
 import { counted, h } from '../dom.js';
-import { mayEdit, ownProjects } from '../session.js';
+import { mayEdit, ownProjects, roleWords } from '../session.js';
 import { button, field, form, select } from './controls.js';
 import { labelsIn } from './filters.js';
 import { hint, notice, refill, row } from './layout.js';
 import { picker, suggesting } from './picker.js';
 import { review } from './review.js';
+import { PROJECT } from './rights.js';
 /** @import { Item, Json, Page } from '../store.js' */
 
 /** The node previews no more drafts at once. */
@@ -77,12 +78,13 @@ const apply = (page, flags, keys, name, text) => {
 const argumentField = (flags, typed, asks) => {
   const known = () => labelsIn([...flags.values()].map(({ value }) => value), asks ?? '');
   if (asks === 'tag') {
-    const rules = { required: true, pattern: '[^,]*[^,\\s][^,]*', title: 'One tag, without commas' };
+    const rules = { required: true, pattern: '[^,]*[^,\\s][^,]*', title: 'Enter one tag, without commas.' };
     return suggesting(field('Tag name', typed, 'tag', rules), known);
   }
   if (asks !== 'project') return undefined;
-  if (mayEdit('*')) return suggesting(field('To project', typed, 'project', { placeholder: 'No project' }), known);
-  return picker('To project', typed.project ?? '', ownProjects('*'), (project) => { typed.project = project; });
+  if (mayEdit('*')) return suggesting(field('To project', typed, 'project', { ...PROJECT, placeholder: 'No project' }), known);
+  const whyNot = (/** @type {string} */ project) => `Moving flags there needs ${roleWords('editor', '*', project)}.`;
+  return picker('To project', typed.project ?? '', ownProjects('*'), (project) => { typed.project = project; }, { whyNot });
 };
 
 /**

@@ -6,7 +6,7 @@ import { fill, h } from '../dom.js';
 /** @import { Json } from '../store.js' */
 
 /** Attributes of an input for a key. */
-export const KEY = { required: true, maxlength: 256, pattern: '[A-Za-z0-9._:\\/\\-]+', title: 'Letters, digits and . _ : / -' };
+export const KEY = { required: true, maxlength: 256, pattern: '[A-Za-z0-9._:\\/\\-]+', title: 'Use only letters, digits and . _ : / -' };
 
 /** @type {(text: string, onclick: () => unknown, more?: Json) => HTMLButtonElement} */
 export const button = (text, onclick, more) => h('button', { type: 'button', 'aria-label': text, onclick: () => onclick(), ...more }, text);
@@ -15,15 +15,18 @@ export const button = (text, onclick, more) => h('button', { type: 'button', 'ar
 export const iconButton = (symbol, label, onclick) => button(symbol, onclick, { class: 'icon', 'aria-label': label, title: label });
 
 /**
- * A text input, or a text area with `rows`. If `set` throws, its message blocks the form.
+ * A text input, or a text area with `rows`. If `set` throws, its message blocks the form. So does the `title`, if
+ * the text does not match the `pattern`.
  * @type {(label: string, value: unknown, set: (text: string) => unknown, more?: Json) => HTMLElement}
  */
 export const input = (label, value, set, more = {}) => {
   const control = h(more.rows ? 'textarea' : 'input', { 'aria-label': label, autocomplete: 'off', ...more, value });
+  const checkPattern = () => control.setCustomValidity(control.validity.patternMismatch ? control.title : '');
+  checkPattern();
   control.addEventListener('input', () => {
     try {
       set(control.value);
-      control.setCustomValidity('');
+      checkPattern();
     } catch (why) {
       control.setCustomValidity(why.message);
     }
@@ -66,8 +69,8 @@ export const checkbox = (label, checked, set, more) => {
 /** A checkbox for a field that defaults to false. @type {(label: string, object: Json, name: string) => HTMLElement} */
 export const option = (label, object, name) => checkbox(label, object[name], (on) => { object[name] = on || undefined; });
 
-/** Checkboxes for the items of a list. @type {(legend: string, names: string[], chosen: string[]) => HTMLElement} */
-export const choices = (legend, names, chosen) => h('fieldset', { class: 'row' }, h('legend', null, legend), names.map(
+/** Checkboxes for the items of a list, and for any others that are chosen. @type {(legend: string, names: string[], chosen: string[]) => HTMLElement} */
+export const choices = (legend, names, chosen) => h('fieldset', { class: 'row' }, h('legend', null, legend), [...new Set([...names, ...chosen])].map(
   (name) => checkbox(name, chosen.includes(name), (on) => (on ? chosen.push(name) : chosen.splice(chosen.indexOf(name), 1))),
 ));
 

@@ -21,6 +21,7 @@ import { lackNotice, lackedRole } from './rights.js';
  * @property {Json} value
  * @property {string} original
  * @property {boolean} [asJson]
+ * @property {HTMLInputElement} [upload] A script cannot set a file input, so the element itself is kept.
  * @property {{at: number, label: string | null, text: string}[]} [invalid] What was typed, but could not be read into the value.
  * @typedef {object} Hooks
  * @property {(value: Json) => void} [keep] Restores in a draft what overwriting must spare.
@@ -40,7 +41,7 @@ export function keepDraftsOf(user) {
 }
 
 /** @param {Draft} draft */
-const isDirty = (draft) => JSON.stringify(draft.value) !== draft.original || Boolean(draft.invalid?.length);
+const isDirty = (draft) => JSON.stringify(draft.value) !== draft.original || Boolean(draft.invalid?.length || draft.upload?.value);
 
 /** @param {Name} name */
 const idOf = ({ kind, environment, key }) => JSON.stringify([kind, environment, key]);
@@ -51,16 +52,36 @@ export function unsavedNotice(environment, key) {
   return own.some((draft) => draft && isDirty(draft)) && notice(`You have unsaved changes to ${key}. They do not apply until you save them.`);
 }
 
-/** The values of a form that edits no object. They last like a draft until `reset`. @type {<T extends Json>(id: string, initial: T) => {values: T, reset: () => void}} */
-export const keptForm = (id, initial) => {
-  const draft = drafts.get(id);
-  const values = /** @type {typeof initial} */ (draft && isDirty(draft) ? draft.value : { ...initial });
-  drafts.set(id, { key: '', value: values, original: JSON.stringify(initial) });
-  const reset = () => {
-    for (const name of Object.keys(values)) delete values[name];
-    Object.assign(values, initial);
-  };
-  return { values, reset };
+/**
+ * @template T
+ * @typedef {object} Kept
+ * @property {T} values
+ * @property {HTMLInputElement} upload For a form that takes a file.
+ * @property {() => void} reset Draws an empty form.
+ * @property {() => void} release Leaves the input in view, but does not keep it until it is edited again.
+ */
+
+/**
+ * A form that edits no object. Its input lasts like a draft, so it must hold no token or signing secret.
+ * @type {<T extends Json>(id: string, initial: T, draw: (kept: Kept<T>) => unknown) => HTMLElement}
+ */
+export const keptForm = (id, initial, draw) => {
+  /** @returns {Draft} */
+  const fresh = () => ({ key: '', value: structuredClone(initial), original: JSON.stringify(initial), upload: h('input', { type: 'file' }) });
+  const kept = drafts.get(id);
+  let draft = kept && isDirty(kept) ? kept : fresh();
+  const keep = () => drafts.set(id, draft);
+  const element = h('div', { oninput: keep });
+  function reset() {
+    draft = fresh();
+    show();
+  }
+  function show() {
+    keep();
+    const { value, upload } = /** @type {{value: typeof initial, upload: HTMLInputElement}} */ (draft);
+    return refill(element, draw({ values: value, upload, reset, release: () => drafts.delete(id) }));
+  }
+  return show();
 };
 
 addEventListener('beforeunload', (event) => {

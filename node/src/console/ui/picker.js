@@ -46,12 +46,14 @@ export const suggesting = (label, options) => {
 
 /**
  * A searchable choice of one key. Other text blocks the form. With `required: false`, it may be empty.
- * @type {(label: string, value: string, keys: string[], set: (key: string) => unknown, more?: Json) => HTMLElement}
+ * `whyNot` gives the reason for a key that exists but is not offered.
+ * @type {(label: string, value: string, keys: string[], set: (key: string) => unknown, more?: Json & {whyNot?: (key: string) => string | false | undefined}) => HTMLElement}
  */
-export const picker = (label, value, keys, set, more) => suggesting(input(label, value, (text) => {
+export const picker = (label, value, keys, set, { whyNot, ...more } = {}) => suggesting(input(label, value, (text) => {
   const key = text.trim();
-  if (key !== value && !keys.includes(key) && (key !== '' || more?.required !== false)) {
-    throw new Error(key ? `"${key}" does not exist. Choose one of the suggestions.` : 'Choose one of the suggestions.');
+  if (key !== value && !keys.includes(key) && (key !== '' || more.required !== false)) {
+    const why = key && (whyNot?.(key) || `"${key}" does not exist.`);
+    throw new Error(`${why} Choose one of the suggestions.`.trim());
   }
   set(key);
 }, { required: true, placeholder: 'Type to search', ...more }), () => keys);

@@ -10,7 +10,8 @@ import { suggesting } from './picker.js';
 
 /** @typedef {{kind: string, environment?: string | null, key: string}} Named */
 
-const PROJECT = { maxlength: 64, pattern: '[A-Za-z0-9._\\-]+', title: 'Letters, digits and . _ -', placeholder: 'None' };
+/** Attributes of an input for a project. */
+export const PROJECT = { maxlength: 64, pattern: '[A-Za-z0-9._\\-]+', title: 'Use only letters, digits and . _ -', placeholder: 'None' };
 
 /** Says which role the user lacks, if any. @param {string | false | undefined} role @param {string} [action] */
 export const lackNotice = (role, action = 'Editing') => role && h('p', { class: 'read-only-notice' }, `${action} needs ${role}.`);
