@@ -28,7 +28,7 @@ function advice({ can_archive: canArchive, usage, variant }) {
 
 /** @param {Page} page */
 export async function cleanupPage(page) {
-  const allowed = { project: null, owner: null, reason: REASONS, period: null, page: null };
+  const allowed = { project: null, owner: null, no: null, reason: REASONS, period: null, page: null };
   const filters = new Filters(page, 'cleanup', allowed);
   const flags = await page.store.list('flag');
   const definitions = () => [...flags.values()].map(({ value }) => value);

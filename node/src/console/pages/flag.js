@@ -92,7 +92,7 @@ export async function flagPage(page, key, tab) {
   if (key === '+') return [heading('Create flag'), await definition(page, key)];
   const [flags, policies] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
   const flag = flags.get(key);
-  if (!flag) return [heading(key), hint('This flag does not exist.')];
+  if (!flag) return [heading(key), hint('This flag does not exist. ', h('a', { href: `${page.link('history')}?${new URLSearchParams({ key })}` }, 'Search the history'), ' to undo a deletion.')];
   const now = () => flags.get(key) ?? flag;
   const object = /** @type {const} */ ({ kind: 'flag', key });
   const [described, lacked] = await Promise.all([
@@ -124,7 +124,7 @@ export async function flagPage(page, key, tab) {
       const own = policies.get(key)?.value.off_variant;
       return [own && notice(`When off, ${page.env} serves ${own}, whatever you choose here: its policy has its own off variant.`), await definition(page, key)];
     },
-    Releases: () => flagReleases(page, flag),
+    Releases: () => flagReleases(page, flag, described.result?.created_at),
     Test: () => [unsavedNotice(page.env, key), tester(page, key)],
     Compare: () => comparison(page, key, flag.value.project),
     Delivery: () => delivery(page, key),

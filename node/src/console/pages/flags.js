@@ -7,7 +7,7 @@ import { sorted } from '../store.js';
 import { bulkSelection } from '../ui/bulk.js';
 import { input } from '../ui/controls.js';
 import { activityList, describedCells } from '../ui/description.js';
-import { Filters, labelsIn } from '../ui/filters.js';
+import { Filters, LABELS, labelsIn } from '../ui/filters.js';
 import { badge, createLink, heading, hint, linkTo, pagedTable, refill, row } from '../ui/layout.js';
 import { lackNotice, lackedCreator } from '../ui/rights.js';
 import { snippet } from '../ui/snippet.js';
@@ -20,8 +20,6 @@ const ORDERS = [
   ['', 'Key, A to Z'], ['-key', 'Key, Z to A'], ['project', 'Project'], ['owner', 'Owner'],
   ['remove_by', 'Removal date'], ['-changed', 'Recently changed'], ['changed', 'Longest unchanged'],
 ];
-
-const LABELS = ['project', 'owner', 'tag'];
 
 /** @type {(flags: Map<string, Item>, policies: Map<string, Item>, filters: Filters) => Item[]} */
 const matching = (flags, policies, filters) => {
@@ -70,7 +68,7 @@ const summaryCell = (env, description) => {
 
 /** @param {Page} page */
 export async function flagsPage(page) {
-  const allowed = { search: null, project: null, owner: null, tag: null, state: STATES, sort: ORDERS, page: null };
+  const allowed = { search: null, project: null, owner: null, tag: null, no: null, state: STATES, sort: ORDERS, page: null };
   const filters = new Filters(page, 'flags', allowed);
   const [flags, here] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
   const selection = await bulkSelection(page, flags, redraw);

@@ -44,30 +44,54 @@ async function mayUndo(page, { kind, environment = '*', key, before, after }) {
   return values.length > 0 && values.every(({ project }) => mayEdit(environment, project));
 }
 
-/** @param {Page} page @param {Json[]} lines @param {boolean} isWhole Whether they are all of their version. */
+/** One version can hold several change sets. @param {Json} line */
+const changeSetOf = (line) => `${line.version} ${line.request_id} ${line.updated_by}`;
+
+/** All lines of the change set, including those that a search left out. @param {Json} line @returns {Promise<Json[]>} */
+const wholeSet = async (line) => {
+  const { items } = await read(path('audit'), { before: Number(line.version) + 1, limit: 1, values: 'small' });
+  return items.filter((other) => changeSetOf(other) === changeSetOf(line));
+};
+
+/** The opened entry. @param {Page} page @param {Json[]} lines Those that are shown. @param {Json[]} all */
+async function entryBody(page, lines, all) {
+  const [{ version }] = lines;
+  const isUndoable = (/** @type {Json} */ { kind }) => !['token', 'experiment', 'pending'].includes(kind);
+  // If the rights cannot be read, the node still checks them.
+  const judge = (/** @type {Json[]} */ some) => Promise.all(some.map((line) => isUndoable(line) && mayUndo(page, line).catch(() => true)));
+  const [allowed, allowedOfAll] = await Promise.all([judge(lines), judge(all.filter(isUndoable))]);
+  const deletedFlags = new Set(all.filter(({ kind, op }) => kind === 'flag' && op === 'delete').map(({ key }) => key));
+  /** @param {{line: Json, isAllowed: boolean}} change */
+  const cells = ({ line: { key, environment, kind, values_omitted: isLarge }, isAllowed }) => {
+    // A policy cannot come back without its flag. With no environment, an undo covers the flag and all its policies.
+    const scope = kind === 'policy' && deletedFlags.has(key) ? undefined : environment;
+    return [
+      [h('b', null, `${kind} ${key}`, environment && ` in ${environment}`), diffOf({ kind, key, environment }, version, isLarge)],
+      isAllowed && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment: scope } })),
+    ];
+  };
+  return [
+    all.length > lines.length && hint(`This change also wrote ${counted(all.length - lines.length, 'other object')}.`),
+    allowedOfAll.length > 1 && allowedOfAll.every(Boolean) && reviewButton(page, 'Undo all', () => ({ undo: { version } })),
+    pagedTable(['Change', 'Action'], lines.map((line, at) => ({ line, isAllowed: allowed[at] })), cells),
+  ];
+}
+
+/** @param {Page} page @param {Json[]} lines @param {boolean} isWhole Whether they are all of their change set. */
 function entry(page, lines, isWhole) {
   const [{ version, updated_at: at, updated_by: by, reason, approved_by: approver, is_override: isOverride }] = lines;
-  /** @param {{line: Json, isAllowed: boolean}} change */
-  const cells = ({ line: { key, environment, kind, values_omitted: isLarge }, isAllowed }) => [
-    [h('b', null, `${kind} ${key}`), diffOf({ kind, key, environment }, version, isLarge)],
-    isAllowed && !['token', 'experiment', 'pending'].includes(kind)
-      && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment } })),
-  ];
   const details = h('details', null, h(
     'summary', null, sentence(headline(lines)), lines.length > 1 && `, and ${lines.length - 1} more`,
     h('span', { class: 'about' }, ` · version ${version} · `, moment(at), ` by ${by}`),
     approver && badge(`${isOverride ? 'override' : 'approved'} by ${approver}`, isOverride ? 'warn' : 'yes'), reason && h('q', null, reason),
   ));
   details.addEventListener('toggle', async () => {
-    // If the rights cannot be read, the node still checks them.
-    const judged = await Promise.all(lines.map(async (line) => (
-      { line, isAllowed: await mayUndo(page, line).catch(() => true) }
-    )));
-    const mayUndoAll = isWhole && lines.length > 1 && judged.every(({ isAllowed }) => isAllowed);
-    details.append(h(
-      'div', null, mayUndoAll && reviewButton(page, 'Undo all', () => ({ undo: { version } })),
-      pagedTable(['Change', 'Action'], judged, cells),
-    ));
+    const body = details.appendChild(h('div'));
+    try {
+      fill(body, await entryBody(page, lines, isWhole ? lines : await wholeSet(lines[0])));
+    } catch (why) {
+      fill(body, problem(why));
+    }
   }, { once: true });
   return details;
 }
@@ -108,7 +132,7 @@ function changes(page, query, fits, isSearch) {
       if (!before) newer.hidden = !(unlessReading && list.querySelector('[open]'));
       if (!before && !newer.hidden) return;
       const lines = [...items].filter(fits);
-      const sets = Map.groupBy(lines, (line) => `${line.version} ${line.request_id} ${line.updated_by}`);
+      const sets = Map.groupBy(lines, changeSetOf);
       const areWhole = !wanted.key && !wanted.search;
       matches = (before ? matches : 0) + lines.length;
       refill(list, [before && [...list.children], [...sets.values()].map((set) => entry(page, set, areWhole))]);

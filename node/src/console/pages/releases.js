@@ -160,11 +160,17 @@ export async function releasePage(page, key) {
   ];
 }
 
-/** The pending changes of one flag. @param {Page} page @param {Item<FlagConfig>} flag */
-export async function flagReleases(page, flag) {
+/**
+ * The pending changes of one flag, without the finished ones of a deleted flag that had its key.
+ * @param {Page} page @param {Item<FlagConfig>} flag @param {string} [createdAt]
+ */
+export async function flagReleases(page, flag, createdAt) {
   const [all, metrics] = await Promise.all([page.store.list('pending'), page.store.list('metric')]);
   const isIt = (/** @type {PendingWrite} */ { kind, key, environment }) => key === flag.key && (kind === 'flag' || (kind === 'policy' && environment === page.env));
-  const own = () => matching(all, ({ writes }) => writes.some(isIt));
+  const created = createdAt ? Date.parse(createdAt) : 0;
+  // The change that created the flag was requested before that.
+  const isOurs = (/** @type {PendingChange} */ { state, timeline: events }) => OPEN.includes(state) || Number(events.at(state === 'applied' ? -1 : 0)?.at_ms) >= created;
+  const own = () => matching(all, (value) => value.writes.some(isIt) && isOurs(value));
   const lacked = await lackedForPending(page, { writes: [{ kind: 'policy', environment: page.env, key: flag.key }], environments: [page.env] });
   const starter = lacked.editor ? h('div', null, lackNotice(lacked.editor, 'Starting a rollout')) : rolloutForm(page, flag, metrics);
   const latestRollout = () => own().find(({ value }) => value.rollout);

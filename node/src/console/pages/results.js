@@ -61,7 +61,7 @@ function breakdownCard({ attribute, groups, omitted_subjects: omitted }) {
   const rows = groups.flatMap((group) => group.comparisons.filter((one) => one.metric === metric).map((one) => ({ group, one })));
   const limit = limitOf(rows.map(({ one }) => one));
   return card(`${metric} by ${attribute}`, table(['Value', 'Subjects', 'Variant', 'Lift', '95% interval', 'Result'], rows.map(({ group, one }) => [
-    group.value ?? '(none)', grouped(group.variants.reduce((sum, arm) => sum + arm.subjects, 0)), one.variant, ...judged(one, limit),
+    group.value ?? h('i', { class: 'about' }, 'no value'), grouped(group.variants.reduce((sum, arm) => sum + arm.subjects, 0)), one.variant, ...judged(one, limit),
   ])), omitted > 0 && hint(`Subjects with rarer values: ${grouped(omitted)}`));
 }
 

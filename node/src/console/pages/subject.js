@@ -3,12 +3,12 @@
 
 import { evaluate, path } from '../api.js';
 import { counted, fill, h } from '../dom.js';
-import { short } from '../json.js';
+import { pretty, short } from '../json.js';
 import { form, input, select, submit } from '../ui/controls.js';
 import { badge, heading, hint, notice, pagedTable, refill, row } from '../ui/layout.js';
 import { numberNotices, subjectFields, testSubject } from '../ui/subject.js';
-/** @import { Evaluation, EvaluationList } from '../openapi.js' */
-/** @import { Json, Page } from '../store.js' */
+/** @import { Evaluation, EvaluationList, FlagConfig } from '../openapi.js' */
+/** @import { Item, Json, Page } from '../store.js' */
 
 /** @type {(env: string, subject: Json) => Promise<EvaluationList[]>} */
 const evaluateAll = async (env, subject) => {
@@ -23,6 +23,24 @@ const evaluateAll = async (env, subject) => {
   return pages;
 };
 
+/**
+ * The node lists only the flags that an environment serves. This adds the others, with the result that applications get.
+ * @type {(env: string, items: Evaluation[], flags: Map<string, Item<FlagConfig>>) => Evaluation[]}
+ */
+const withUnserved = (env, items, flags) => {
+  const served = new Set(items.map(({ flag }) => flag));
+  const others = [...flags.values()].filter(({ key }) => !served.has(key)).map(({ key, value }) => /** @type {Evaluation} */ ({
+    flag: key, variant: null, reason: 'FLAG_NOT_FOUND', detail: value.archived ? 'Archived' : `No targeting in ${env}`,
+  }));
+  return [...items, ...others].sort((a, b) => (a.flag < b.flag ? -1 : 1));
+};
+
+/** A long value opens to its full text. @param {unknown} value */
+const valueView = (value) => {
+  const line = h('code', null, short(value));
+  return short(value) === JSON.stringify(value) ? line : h('details', null, h('summary', null, line), h('pre', null, pretty(value)));
+};
+
 /** @param {Page} page @param {Evaluation[]} items */
 function results(page, items) {
   const state = { at: 0, text: '', reason: '' };
@@ -30,7 +48,7 @@ function results(page, items) {
   /** @param {Evaluation} item */
   const cells = ({ flag, variant, value, reason, rule_id: rule, experiment, detail }) => [
     h('a', { href: page.link('flags', flag, 'test') }, flag),
-    variant === null ? 'The default in the code' : [h('b', null, variant), ' ', h('code', null, short(value))],
+    variant === null ? 'The default in the code' : [h('b', null, variant), ' ', valueView(value)],
     [badge(reason), rule && hint(`Rule ${rule}`), experiment && hint(`Experiment ${experiment}`), hint(detail)],
   ];
   const show = (/** @type {Json} */ changes) => {
@@ -57,6 +75,9 @@ export function subjectPage(page) {
     fill(output);
     fill(changed);
     const subject = testSubject();
+    await page.refresh();
+    // A flag that is created during the evaluation must not count as one without targeting.
+    const flags = new Map(await page.store.list('flag'));
     const pages = await evaluateAll(page.env, subject);
     const [{ version, ignored }] = pages;
     shownVersion = version;
@@ -64,15 +85,14 @@ export function subjectPage(page) {
       output, h('h2', null, `${subject.subject_key || 'No subject key'} in ${page.env}, at version ${version}`),
       pages.some(({ freshness }) => freshness !== 'FRESH') && notice('This node may be behind. The results are stale.'),
       ignored && notice(`Unusable values were ignored: ${ignored.join(', ')}.`), numberNotices(),
-      results(page, pages.flatMap(({ items }) => items)),
+      results(page, withUnserved(page.env, pages.flatMap(({ items }) => items), flags)),
     );
   }
   page.onChange(() => {
     if (page.store.version > shownVersion) fill(changed, notice('The configuration has changed. Evaluate again.'));
   });
   return [
-    heading('Subject'), hint(`What the flags in ${page.env} serve to one subject. Open a flag to see why.`),
-    hint('Flags without targeting here are not listed. For them, applications use the default in their code.'),
+    heading('Subject'), hint(`What one subject gets from every flag in ${page.env}. Open a flag to see why.`),
     form(run, row(subjectFields(), submit('Evaluate'))), changed, output,
   ];
 }

@@ -5,8 +5,10 @@ import { h } from '../dom.js';
 import { select } from './controls.js';
 /** @import { Json, Page } from '../store.js' */
 
-/** Selects the flags that have no project, owner or tag. */
-const NONE = '(none)';
+export const LABELS = ['project', 'owner', 'tag'];
+
+/** The option of a select for flags without that label. The address has `no=owner`, since any text can be an owner. */
+const NONE = '\0';
 
 /** The projects, owners or tags of a flag. @type {(flag: Json, name: string) => string[]} */
 const labelsOf = (flag, name) => [(name === 'tag' ? flag.tags : flag[name]) ?? []].flat();
@@ -87,15 +89,22 @@ export class Filters {
    */
   labelSelect(name, labels, redraw) {
     const options = [['', `All ${name}s`], [NONE, `No ${name}`], ...labels.map((label) => [label, label])];
-    return this.select(name[0].toUpperCase() + name.slice(1), name, redraw, options);
+    return select(name[0].toUpperCase() + name.slice(1), this.#absent.includes(name) ? NONE : this.get(name), options, (value) => {
+      const absent = LABELS.filter((other) => (other === name ? value === NONE : this.#absent.includes(other)));
+      this.set({ [name]: value === NONE ? '' : value, no: absent.join(',') });
+      redraw();
+    });
+  }
+
+  /** The labels that a flag must not have. */
+  get #absent() {
+    return this.get('no').split(',').filter(Boolean);
   }
 
   /** Whether a flag has the wanted project, owner and tag. @param {Json} flag */
   matchesLabels(flag) {
-    return ['project', 'owner', 'tag'].every((name) => {
-      const wanted = this.get(name);
-      return !wanted || labelsOf(flag, name).includes(wanted) || (wanted === NONE && labelsOf(flag, name).length === 0);
-    });
+    return LABELS.every((name) => !this.get(name) || labelsOf(flag, name).includes(this.get(name)))
+      && this.#absent.every((name) => labelsOf(flag, name).length === 0);
   }
 
   /** @param {string} name @param {string} value @param {Json[]} flags */
@@ -108,8 +117,9 @@ export class Filters {
     if (options && !options.some(([known]) => known === value)) {
       return `Unknown ${name} "${value}". Use ${options.map(([known]) => known).filter(Boolean).join(', ')}.`;
     }
-    const isLabel = ['project', 'owner', 'tag'].includes(name) && value !== NONE;
-    if (isLabel && !flags.some((flag) => labelsOf(flag, name).includes(value))) {
+    const labels = LABELS.filter((label) => this.#allowed.has(label));
+    if (name === 'no' && !this.#absent.every((label) => labels.includes(label))) return `Unknown value "no=${value}". Use ${labels.join(', ')}.`;
+    if (LABELS.includes(name) && !flags.some((flag) => labelsOf(flag, name).includes(value))) {
       return `No flag has the ${name} "${value}".`;
     }
     return undefined;

@@ -2,6 +2,7 @@
 // The test subject, which is remembered across pages.
 
 import { evaluate, path } from '../api.js';
+import { problem } from '../change.js';
 import { fill, h } from '../dom.js';
 import { parse, short } from '../json.js';
 import { field, form, submit } from './controls.js';
@@ -48,12 +49,14 @@ function tree(lines) {
   return lists[0];
 }
 
-/** Explains the saved policy. @param {Page} page @param {string} key */
+/** Explains the saved policy, at once if a subject was entered before. @param {Page} page @param {string} key */
 export function tester(page, key) {
   const result = h('div', { role: 'status' });
-  return card('Test targeting', form(async () => {
+  const explain = async () => {
     const found = await evaluate(path('environments', page.env, 'explain', key), testSubject());
     const variant = found.variant === null ? 'the default in the code' : `${found.variant} (${short(found.value)})`;
     fill(result, h('p', null, 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), numberNotices(), tree(found.lines));
-  }, row(subjectFields(), submit('Evaluate')), result));
+  };
+  if (typed.key || typed.attributes) explain().catch((why) => fill(result, problem(why)));
+  return card('Test targeting', form(explain, row(subjectFields(), submit('Evaluate')), result));
 }
