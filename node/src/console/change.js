@@ -30,6 +30,7 @@ export function change(plan) {
       done(written);
     };
     const reason = h('input', { name: 'reason', maxlength: 300, required: guarded.length > 0 && !plan.urgent, pattern: '.*\\S.*', autocomplete: 'off' });
+    reason.addEventListener('input', () => reason.setCustomValidity(reason.validity.patternMismatch ? 'A reason cannot be only spaces.' : ''));
     const who = h('input', { name: 'who', maxlength: 100, value: api.name.get(), autocomplete: 'name' });
     const later = h('input', { type: 'datetime-local', 'aria-label': 'Apply later' });
     const canWait = !plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where);
@@ -65,6 +66,7 @@ export function change(plan) {
       if (!api.token.get()) api.name.set(who.value.trim());
       setBusy(true);
       fill(outcome, h('p', null, 'Saving …'));
+      dialog.scrollTop = dialog.scrollHeight;
       try {
         written = await insist(request, { reason: reason.value.trim(), at, approval }, outcome, ended.signal);
       } catch (why) {
@@ -72,9 +74,11 @@ export function change(plan) {
         if (why.slug === 'approval-required') offerApproval();
         fill(outcome, problem(why));
         setBusy(false);
+        dialog.scrollTop = dialog.scrollHeight;
         return;
       }
       for (const element of [fields, about]) element.remove();
+      dialog.scrollTop = 0;
       fill(actions, cancel);
       const waits = (approval === 'request' && 'Approval requested') || (at && 'Scheduled');
       fill(title, waits || 'Saved');

@@ -56,7 +56,11 @@ const ADMIN_SECTIONS = ['Tokens', 'Webhooks'];
 
 const ownSections = () => Object.keys(SECTIONS).filter((name) => isAdmin() || !ADMIN_SECTIONS.includes(name));
 
-const [menu, main] = [h('div'), h('main')];
+const [menu, main] = [h('div', { class: 'menu' }), h('main')];
+
+/** On a narrow screen, it shows and hides the sections. */
+const menuButton = button('Menu', () => { menuButton.ariaExpanded = String(menuButton.ariaExpanded !== 'true'); }, { class: 'menu-button', 'aria-expanded': 'false' });
+
 let store = new Store();
 let visit = new AbortController();
 
@@ -142,6 +146,7 @@ async function show() {
   const { signal } = visit;
   // Until it is replaced, the previous page would act on the previous environment.
   main.inert = true;
+  menuButton.ariaExpanded = 'false';
   try {
     await route(signal);
   } catch (why) {
@@ -175,7 +180,7 @@ async function poll() {
 }
 
 document.body.append(
-  h('header', { class: 'side' }, h('a', { class: 'home', href: '#/' }, h('img', { src: 'icon.svg', alt: '' }), 'Pennon'), menu, statusLine),
+  h('header', { class: 'side' }, h('a', { class: 'home', href: '#/' }, h('img', { src: 'icon.svg', alt: '' }), 'Pennon'), menuButton, menu, statusLine),
   h('div', { class: 'content' }, banner, main),
 );
 addEventListener('keydown', (event) => {

@@ -5,7 +5,7 @@ import { parse } from '../json.js';
 import { button, checkbox, field, input, option, select, tagsField } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
 import { labelsIn } from '../ui/filters.js';
-import { variantRenames } from '../ui/followers.js';
+import { firstNamesOf, variantRenames } from '../ui/followers.js';
 import { card, hint, row } from '../ui/layout.js';
 import { suggesting } from '../ui/picker.js';
 import { firstProject, projectField } from '../ui/rights.js';
@@ -24,10 +24,31 @@ const STARTS = {
 /** @param {string} type */
 const start = (type) => ({ type, variants: { ...STARTS[type] }, off_variant: type === 'boolean' ? 'off' : 'control' });
 
+/** @type {Record<string, string>} */
+const EXPECTED = { boolean: 'true or false', number: 'a number, such as 2.5', object: 'a JSON object, such as {"seats": 3}' };
+
+/** The node checks the type. @param {string} type @param {string} text */
+function valueOf(type, text) {
+  try {
+    return type === 'string' ? text : parse(text);
+  } catch (why) {
+    throw new Error(`Enter ${EXPECTED[type] ?? 'valid JSON'}.${['object', 'json'].includes(type) ? ` ${why.message}` : ''}`, { cause: why });
+  }
+}
+
 /** @param {Json} flag @param {() => void} redraw */
 function variantFields(flag, redraw) {
   const entries = Object.entries(flag.variants);
-  const store = () => { flag.variants = Object.fromEntries(entries); };
+  const firstNames = firstNamesOf(flag);
+  const origins = new Map(entries.map((entry) => [entry, firstNames.get(entry[0])]));
+  const store = () => {
+    flag.variants = Object.fromEntries(entries);
+    firstNames.clear();
+    for (const entry of entries) {
+      const origin = origins.get(entry);
+      if (origin !== undefined) firstNames.set(entry[0], origin);
+    }
+  };
   const restructure = () => {
     store();
     redraw();
@@ -41,7 +62,7 @@ function variantFields(flag, redraw) {
       store();
     }, { required: true }),
     input('Value', flag.type === 'string' ? entry[1] : JSON.stringify(entry[1]), (text) => {
-      entry[1] = flag.type === 'string' ? text : parse(text);
+      entry[1] = valueOf(flag.type, text);
       store();
     }, { rows: 1 }),
     checkbox('Serve when off', flag.off_variant === entry[0], () => { [flag.off_variant] = entry; }, { type: 'radio', name: 'off' }),
@@ -69,8 +90,9 @@ export const definition = async (page, key) => {
   const flags = await page.store.list('flag');
   // Of several projects, one that the user can also target here comes first.
   const project = firstProject('*') && (firstProject(page.env) ?? firstProject('*'));
-  return editor(page, { kind: 'flag', key }, { ...start('boolean'), project }, (flag, redraw) => [
-    card(
+  /** @param {Json} flag @param {() => void} redraw */
+  const fields = (flag, redraw) => {
+    const details = card(
       'Flag definition', hint('Shared by all environments.'),
       row(field('Description', flag, 'description'), tagsField(flag)),
       ownershipFields(flag, flags),
@@ -78,10 +100,12 @@ export const definition = async (page, key) => {
         option('Record exposures outside experiments', flag, 'track'),
         option('Server-only: hide from browser tokens', flag, 'server_only'),
       ),
-    ),
-    card('Variants', key === '+' ? row(select('Type', flag.type, Object.keys(STARTS), (type) => {
+    );
+    const variants = card('Variants', key === '+' ? row(select('Type', flag.type, Object.keys(STARTS), (type) => {
       Object.assign(flag, start(type));
       redraw();
-    })) : hint('Policies follow a renamed variant. Change its value in a separate save.'), variantFields(flag, redraw)),
-  ], { followers: (before, after) => variantRenames(page, key, before, after) });
+    })) : hint('Shared by all environments. If you rename a variant, the policies that use it follow.'), variantFields(flag, redraw));
+    return key === '+' ? [details, variants] : [variants, details];
+  };
+  return editor(page, { kind: 'flag', key }, { ...start('boolean'), project }, fields, { followers: (before, after) => variantRenames(page, key, before, after) });
 };

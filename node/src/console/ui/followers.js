@@ -5,7 +5,7 @@ import { counted } from '../dom.js';
 import { parse } from '../json.js';
 import { hint } from './layout.js';
 /** @import { DraftEdit, FlagConfig, TargetingPolicy } from '../openapi.js' */
-/** @import { Page } from '../store.js' */
+/** @import { Json, Page } from '../store.js' */
 
 /** Every policy that the user can see. @param {Page} page */
 async function allPolicies(page) {
@@ -20,11 +20,26 @@ async function allPolicies(page) {
 /** The edits that delete a flag's policies. @type {(page: Page, key: string) => Promise<DraftEdit[]>} */
 export const policyDeletions = async (page, key) => (await allPolicies(page)).filter(({ object }) => object.key === key);
 
-/** New names by old ones. A variant is renamed if its value goes from a name that ends to one that is new. @type {(before: FlagConfig, after: FlagConfig) => Map<string, string>} */
-const renamedVariants = ({ variants: before }, { variants: after }) => {
-  const added = Object.keys(after ?? {}).filter((name) => !Object.hasOwn(before, name));
-  const names = new Map();
-  for (const old of Object.keys(before).filter((name) => !Object.hasOwn(after ?? {}, name))) {
+/** For the draft of a flag: the name that each variant had when the form first showed it, by its current name. @type {WeakMap<object, Map<string, string>>} */
+const firstNames = new WeakMap();
+
+/** The form updates this map as variants are renamed and removed. @param {Json} draft */
+export function firstNamesOf(draft) {
+  const names = firstNames.get(draft) ?? new Map(Object.keys(draft.variants).map((name) => [name, name]));
+  firstNames.set(draft, names);
+  return names;
+}
+
+/**
+ * New names by old ones. The form records its renames. In JSON, a variant is renamed if its value goes from a name that ends to one that is new.
+ * @type {(before: FlagConfig, draft: FlagConfig) => Map<string, string>}
+ */
+const renamedVariants = ({ variants: before }, draft) => {
+  const after = draft.variants ?? {};
+  const recorded = [...firstNames.get(draft) ?? []].filter(([name, old]) => name !== old && Object.hasOwn(before, old) && Object.hasOwn(after, name));
+  const names = new Map(recorded.map(([name, old]) => [old, name]));
+  const added = Object.keys(after).filter((name) => !Object.hasOwn(before, name) && ![...names.values()].includes(name));
+  for (const old of Object.keys(before).filter((name) => !Object.hasOwn(after, name) && !names.has(name))) {
     const at = added.findIndex((name) => JSON.stringify(after[name]) === JSON.stringify(before[old]));
     if (at >= 0) names.set(old, added.splice(at, 1)[0]);
   }
@@ -61,9 +76,12 @@ export const variantRenames = async (page, key, before, after) => {
     return JSON.stringify(value) === JSON.stringify(base) ? [] : [{ object, base, value }];
   });
   const pairs = [...names].map((pair) => pair.join(' to ')).join(' and ');
+  const revalued = [...names].filter(([old, name]) => JSON.stringify(before.variants[old]) !== JSON.stringify(after.variants[name]));
+  const values = revalued.length > 0
+    ? `The value of ${revalued.map(([, name]) => name).join(' and ')} changes too.`
+    : 'Subjects get the same value under the new name, which the effect below counts as another result.';
   const about = drafts.length > 0 && hint(
-    `This renames ${pairs}, with ${counted(drafts.length, 'policy edit')}. Subjects get the same value under the new name, `
-    + 'which the effect below counts as another result. Code that compares variant names must change.',
+    `This renames ${pairs}, with ${counted(drafts.length, 'policy edit')}. ${values} Code that compares variant names must change.`,
   );
   return { drafts, about };
 };

@@ -33,6 +33,9 @@ export const diffView = ({ object, lines }) => [
   h('h3', null, `${object.kind} ${object.key}`, object.environment && ` in ${object.environment}`), diffLines(lines),
 ];
 
+/** The lines of a flag's definition need no context, and would bury the change. @param {ObjectDiff} diff */
+const compact = (diff) => (diff.object.kind === 'flag' ? { ...diff, lines: diff.lines.filter((line) => line[0] !== ' ') } : diff);
+
 /** @param {FlagEffect} effect */
 const effectView = ({ lines: [first, ...details] }) => h('li', null, first, details.map((text) => h('div', null, text)));
 
@@ -65,9 +68,11 @@ export const review = async (page, title, edit, { about, ...action } = {}) => {
     title,
     about: [
       about,
-      diffs.map(diffView),
+      // The buttons stay in view, so what must be read comes first.
       warningList(warnings),
-      total > 0 && [h('h3', null, `Effect on ${flags}`), h('ul', null, effects.map(effectView)), beforeAndAfter(edit)],
+      total > 0 && [h('h3', null, `Effect on ${flags}`), h('ul', null, effects.map(effectView))],
+      diffs.map(compact).map(diffView),
+      total > 0 && beforeAndAfter(edit),
     ],
     label: 'Save',
     ...action,
