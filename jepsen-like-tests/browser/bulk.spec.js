@@ -59,6 +59,7 @@ test('tag, move and archive many flags, each in one change set', async ({ page, 
   await ui.sees('Nothing was changed. One change can hold at most 500 flags.');
   await page.getByRole('checkbox').uncheck();
   await ui.click('Review');
+  await expect(page.getByRole('dialog').getByRole('button', { name: 'Add tag' })).toBeInViewport();
   await ui.confirm('Add tag');
   expect((await cluster.call('audit?limit=1')).items).toHaveLength(500);
 });
@@ -138,6 +139,12 @@ test('a project\'s editor creates and selects only the flags of that project', a
   await ui.open('flags');
   await ui.sees('Your roles do not cover 2 of them');
   await ui.click('Select all 1');
+  await ui.choose('Action', 'Move');
+  await ui.fill('To project', 'ops');
+  expect(await ui.refusal('To project')).toContain('needs the editor role for project ops');
+  await ui.choose('Action', 'Add tag');
+  await ui.fill('Tag name', 'a, b');
+  expect(await ui.refusal('Tag name')).toBe('Enter one tag, without commas.');
   await ui.fill('Tag name', 'mine');
   await ui.click('Review');
   await ui.confirm('Add tag');

@@ -38,7 +38,7 @@ export class Cluster {
       this.nodes[n] = spawn(process.env.PENNON_BIN, [...line.split(' '), ...this.options], { cwd: this.folder, stdio: 'ignore' });
     }
     const isReady = () => this.call('cluster').then((found) => found.verdict === 'healthy' && found.feature_level >= 7, String);
-    await expect.poll(isReady, { timeout: 60_000 }).toBe(true);
+    await expect.poll(isReady, { timeout: 60_000, intervals: [100] }).toBe(true);
   }
 
   kill = (...numbers) => Promise.all(numbers.map((n) => this.nodes[n].kill('SIGKILL') && once(this.nodes[n], 'exit')));

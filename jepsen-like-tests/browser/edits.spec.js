@@ -40,11 +40,19 @@ test('a variant is renamed, and a flag deleted, together with the policies', asy
   await expect(page.locator('h1')).toHaveText('Flags');
   expect((await cluster.call('flags')).items.map(({ key }) => key)).toEqual(['wallet']);
   expect((await cluster.call('environments/production/policies')).items).toEqual([]);
+
+  await ui.open('history?key=checkout');
+  await page.locator('.changes summary').first().click();
+  await page.getByRole('row', { name: /policy checkout in staging/ }).getByRole('button', { name: 'Undo' }).click();
+  await ui.fill('Reason', 'too early');
+  await ui.confirm('Undo');
+  expect(await cluster.variant('u', {}, 'checkout', 'production')).toBe('enabled');
 });
 
 test('pasted members and invalid drafts survive a tab change', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('segment', 'beta', { project: 'shop' }), put('flag', 'limits', { type: 'object', variants: { none: {} }, off_variant: 'none' }));
+  await cluster.write(put('policy', 'limits', { enabled: true, default: { variant: 'none' } }));
   const leaveAndReturn = async (other, tab) => {
     for (const name of [other, tab]) {
       await page.locator('.tabs').getByRole('link', { name }).click();
@@ -72,6 +80,13 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   await ui.fill('Value', '{"seats": ');
   await leaveAndReturn('Test', 'Variants');
   await expect(page.locator('textarea:invalid')).toHaveValue('{"seats": ');
+  expect(await ui.refusal('Value')).toContain('Enter a JSON object');
+
+  // A variant's name and value change in one save.
+  await ui.fill('Value', '{"seats": 3}');
+  await ui.fill('Name', 'small');
+  await ui.save();
+  expect(await cluster.evaluate('u', {}, 'limits')).toMatchObject({ variant: 'small', value: { seats: 3 } });
 });
 
 test('a link to something that does not exist says so', async ({ page, ui, cluster }) => {

@@ -14,6 +14,10 @@ test('a ratio by organization, with a breakdown, a plan and a stop', async ({ pa
   await ui.save();
   await ui.open('experiments/+');
   for (const [label, text] of [['Key', 'retry'], ['Bucket by', 'org'], ['Breakdowns', 'plan'], ['Target effect %', '5']]) await ui.fill(label, text);
+  await ui.fill('Weight of on', '2');
+  await ui.leaveAndReturn();
+  await expect(ui.field('Weight of on')).toHaveValue('2');
+  await ui.fill('Weight of on', '1');
   await ui.click('Start experiment');
   await ui.confirm('Start');
   for (let part = 0; part < 8; part += 1) {

@@ -19,7 +19,7 @@ test('the flag list keeps its filters, order and page in the address', async ({ 
   await cluster.write(
     put('flag', 'cart', { ...BOOLEAN, project: 'shop', owner: OWNER, remove_by: '2020-01-31', tags: ['shop'] }),
     put('flag', 'pay', { ...BOOLEAN, project: 'shop', owner: 'ada', remove_by: '2999-01-31' }),
-    put('flag', 'rank', { ...BOOLEAN, project: 'search', owner: 'ada' }),
+    put('flag', 'rank', { ...BOOLEAN, project: 'search', owner: '(none)' }),
     put('policy', 'pay', { enabled: true, default: { variant: 'on' } }),
   );
   await ui.open('flags');
@@ -27,14 +27,14 @@ test('the flag list keeps its filters, order and page in the address', async ({ 
     .toHaveText(`shopOwner: ${OWNER}Overdue since 2020-01-31`);
   await ui.inspect('flag-filters');
   for (const [query, keys] of [
-    ['project=(none)', ['checkout']],
+    ['owner=(none)', ['rank']],
     ['tag=shop', ['cart', 'checkout']],
     ['state=on', ['checkout', 'pay']],
-    ['state=off&owner=ada', ['rank']],
+    ['state=off&project=shop', ['cart']],
     ['search=ADA+shop', ['pay']],
     ['sort=-key', ['rank', 'pay', 'checkout', 'cart']],
     ['sort=project', ['rank', 'cart', 'pay', 'checkout']],
-    ['sort=owner', ['pay', 'rank', 'cart', 'checkout']],
+    ['sort=owner', ['rank', 'pay', 'cart', 'checkout']],
     ['sort=remove_by', ['cart', 'pay', 'checkout', 'rank']],
     ['sort=changed', ['checkout', 'cart', 'pay', 'rank']],
   ]) {
@@ -56,6 +56,10 @@ test('the flag list keeps its filters, order and page in the address', async ({ 
   await page.getByRole('link', { name: 'Clear filters' }).click();
   await expect(keysOf(page)).toHaveCount(4);
 
+  await ui.choose('Owner', 'No owner');
+  await expect(keysOf(page)).toHaveText(['checkout']);
+  await expect(page).toHaveURL(/flags\?no=owner$/);
+  await ui.choose('Owner', 'All owners');
   await ui.choose('Project', 'shop');
   await ui.choose('Owner', OWNER);
   await page.reload();
@@ -138,11 +142,14 @@ test('the subject page evaluates all flags without counting as use', async ({ pa
   await cluster.write(put('flag', 'pay', BOOLEAN), put('policy', 'pay', {
     enabled: true, rules: [{ id: 'germany', when, serve: { variant: 'on' } }], default: { variant: 'off' },
   }));
+  const limits = { type: 'object', variants: { all: { regions: Array.from({ length: 12 }, (_, n) => `region_${n}`) } }, off_variant: 'all' };
+  await cluster.write(put('flag', 'quota', limits), put('policy', 'quota', { enabled: true, default: { variant: 'all' } }), put('flag', 'new', BOOLEAN));
   await ui.open('subject');
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'country=DE');
   await ui.click('Evaluate');
-  await expect(page.locator('[data-label=Serves]')).toHaveText(['off false', 'on true']);
+  await expect(page.locator('[data-label=Serves]')).toHaveText(['off false', 'The default in the code', 'on true', /region_11/]);
+  await expect(page.getByRole('row', { name: 'new' })).toContainText((await cluster.evaluate('ada', {}, 'new')).reason);
   await ui.inspect('subject');
   await ui.choose('Reason', 'RULE_MATCH');
   await expect(page.locator('tbody tr')).toHaveText([/pay.*Rule germany/]);
@@ -151,6 +158,7 @@ test('the subject page evaluates all flags without counting as use', async ({ pa
   await ui.sees('The configuration has changed');
   await keysOf(page).click();
   await expect(ui.field('Attributes')).toHaveValue('country=DE');
+  await ui.sees('Serves on (true)');
 });
 
 test('the history is searched by text, actor, key and time, and says how far', async ({ page, ui, cluster }) => {
@@ -172,7 +180,8 @@ test('the history is searched by text, actor, key and time, and says how far', a
   await ui.click('Search');
   await expect(entries).toHaveText([/bob/, /ada/]);
   await entries.last().click();
-  await expect(page.getByRole('button', { name: /^Undo/ })).toHaveText(['Undo']);
+  await expect(page.getByRole('button', { name: /^Undo/ })).toHaveText(['Undo all', 'Undo']);
+  await ui.sees('This change also wrote 1 other object.');
   await ui.fill('Actor', 'bob');
   await ui.fill('From', '2020-01-31T12:00');
   await ui.click('Search');

@@ -20,6 +20,18 @@ export async function newPage(browser) {
   return context.newPage();
 }
 
+/** Runs in the page. Finds the code, links and dialog buttons that a user would have to scroll to. */
+const clipped = () => [...document.querySelectorAll('main code, .side a, dialog .actions button')].filter((one) => {
+  const { right, bottom } = one.getBoundingClientRect();
+  return right > innerWidth || (one.matches('button') && bottom > innerHeight);
+}).map((one) => one.outerHTML);
+
+/** Sending axe's source to the page, and describing the elements that pass, take most of its time. */
+async function violationsOf(page) {
+  const axeSource = await page.evaluate(() => 'axe' in window) ? 'undefined' : undefined;
+  return (await new AxeBuilder({ page, axeSource }).options({ resultTypes: ['violations'] }).setLegacyMode().analyze()).violations;
+}
+
 export function user(page, cluster) {
   const ui = {
     field: (label) => page.getByLabel(label, { exact: true }).last(),
@@ -32,6 +44,15 @@ export function user(page, cluster) {
       await page.goto(`${cluster.url}/console/#/staging/${place}`);
       await page.locator('h1').waitFor();
     },
+    /** Visits another page and comes back. */
+    async leaveAndReturn() {
+      const title = await page.title();
+      await page.getByRole('link', { name: 'Metrics', exact: true }).click();
+      await expect(page).toHaveTitle(/^Metrics/);
+      await page.goBack();
+      await expect(page).toHaveTitle(title);
+    },
+    refusal: (label) => ui.field(label).evaluate((input) => input.validationMessage),
     async confirm(name = 'Save') {
       await page.getByRole('dialog').getByRole('button', { name, exact: true }).click();
       await ui.sees('Saved as version');
@@ -49,16 +70,16 @@ export function user(page, cluster) {
       await page.screenshot({ path: `${SHOTS}/guide/console-${name}.png` });
       await page.setViewportSize({ width: 1280, height: 860 });
     },
-    /** Checks accessibility and overflow: dark at 375 px, then light on a desktop. */
+    /** Checks accessibility, overflow and that a dialog's buttons are in view: dark at 375 px, then light on a desktop. */
     async inspect(name) {
       for (const [colorScheme, width] of [['dark', 375], ['light', 1280]]) {
         await page.emulateMedia({ colorScheme });
         await page.setViewportSize({ width, height: 860 });
         if (SHOTS) await page.screenshot({ path: `${SHOTS}/${colorScheme}-${name}.png`, fullPage: true });
-        const { violations } = await new AxeBuilder({ page }).setLegacyMode().analyze();
-        const serious = violations.filter(({ impact }) => ['serious', 'critical'].includes(impact));
+        const serious = (await violationsOf(page)).filter(({ impact }) => ['serious', 'critical'].includes(impact));
         expect.soft(serious.map(({ id, nodes }) => `${id}: ${nodes[0].html}`), name).toEqual([]);
         expect.soft(await page.evaluate(() => document.documentElement.scrollWidth), name).toBeLessThanOrEqual(width);
+        expect.soft(await page.evaluate(clipped), name).toEqual([]);
       }
     },
   };

@@ -24,6 +24,7 @@ test('preview, import and import again', async ({ page, ui, cluster }) => {
 
   const refused = { sum: flag('a', { '+': [{ var: 'x' }, 1] }), '<img src=x>': flag('a') };
   await upload(ui, utf16({ city: flag('a'), theme: flag('a'), ...refused }));
+  await ui.leaveAndReturn();
   await ui.click('Preview');
   await ui.sees('4 flags: 2 exact, 2 refused');
   await expect(page.getByRole('cell', { name: '<img src=x>', exact: true })).toBeVisible();
@@ -51,4 +52,9 @@ test('preview, import and import again', async ({ page, ui, cluster }) => {
   await ui.confirm('Import');
   expect(await cluster.variant('u', {}, 'theme')).toBe('b');
   expect((await cluster.evaluate('u', {}, 'city')).reason).toBe('DISABLED');
+
+  await cluster.write(put('environment', 'staging', { require_approval: true }));
+  await upload(ui, utf16({ city: flag('b'), theme: flag('a') }));
+  await ui.click('Preview');
+  await ui.sees('Changes in staging require approval');
 });

@@ -153,6 +153,8 @@ test('schedule a change, run a rollout and add a webhook', async ({ page, ui, cl
   await ui.open('flags/checkout/releases');
   await ui.inspect('start-rollout');
   await ui.fill('Steps (%)', '10, 50, 100');
+  await ui.leaveAndReturn();
+  await expect(ui.field('Steps (%)')).toHaveValue('10, 50, 100');
   await ui.click('Start rollout');
   await ui.confirm('Start');
   await ui.sees('running');
@@ -168,9 +170,17 @@ test('schedule a change, run a rollout and add a webhook', async ({ page, ui, cl
   await ui.sees('0 of 0 clients have the rollback');
   expect((await cluster.call('environments/staging/policies/checkout')).value).toEqual({ enabled: true, default: { variant: 'off' }, rules: [] });
 
+  // A new flag with the same key has no releases.
+  await cluster.write({ op: 'delete', kind: 'policy', environment: 'staging', key: 'checkout' }, { op: 'delete', kind: 'flag', key: 'checkout' });
+  await cluster.furnish();
+  await ui.leaveAndReturn();
+  await ui.sees('None.');
+  await expect(page.getByText('Latest rollout')).toHaveCount(0);
+
   await ui.open('webhooks');
   await ui.fill('Key', 'chat');
   await ui.fill('URL', `${provider.issuer}/hooks/chat`);
+  await ui.leaveAndReturn();
   await ui.click('Create webhook');
   await ui.confirm('Create');
   await ui.sees(/Version \d+ of/);

@@ -88,7 +88,7 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   const secrets = {};
   for (const role of ['admin', 'viewer', 'on-call', 'approver']) {
     await ui.choose('Role', role);
-    if (role === 'approver') await ui.fill('Projects', 'shop, search');
+    if (role === 'approver') await ui.fill('Projects', 'shop, search').then(ui.leaveAndReturn);
     await ui.click('Create token');
     await ui.click('Copy token');
     await ui.sees('Copied.');
