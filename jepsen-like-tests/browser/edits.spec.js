@@ -18,6 +18,11 @@ test('a variant is renamed, and a flag deleted, together with the policies', asy
   const before = await values();
   const dialog = page.getByRole('dialog');
   await ui.open('flags/checkout/variants');
+  await page.getByLabel('Remove variant').first().click();
+  await ui.click('Review and save');
+  await ui.sees('The variant on cannot be removed: the targeting of checkout in');
+  await ui.click('Discard');
+  await expect(page.getByRole('alert')).toHaveCount(0);
   await page.getByLabel('Name', { exact: true }).first().fill('enabled');
   await ui.click('Review and save');
   await ui.sees('This renames on to enabled, with 3 policy edits.');

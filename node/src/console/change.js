@@ -135,7 +135,7 @@ async function insist(request, conditions, outcome, signal) {
 }
 
 /** The node's warnings about a change. */
-export const warningList = (warnings) => (warnings ?? []).map(({ pointer, message }) => h('p', { class: 'notice' }, pointer && `${pointer}: `, message));
+export const warningList = (warnings) => (warnings ?? []).map(({ pointer, message }) => h('p', { class: pointer ? 'notice pointed' : 'notice' }, pointer && `${pointer}: `, message));
 
 /** Why something was refused, with what the node said about it. */
 export function problem(why) {
@@ -144,7 +144,7 @@ export function problem(why) {
   const race = `${current?.updated_by ?? 'Someone'} saved a conflicting change. Nothing was saved; cancel and review again.`;
   return h(
     'div', { class: 'problem', role: 'alert' },
-    h('p', { class: 'no' }, isRace ? race : why.message.replace(', or in the same change set (POST /v1/changes)', '')),
+    h('p', { class: why.message.startsWith('/') ? 'no pointed' : 'no' }, isRace ? race : why.message.replace(', or in the same change set (POST /v1/changes)', '')),
     // One alone is the message.
     faults.length > 1 && h('ul', null, faults.map(({ pointer, message }) => h('li', null, pointer && h('code', null, pointer), ' ', message))),
     users.some((user) => !why.message.includes(user)) && h('p', null, `Used by ${users.join(', ')}.`),

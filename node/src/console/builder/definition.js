@@ -27,13 +27,19 @@ const start = (type) => ({ type, variants: { ...STARTS[type] }, off_variant: typ
 /** @type {Record<string, string>} */
 const EXPECTED = { boolean: 'true or false', number: 'a number, such as 2.5', object: 'a JSON object, such as {"seats": 3}' };
 
-/** The node checks the type. @param {string} type @param {string} text */
+/** @param {string} type @param {string} text */
 function valueOf(type, text) {
+  if (type === 'string') return text;
+  const expected = `Enter ${EXPECTED[type] ?? 'valid JSON'}.`;
+  let value;
   try {
-    return type === 'string' ? text : parse(text);
+    value = JSON.parse(text);
   } catch (why) {
-    throw new Error(`Enter ${EXPECTED[type] ?? 'valid JSON'}.${['object', 'json'].includes(type) ? ` ${why.message}` : ''}`, { cause: why });
+    throw new Error(['object', 'json'].includes(type) ? `${expected} ${why.message}` : expected, { cause: why });
   }
+  // The node decides where null is allowed.
+  if (type !== 'json' && value !== null && (typeof value !== type || Array.isArray(value))) throw new Error(expected);
+  return parse(text);
 }
 
 /** @param {Json} flag @param {() => void} redraw */
@@ -65,7 +71,7 @@ function variantFields(flag, redraw) {
       entry[1] = valueOf(flag.type, text);
       store();
     }, { rows: 1 }),
-    checkbox('Serve when off', flag.off_variant === entry[0], () => { [flag.off_variant] = entry; }, { type: 'radio', name: 'off' }),
+    checkbox('Serve when off', flag.off_variant === entry[0], () => { [flag.off_variant] = entry; }, { type: 'radio', name: 'off', required: true }),
     removeButton('Remove variant', entries, at, restructure),
   )), button('Add variant', () => {
     let number = entries.length + 1;

@@ -148,6 +148,10 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn, fol
     fill(conflict);
     redraw();
   }
+  function discard() {
+    reset();
+    element.querySelector('.problem')?.remove();
+  }
   function overwrite() {
     draft.base = stored();
     keep?.(draft.value);
@@ -183,7 +187,7 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn, fol
       if (draft.asJson === on) redraw();
       else /** @type {HTMLInputElement} */ (element.querySelector('.savebar input')).checked = true;
     }),
-    status, !lacked && [name.environment && environmentBadge(page, name.environment), button('Discard', reset), submit('Review and save')],
+    status, !lacked && [name.environment && environmentBadge(page, name.environment), button('Discard', discard), submit('Review and save')],
   ), conflict);
   for (const type of ['input', 'change']) element.addEventListener(type, update);
   function follow() {

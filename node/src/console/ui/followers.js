@@ -60,15 +60,20 @@ const renameServed = (policy, rename) => {
 
 /**
  * The edits that carry renamed variants into the flag's policies, and into those that have it as a prerequisite.
+ * Throws if one of them needs a variant that is removed.
  * @type {(page: Page, key: string, before: FlagConfig, after: FlagConfig) => Promise<{drafts: DraftEdit[], about?: unknown}>}
  */
 export const variantRenames = async (page, key, before, after) => {
   const names = renamedVariants(before, after);
-  if (names.size === 0) return { drafts: [] };
-  const rename = (/** @type {string} */ name) => names.get(name) ?? name;
+  const removed = Object.keys(before.variants).filter((name) => !names.has(name) && !Object.hasOwn(after.variants ?? {}, name));
+  if (names.size === 0 && removed.length === 0) return { drafts: [] };
   const needsIt = (/** @type {{flag: string}} */ one) => one.flag === key;
   const users = (await allPolicies(page)).filter(({ object, base }) => object.key === key || base.prerequisites?.some(needsIt));
   const drafts = users.flatMap(({ object, base }) => {
+    const rename = (/** @type {string} */ name) => {
+      if (!removed.includes(name)) return names.get(name) ?? name;
+      throw new Error(`The variant ${name} cannot be removed: the targeting of ${object.key} in ${object.environment} uses it. Change that first.`);
+    };
     /** @type {TargetingPolicy} */
     const value = parse(JSON.stringify(base));
     if (object.key === key) renameServed(value, rename);

@@ -50,7 +50,7 @@ function beforeAndAfter(edit) {
       rows.push([one.subject_key, `${flag} in ${environment}`, one.before ?? 'default in code', one.after ?? 'default in code']);
     }
     fill(results, table(['Subject', 'Flag', 'Before', 'After'], rows));
-  }, row(subjectFields(), h('button', null, 'Test')), results);
+  }, h('h3', null, 'Result for one subject, before and after'), row(subjectFields(), h('button', null, 'Test')), results);
 }
 
 /**
