@@ -1,4 +1,4 @@
-"""Cost of large segments, many flags, bulk writes and receipt reports on three real nodes: `scripts/bench scale --help`."""
+"""Cost of large segments, many flags and receipt reports on three real nodes: `scripts/bench scale --help`."""
 
 import argparse
 import contextlib
@@ -11,7 +11,6 @@ import socket
 import statistics
 import struct
 import tempfile
-import threading
 import time
 import uuid
 from collections.abc import Callable, Iterator
@@ -154,38 +153,6 @@ def flags(count: int) -> None:
         print("  import:", timed(c, "import --from flagd -f flagd.json -e e --yes"))
 
 
-def kill_switch(writers: int) -> None:
-    with cluster() as c:
-        c.cli("flag create f")
-        stop = threading.Event()
-
-        def bulk(writer: int) -> None:
-            changes = [put("flag", f"{writer}-{n}", BOOLEAN) for n in range(2000)]
-            body = json.dumps(changes).encode()
-            while not stop.is_set():
-                c.call("changes?timeout=60s", body)
-
-        def switches() -> str:
-            times: dict[str, list[float]] = {"enable": [], "disable": []}
-            for verb in list(times) * 30:
-                times[verb].append(milliseconds(switch, c, verb, "?timeout=60s"))
-                time.sleep(0.05)
-            return ", ".join(
-                f"{verb} {statistics.median(all):.1f} ms" for verb, all in times.items()
-            )
-
-        print("switches alone:", switches())
-        threads = [threading.Thread(target=bulk, args=[n]) for n in range(writers)]
-        for thread in threads:
-            thread.start()
-        try:
-            print(f"  beside {writers} writers of 2,000 flags:", switches())
-        finally:
-            stop.set()
-            for thread in threads:
-                thread.join()
-
-
 def fleet(count: int) -> None:
     resource.setrlimit(
         resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2
@@ -270,9 +237,6 @@ if __name__ == "__main__":
         help="numbers of flags",
     )
     parser.add_argument(
-        "--writers", type=int, default=16, help="bulk writers beside the kill switch"
-    )
-    parser.add_argument(
         "--clients", type=int, default=10_000, help="clients in the receipt reports"
     )
     settings = parser.parse_args()
@@ -280,7 +244,5 @@ if __name__ == "__main__":
         segment(settings.ids, settings.uuids)
     for size in filter(None, settings.flags):
         flags(size)
-    if settings.writers:
-        kill_switch(settings.writers)
     if settings.clients:
         fleet(settings.clients)

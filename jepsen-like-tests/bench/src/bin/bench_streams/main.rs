@@ -1,7 +1,7 @@
 //! Measures streams against three real processes on loopback: how long a change takes to the last
 //! of many clients, what ten thousand idle streams cost a node, and how a fleet of clients takes
 //! the death of one; and, in a network of its own, the end of a partition. `scripts/bench propagation`,
-//! `streams` and `partition` build everything and run this.
+//! `streams`, `partition` and `ofrep` build everything and run this.
 //!
 //! Everything that reads and writes is in this process, so it has a share of the cores in every
 //! figure; each figure says how much, and how much other programs on the machine had.
@@ -9,6 +9,7 @@
 mod board;
 mod idle;
 mod lan;
+mod ofrep;
 mod partition;
 mod propagation;
 mod settings;
@@ -34,6 +35,7 @@ async fn run(settings: Settings) -> Result<()> {
     tool::print(match &settings {
         Settings::Propagation(asked) => propagation::run(asked).await?,
         Settings::Streams(asked) => streams(asked).await?,
+        Settings::Ofrep(asked) => ofrep::run(asked).await?,
         Settings::Partition(asked) => partition::run(asked).await?,
     })
 }

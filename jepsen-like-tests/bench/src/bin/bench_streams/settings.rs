@@ -29,6 +29,24 @@ pub(crate) enum Settings {
     /// A kill switch while the kernel loses packets: whom its receipt names, and how soon they have it
     /// afterwards. Needs Linux with user namespaces, and iproute2
     Partition(Partition),
+    /// Single and bulk evaluation over OFREP, beside /livez
+    Ofrep(Ofrep),
+}
+
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Ofrep {
+    /// Flags in the environment
+    #[arg(long, value_name = "N", default_value = "100", value_parser = number::<usize>(2..=MANY))]
+    pub(crate) flags: usize,
+    /// Connections, each with one request in flight
+    #[arg(long, value_name = "N", default_value = "16", value_parser = number::<usize>(1..=READERS_MAX))]
+    pub(crate) connections: usize,
+    /// Rounds; medians are shown
+    #[arg(long, value_name = "N", default_value = "5", value_parser = number::<usize>(1..=MANY))]
+    pub(crate) rounds: usize,
+    /// One JSON object instead of a table
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 #[derive(Clone, Debug, Args)]
