@@ -138,7 +138,7 @@ pub struct Given {
     #[arg(long, env = "PENNON_MIN_FREE", value_name = "SIZE")]
     pub min_free: Option<String>,
 
-    /// Log entries between snapshots. The same number is retained before the latest snapshot, so that a
+    /// Log entries between snapshots. Twice as many are retained before the latest snapshot, so that a
     /// briefly disconnected member can catch up from the log [default: 20000]
     #[arg(long, env = "PENNON_SNAPSHOT_EVERY", value_name = "N")]
     pub snapshot_every: Option<u64>,
@@ -324,10 +324,11 @@ pub(crate) fn read_file(file: &Path) -> Result<(Given, Additional), SettingsErro
 }
 
 fn parse_file(text: &str) -> Result<(Given, Additional), SettingsError> {
+    let additional = Additional::augment_args(clap::Command::new("file"));
+    let names = Vec::from_iter(additional.get_arguments().filter_map(clap::Arg::get_long));
     let parsed = toml::de::DeTable::parse(text).and_then(|mut table| {
-        let additional = Additional::augment_args(clap::Command::new("file"));
-        for name in additional.get_arguments().filter_map(clap::Arg::get_long) {
-            table.get_mut().remove(name);
+        for name in &names {
+            table.get_mut().remove(*name);
         }
         Ok((
             Given::deserialize(toml::de::Deserializer::from(table))?,
@@ -336,7 +337,12 @@ fn parse_file(text: &str) -> Result<(Given, Additional), SettingsError> {
     });
     parsed.map_err(|mut why| {
         why.set_input(Some(text));
-        SettingsError(why.to_string().trim_end().to_owned())
+        let mut message = why.to_string().trim_end().to_owned();
+        // The message ends with the keys of `Given`.
+        if why.message().starts_with("unknown field") {
+            message.extend(names.iter().map(|name| format!(", `{name}`")));
+        }
+        SettingsError(message)
     })
 }
 
@@ -711,6 +717,12 @@ mod tests {
             .unwrap()
             .resolve()
             .map_err(|why| why.to_string())
+    }
+
+    #[test]
+    fn an_unknown_key_lists_every_key() {
+        let message = parse_file("autopilott = true").unwrap_err().to_string();
+        assert!(message.contains("`log`, `allowed-host`"), "{message}");
     }
 
     #[test]
