@@ -15,12 +15,16 @@ use pennon_raft_store::machine::{CompiledState, Machine, Since, View};
 use pennon_raft_store::plan::compile_extended;
 use pennon_raft_store::raft::{Blocking, Raft};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::store::read_index::Confirm;
 
 /// Pause between two checks, so that a burst of writes is checked once.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// The longest pause. Recompiling a large segment takes a second, and would take half a core while it is being edited.
+const PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// Starts the checks; the receiver holds the first difference found, for good.
 pub(crate) fn start(
@@ -38,15 +42,17 @@ pub(crate) fn start(
             tokio::time::sleep(PAUSE).await;
             loop {
                 let view = views.borrow_and_update().clone();
+                let began = Instant::now();
                 match blocking.run(move || check(&view, checked)).await {
                     Ok((now, None)) => checked = now,
                     Ok((_, Some(difference))) => return difference,
                     Err(why) => return format!("the self-check stopped: {why}"),
                 }
+                let pause = (began.elapsed() * 10).clamp(PAUSE, PAUSE_MAX);
                 if views.changed().await.is_err() {
                     std::future::pending::<()>().await;
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(pause).await;
             }
         };
         tokio::select! {
