@@ -862,7 +862,7 @@ fn flag_of(machine: &Machine, object: &ObjectId) -> Result<Flag, Refusal> {
 }
 
 fn check_shape(request: &Request) -> Result<(), Refusal> {
-    if request.onto.is_none() && request.writes.len() > WRITES_MAX {
+    if request.onto.is_none() && request.changes().count() > WRITES_MAX {
         return Err(Refusal::Quota {
             what: "writes in one change set".into(),
             max: WRITES_MAX as u64,

@@ -599,3 +599,16 @@ async fn an_accepted_variant_is_never_too_deep_for_a_json_snapshot() {
     }
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn the_precondition_on_the_callers_token_is_not_counted_as_a_write() {
+    let (node, api) = Api::single().await;
+    api.upgraded().await;
+    let delete = |n| json!({"op": "delete", "kind": "flag", "key": format!("missing-{n}")});
+    let deletions = |count: usize| (0..count).map(delete).collect();
+    let most = api.post("/v1/changes", deletions(10_000)).await;
+    most.problem(404, "not-found");
+    let more = api.post("/v1/changes", deletions(10_001)).await;
+    assert_eq!(more.json["type"], "/problems/quota-exceeded");
+    node.shutdown().await;
+}
