@@ -48,6 +48,7 @@ mod lint;
 mod managed;
 mod metrics;
 pub mod net;
+mod offload;
 mod oidc;
 mod openfeature;
 mod outbound;

@@ -43,7 +43,7 @@ use crate::storage::log::LogId;
 
 pub use self::downgrade::Downgrade;
 pub(crate) use self::large::is_large;
-pub(crate) use self::packed::UNPACKED_LEN_MAX;
+pub(crate) use self::packed::{UNPACKED_LEN_MAX, is_costly};
 pub use self::projects::{Creation, project_in};
 pub use self::records::SnapshotRecord;
 

@@ -7,9 +7,12 @@
 //! before it is proposed, but for kill switches and deletions as long as the log has room; what was decided before, and
 //! refusals, are still answered. A new leader's Writer begins only when an entry of its own term is applied.
 //!
-//! A kill switch goes ahead of queued writes, in a small batch, and has places of its own in the queue.
+//! A kill switch goes ahead of queued writes, in a small batch, and has places of its own in the queue. It also
+//! interrupts the planning of a [large] change set.
 //!
 //! `write_through_leader` is the way in on every node: to the local Writer, or once to the leader's.
+
+mod large;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,18 +20,19 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use pennon_evaluator::document;
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{Batch, Expected, Item, ObjectId, Outcome};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, View};
 use pennon_raft_store::plan::{ChangeRequest, Draft, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::raft::{Leader, ProposeError, Raft, Role};
-use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
+use crate::offload;
 pub use crate::peer::messages::Written;
 use crate::peer::{PeerClient, PeerError};
 use crate::store::space::{Shortage, SpaceWatch};
@@ -48,11 +52,11 @@ const URGENT_STREAK_MAX: u32 = 16;
 /// Change sets in one batch at most.
 const BATCH_LEN_MAX: usize = 1024;
 
-/// JSON bytes in one batch at most, after its first change set.
-const BATCH_BYTES_MAX: usize = 4 << 20;
+/// JSON bytes in one batch at most, after its first change set. A kill switch waits for the batch in flight.
+const BATCH_BYTES_MAX: usize = 512 << 10;
 
-/// From so many JSON bytes on, a change set is planned aside.
-const LONG_BYTES_MIN: usize = 256 << 10;
+/// From so many JSON bytes on, a change set is large.
+const LARGE_BYTES_MIN: usize = 128 << 10;
 
 /// The longest that a write waits for a leader without space to hand over.
 const HAND_OVER_MAX: Duration = Duration::from_secs(3);
@@ -81,7 +85,16 @@ struct Waiting {
     request: Arc<Request>,
     deadline: Instant,
     taken: Arc<AtomicU8>,
+    /// When a kill switch first interrupted its planning.
+    interrupted: Option<Instant>,
     answer: oneshot::Sender<Written>,
+}
+
+/// Raised when a kill switch is queued.
+#[derive(Debug, Default)]
+struct Urgency {
+    is_raised: AtomicBool,
+    raised: Notify,
 }
 
 /// In the queue: whoever changes this first decides whether it is proposed or given up.
@@ -99,8 +112,7 @@ fn claim(state: &AtomicU8, claim: u8) -> bool {
 #[derive(Clone, Debug)]
 pub struct Writer {
     queue: mpsc::Sender<Waiting>,
-    /// Set when a kill switch is queued.
-    is_urgent: Arc<AtomicBool>,
+    urgency: Arc<Urgency>,
 }
 
 impl Writer {
@@ -123,15 +135,16 @@ impl Writer {
         first: crate::net::BoxFuture<'static, ()>,
     ) -> Self {
         let (queue, incoming) = mpsc::channel(QUEUE_LEN_MAX + KILL_SWITCH_PLACES);
-        let is_urgent = Arc::<AtomicBool>::default();
+        let urgency = Arc::<Urgency>::default();
         let task = Task {
             raft,
             space,
             clock,
             incoming,
             backlog: VecDeque::new(),
-            is_urgent: is_urgent.clone(),
+            urgency: urgency.clone(),
             urgent_streak: 0,
+            planner: Arc::default(),
         };
         tokio::spawn(async move {
             tokio::select! {
@@ -139,7 +152,7 @@ impl Writer {
                 () = stop.cancelled() => {}
             }
         });
-        Self { queue, is_urgent }
+        Self { queue, urgency }
     }
 
     /// Waits until the Writer has ended.
@@ -165,9 +178,13 @@ impl Writer {
             request,
             deadline,
             taken: taken.clone(),
+            interrupted: None,
             answer,
         }) {
-            Ok(()) if is_kill_switch => self.is_urgent.store(true, Ordering::Release),
+            Ok(()) if is_kill_switch => {
+                self.urgency.is_raised.store(true, Ordering::Release);
+                self.urgency.raised.notify_one();
+            }
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Full(_)) => return Written::Busy,
             Err(mpsc::error::TrySendError::Closed(_)) => return Written::NotLeader,
@@ -265,8 +282,10 @@ struct Task {
     incoming: mpsc::Receiver<Waiting>,
     /// What could not go into the last batch, in order.
     backlog: VecDeque<Waiting>,
-    is_urgent: Arc<AtomicBool>,
+    urgency: Arc<Urgency>,
     urgent_streak: u32,
+    /// Held while a large change set is planned.
+    planner: Arc<Mutex<()>>,
 }
 
 impl Task {
@@ -347,19 +366,28 @@ impl Task {
     }
 
     /// Moves queued kill switches to the front. True if the next batch starts with one.
-    fn prefer_kill_switches(&mut self) -> bool {
-        if self.urgent_streak >= URGENT_STREAK_MAX || !self.is_urgent.swap(false, Ordering::AcqRel)
+    fn prefer_kill_switches(&mut self, view: &View) -> bool {
+        if self.urgent_streak >= URGENT_STREAK_MAX
+            || !self.urgency.is_raised.swap(false, Ordering::AcqRel)
         {
             self.urgent_streak = 0;
             return false;
         }
         self.urgent_streak += 1;
+        self.move_kill_switches_first(view)
+    }
+
+    fn move_kill_switches_first(&mut self, view: &View) -> bool {
         while self.backlog.len() < 2 * QUEUE_LEN_MAX
             && let Ok(next) = self.incoming.try_recv()
         {
             self.backlog.push_back(next);
         }
-        kill_switches_first(&mut self.backlog, |waiting| &waiting.request)
+        let is_off = |policy: &ObjectId| {
+            let found = view.object(policy);
+            found.is_some_and(|found| document::is_enabled(&found.value) == Some(false))
+        };
+        kill_switches_first(&mut self.backlog, |waiting| &waiting.request, is_off)
     }
 
     /// Whether it is a kill switch or a deletion for which the log has room: that goes on while space is short.
@@ -386,10 +414,18 @@ impl Task {
         let mut decided: Vec<(Waiting, Outcome)> = Vec::new();
         let mut bytes = 0;
         let mut later = VecDeque::new();
-        let mut is_urgent = self.prefer_kill_switches();
+        let mut is_urgent = self.prefer_kill_switches(&view);
         while let Some(waiting) = self.backlog.pop_front() {
             let size = request_bytes(&view, &waiting.request);
-            is_urgent |= self.is_urgent.load(Ordering::Acquire);
+            if size >= LARGE_BYTES_MIN && shortage.is_none() {
+                let is_first = decided.is_empty() && later.is_empty();
+                self.backlog.push_front(waiting);
+                if is_first {
+                    return self.large_change_set(view).await;
+                }
+                break;
+            }
+            is_urgent |= self.urgency.is_raised.load(Ordering::Acquire);
             let bytes_max = if is_urgent {
                 URGENT_BYTES_MAX
             } else {
@@ -524,18 +560,23 @@ fn latest(decided: &[(Waiting, Outcome)]) -> Option<Instant> {
     decided.iter().map(|(waiting, _)| waiting.deadline).max()
 }
 
-/// Plans something. What is long takes seconds, and heartbeats go by the same thread: it is given to another one.
-fn aside<T>(bytes: usize, plan: impl FnOnce() -> T) -> T {
-    let is_alone = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
-    match bytes < LONG_BYTES_MIN || is_alone {
-        true => plan(),
-        false => tokio::task::block_in_place(plan),
+/// Does work that is proportional to `bytes`.
+fn aside<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    match bytes < LARGE_BYTES_MIN {
+        true => work(),
+        false => offload::in_place(work),
     }
 }
 
-/// Moves kill switches to the front, and keeps the order otherwise. One stays behind an unconditional write of its
-/// flag, which would turn the flag on again. True if one is at the front.
-fn kill_switches_first<T>(queue: &mut VecDeque<T>, request: fn(&T) -> &Request) -> bool {
+/// Moves kill switches to the front, and keeps the order otherwise. True if one is at the front.
+///
+/// One stays behind a write that would turn its flag on again: an unconditional one, or any if the flag is off, because
+/// the kill switch then leaves the version that a condition names.
+fn kill_switches_first<T>(
+    queue: &mut VecDeque<T>,
+    request: fn(&T) -> &Request,
+    is_off: impl Fn(&ObjectId) -> bool,
+) -> bool {
     let switches = queue
         .iter()
         .map(request)
@@ -551,8 +592,8 @@ fn kill_switches_first<T>(queue: &mut VecDeque<T>, request: fn(&T) -> &Request) 
             return !writes().any(|write| rewritten.contains(&write.object));
         }
         let overwrites = writes().filter(|write| {
-            matches!(write.expected, Expected::Any | Expected::Present)
-                && switched.contains(&write.object)
+            let is_unconditional = matches!(write.expected, Expected::Any | Expected::Present);
+            switched.contains(&write.object) && (is_unconditional || is_off(&write.object))
         });
         rewritten.extend(overwrites.map(|write| write.object.clone()));
         false
@@ -585,7 +626,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kill_switches_pass_everything_but_unconditional_writes_of_their_flag() {
+    fn kill_switches_pass_everything_but_writes_that_would_undo_them() {
         let (put, off, exactly) = (
             Operation::Put("{}".into()),
             Operation::Enable(false),
@@ -598,6 +639,7 @@ mod tests {
             ("a", &off, Expected::Any),
             ("b", &off, Expected::Any),
             ("d", &off, Expected::Any),
+            ("c", &off, Expected::Any),
         ];
         let requests = asked.map(|(flag, operation, expected)| {
             let object = ObjectId::policy("e".parse().unwrap(), flag);
@@ -610,10 +652,15 @@ mod tests {
             Request::new(vec![write], origin)
         });
         let mut queue: VecDeque<_> = requests.into_iter().enumerate().collect();
-        assert!(kill_switches_first(&mut queue, |(_, request)| request));
+        let is_off = |policy: &ObjectId| policy.key() == "c";
+        assert!(kill_switches_first(
+            &mut queue,
+            |(_, request)| request,
+            is_off
+        ));
         assert_eq!(
             Vec::from_iter(queue.iter().map(|(n, _)| *n)),
-            [4, 5, 0, 1, 2, 3]
+            [4, 5, 0, 1, 2, 3, 6]
         );
     }
 }

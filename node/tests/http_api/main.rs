@@ -26,6 +26,7 @@ mod history;
 mod host_values;
 mod import;
 mod json_encodings;
+mod kill_switch;
 mod markers;
 mod ofrep_stream;
 mod openfeature;

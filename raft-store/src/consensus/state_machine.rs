@@ -23,7 +23,9 @@ use crate::consensus::types::{
     RaftEntry, RaftLogId, Response, SnapshotMeta, StoredMembership, TypeConfig, log_id, raft_log_id,
 };
 use crate::history::{History, HistoryRecord, Keep};
-use crate::machine::{Applied, Entry, Machine, MachineHead, SnapshotRecord, View, is_large};
+use crate::machine::{
+    Applied, Entry, Machine, MachineHead, SnapshotRecord, View, is_costly, is_large,
+};
 use crate::model::command::{Change, ClusterId};
 use crate::model::level::{Features, LARGE_VALUES, TooOld};
 use crate::model::line::Line;
@@ -228,12 +230,22 @@ impl StateMachine {
         self.shared.clone()
     }
 
-    fn apply_entry(&mut self, entry: &RaftEntry) -> io::Result<Response> {
-        let response = apply_to(&mut self.machine, self.shared.history.as_ref(), entry)?;
+    async fn apply_entry(&mut self, entry: RaftEntry) -> io::Result<Response> {
         if let Some(membership) = entry.payload.get_membership() {
             self.membership = StoredMembership::new(Some(entry.log_id), membership);
         }
-        Ok(response)
+        if !matches!(&entry.payload, EntryPayload::Normal(payload) if is_costly(&payload.0)) {
+            return apply_to(&mut self.machine, self.shared.history.as_ref(), &entry);
+        }
+        // On another thread, so that this node goes on acknowledging the next entry. After an error nothing more is
+        // applied or published, so the empty machine is never seen.
+        let empty = Machine::new(self.machine.cluster());
+        let mut machine = std::mem::replace(&mut self.machine, empty);
+        let history = self.shared.history.clone();
+        let apply = move || (apply_to(&mut machine, history.as_ref(), &entry), machine);
+        let response;
+        (response, self.machine) = self.shared.blocking.run(apply).await?;
+        response
     }
 
     fn publish(&self) {
@@ -268,7 +280,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 let blocking = self.shared.blocking;
                 blocking.run(move || history.wait_for_room()).await?;
             }
-            let response = self.apply_entry(&entry)?;
+            let response = self.apply_entry(entry).await?;
             unseen += 1;
             // Whoever is answered finds what the answer is about.
             if responder.is_some() || unseen >= UNSEEN_MAX {

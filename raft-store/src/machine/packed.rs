@@ -20,6 +20,11 @@ const COMPRESSED_LEN_MIN: usize = 1 << 20;
 /// The most bytes that the values of one entry expand to.
 pub(crate) const UNPACKED_LEN_MAX: usize = 256 << 20;
 
+/// Whether applying this entry can take milliseconds: it is long, or expands to large values.
+pub(crate) fn is_costly(entry: &[u8]) -> bool {
+    entry.len() >= 128 << 10 || entry.first() == Some(&PACKED_FORMAT)
+}
+
 /// Stands for one empty value or state of the batch, in order. Stored by position: append only.
 #[derive(Serialize, Deserialize)]
 enum Packed {

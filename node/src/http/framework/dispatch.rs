@@ -31,6 +31,10 @@ use super::ofrep::OfrepErrors;
 use super::problem::{Problem, Slug};
 use super::route::{Gives, Permission, Route, Verb};
 use crate::http::App;
+use crate::offload;
+
+/// The handler of a body of this length leaves the async workers to other requests.
+const LARGE_BODY_LEN_MIN: usize = 128 << 10;
 
 /// Marks a request on a connection that is closed after it.
 #[derive(Clone, Copy)]
@@ -186,7 +190,10 @@ async fn answer(
         _values = weigh(&mut call, &app.body_budgets).await?;
     }
     let caller = call.caller.clone();
-    let answered = (route.handler)(call).await;
+    let answered = match call.body.len() >= LARGE_BODY_LEN_MIN {
+        true => offload::each_poll((route.handler)(call)).await,
+        false => (route.handler)(call).await,
+    };
     // What was read is older than this look: it is nothing of after the end of a token. What was written stands.
     let view = app.core().map(|core| core.view());
     let asks = route.permission != Permission::Public && !route.is_change();

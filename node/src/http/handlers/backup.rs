@@ -19,7 +19,7 @@ use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, HeaderValue};
 use pennon_client::api;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Digest, Fault, json_kind};
+use pennon_evaluator::{Digest, Fault, Version, document, json_kind};
 use pennon_raft_store::backup::{Difference, differences};
 use pennon_raft_store::command::{ObjectId, ObjectKind, Outcome, RequestId, WriteResult};
 use pennon_raft_store::exposures::{Loss, LossCause};
@@ -113,8 +113,10 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
     let dry_run = call.param("dry_run") == Some("true");
     let core = call.core()?;
     let request = write::request_id(&call)?.filter(|_| !dry_run);
+    let mut first_look = None;
     for _ in 0..LOOKS_MAX {
         let Read { view, decided } = read::global(&call, Consistency::Linearizable).await?;
+        let began = *first_look.get_or_insert(view.version());
         let found = view.digest();
         let before = request.as_ref().and_then(|id| done_before(&view, id));
         let differing = match before {
@@ -142,6 +144,9 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
             let notes = (None, warnings);
             return Ok(answer(&view, onto, decided, &wanted, &differing, notes));
         }
+        if differing.iter().any(|one| is_disabled_after(one, began)) {
+            return Err(Problem::state_moved().decided(decided));
+        }
         let writes = differing.iter().map(Difference::to_write).collect();
         match write::submit(&call, writes, Some(found), true).await {
             Ok(Submitted::Deferred(answer)) => return Ok(answer),
@@ -155,6 +160,15 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
         }
     }
     Err(Problem::state_moved())
+}
+
+/// Whether a kill switch may have passed the restore, which must not undo it by comparing again.
+fn is_disabled_after(difference: &Difference, began: Version) -> bool {
+    let mut now = difference.now.iter();
+    difference.object.kind() == ObjectKind::Policy
+        && now.any(|(version, policy)| {
+            *version > began && document::is_enabled(policy) == Some(false)
+        })
 }
 
 /// Marks the results of the experiments that a restore has created, unless their events are still here.

@@ -1,0 +1,101 @@
+//! A kill switch while a large change set is being planned.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::runtime::{Builder, Handle};
+
+use crate::backup::{backup_of, body_of};
+use crate::support::{Api, PATIENCE, Reply, flag, furnished, serving};
+
+const POLICY: &str = "/v1/environments/prod/policies/a";
+
+/// Runs a test with one blocking thread, which planning needs.
+fn run(test: impl AsyncFnOnce(&Api)) {
+    let mut runtime = Builder::new_multi_thread();
+    let runtime = runtime.worker_threads(1).max_blocking_threads(1);
+    runtime.enable_all().build().unwrap().block_on(async {
+        let (node, api) = furnished().await;
+        api.upgraded().await;
+        test(&api).await;
+        node.shutdown().await;
+    });
+}
+
+/// Enough to be large for the Writer, in a body that is parsed in place.
+fn many_flags() -> Vec<Value> {
+    let one = |n| json!({"kind": "flag", "key": format!("many-{n}"), "value": flag()});
+    Vec::from_iter((0..600).map(one))
+}
+
+fn puts(mut objects: Vec<Value>) -> Value {
+    for object in &mut objects {
+        object["op"] = "put".into();
+    }
+    objects.into()
+}
+
+/// Posts a large body and holds up its planning. Then disables the flag `a`, and releases the planning when that is
+/// answered, or after `hold`. Returns the responses to the body and to the kill switch.
+async fn disable_during(api: &Api, path: &str, body: Value, hold: Duration) -> (Reply, Reply) {
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let (tell, started) = tokio::sync::oneshot::channel();
+    tokio::task::spawn_blocking(move || (tell.send(()), released.recv()));
+    started.await.unwrap();
+    let disable = async {
+        let is_planning = async {
+            while Handle::current().metrics().blocking_queue_depth() == 0 {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, is_planning).await.unwrap();
+        let disable = api.post("/v1/environments/prod/flags/a:disable", json!({}));
+        let mut disable = std::pin::pin!(disable);
+        let early = tokio::time::timeout(hold, &mut disable).await;
+        drop(release);
+        match early {
+            Ok(response) => response.ok(),
+            Err(_) => disable.await.ok(),
+        }
+    };
+    tokio::join!(api.post(path, body), disable)
+}
+
+async fn is_enabled(api: &Api) -> bool {
+    api.get(POLICY).await.ok().json["value"]["enabled"] == true
+}
+
+#[test]
+fn a_kill_switch_is_committed_first_and_the_change_set_after_it() {
+    run(async |api| {
+        let (large, kill) = disable_during(api, "/v1/changes", puts(many_flags()), PATIENCE).await;
+        assert_eq!(large.ok().version(), kill.version() + 1);
+        api.get("/v1/flags/many-599").await.ok();
+        assert!(!is_enabled(api).await);
+    });
+}
+
+#[test]
+fn a_kill_switch_waits_for_a_change_set_that_would_undo_it() {
+    run(async |api| {
+        let mut objects = many_flags();
+        let policy = serving("off");
+        objects.push(json!({"kind": "policy", "environment": "prod", "key": "a", "value": policy}));
+        let hold = Duration::from_millis(300);
+        let (large, kill) = disable_during(api, "/v1/changes", puts(objects), hold).await;
+        assert_eq!(kill.version(), large.ok().version() + 1);
+        assert!(!is_enabled(api).await);
+    });
+}
+
+#[test]
+fn a_restore_does_not_undo_the_kill_switch_that_passed_it() {
+    run(async |api| {
+        let backup = api.get("/v1/backup").await.ok();
+        let mut body = body_of(&backup_of(&backup.bytes));
+        body["objects"].as_array_mut().unwrap().extend(many_flags());
+        let (restore, _) = disable_during(api, "/v1/cluster:restore", body, PATIENCE).await;
+        restore.problem(412, "state-moved");
+        assert!(!is_enabled(api).await);
+    });
+}
