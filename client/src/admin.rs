@@ -51,7 +51,7 @@ pub use self::history::{History, HistoryLine, Op};
 pub use self::objects::{
     Change, ChangeWritten, ChangesWritten, Collection, Kind, Resource, Written,
 };
-pub use self::pages::{Page, Pages};
+pub use self::pages::{Page, Pages, Responses};
 pub use self::receipts::{Ack, Delivery, EnvironmentStatus, FlagStatus, Receipts, Seen};
 pub use self::snapshot::EnvironmentSnapshot;
 pub use self::tokens::NewToken;

@@ -11,7 +11,7 @@ use std::marker::PhantomData;
 
 use pennon_evaluator::Version;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
 use super::{Admin, Collection, List, Object, Response, unexpected};
@@ -227,7 +227,12 @@ impl Admin {
         join(Pages::new(self.clone(), operation), None).await
     }
 
-    /// The same, but stops at `count` items, 1 to 10,000. A page of the audit log also has the rest of its last change set.
+    /// Reads a list one response at a time, so that a long one need not be in memory at once.
+    pub fn call_pages<O: PagedOperation>(&self, operation: O) -> Responses<O::Response> {
+        Responses(Pages::new(self.clone(), operation), PhantomData)
+    }
+
+    /// As [`Admin::call_all`], but stops at `count` items, 1 to 10,000. A page of the audit log also has the rest of its last change set.
     ///
     /// # Errors
     /// As [`Admin::call_all`].
@@ -240,13 +245,33 @@ impl Admin {
     }
 }
 
+/// The responses of [`Admin::call_pages`], with the guarantees of [`Pages`].
+#[derive(Debug)]
+#[must_use = "nothing is sent before a page is asked for"]
+pub struct Responses<T>(Pages<AnyPage<IgnoredAny>>, PhantomData<fn() -> T>);
+
+impl<T: DeserializeOwned> Responses<T> {
+    /// Reads the next page; `None` after the last one.
+    ///
+    /// # Errors
+    /// As [`Pages::next`].
+    pub async fn next(&mut self) -> Result<Option<Response<T>>, Error> {
+        let Some((page, place)) = self.0.read(&self.0.place).await? else {
+            return Ok(None);
+        };
+        let typed = serde_json::from_slice(page.bytes()).map_err(|e| unexpected(&e))?;
+        self.0.place = place;
+        Ok(Some(page.map(|_| typed)))
+    }
+}
+
 fn rejects_values(error: &Error) -> bool {
     let faults = error.problem().and_then(|problem| problem.field("faults"));
     faults.is_some_and(|faults| faults[0]["parameter"] == "values")
 }
 
 async fn join<T: DeserializeOwned>(
-    mut pages: Pages<AnyPage>,
+    mut pages: Pages<AnyPage<Value>>,
     count: Option<u32>,
 ) -> Result<Response<T>, Error> {
     let mut items = Vec::new();
@@ -277,16 +302,16 @@ async fn join<T: DeserializeOwned>(
 
 /// A page of any list, with its items as they were sent.
 #[derive(Deserialize)]
-struct AnyPage {
-    items: Vec<Value>,
+struct AnyPage<T> {
+    items: Vec<T>,
     version: Version,
     next: Option<String>,
 }
 
-impl sealed::Sealed for AnyPage {}
+impl<T> sealed::Sealed for AnyPage<T> {}
 
-impl Page for AnyPage {
-    type Item = Value;
+impl<T: DeserializeOwned> Page for AnyPage<T> {
+    type Item = T;
 
     fn version(&self) -> Version {
         self.version
@@ -296,7 +321,7 @@ impl Page for AnyPage {
         self.next.as_deref()
     }
 
-    fn into_items(self) -> Vec<Value> {
+    fn into_items(self) -> Vec<T> {
         self.items
     }
 }

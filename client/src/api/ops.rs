@@ -249,6 +249,14 @@ impl ListObjects {
     }
 }
 
+impl Restore {
+    /// Makes the request from values that serialize as [`NamedValue`]s, and may take less memory.
+    pub fn of(objects: &[impl serde::Serialize]) -> Self {
+        let body = std::collections::BTreeMap::from([("objects", objects)]);
+        Self(Request::new(Self::SPEC).with_body(&body))
+    }
+}
+
 impl GetObjectAt {
     /// Makes the request.
     pub fn new(object: &ObjectName, version: Version) -> Self {
