@@ -492,9 +492,8 @@ impl Editor {
             .iter()
             .filter(|id| id.kind() != ObjectKind::Pending && self.caller.may_see(id))
         {
-            preview.warnings.push(note(format!(
-                "this ends {object} or begins a new phase of it"
-            )));
+            let change = notes::of_phases(before, after, object);
+            preview.warnings.extend(change);
         }
         for environment in before.environments() {
             let object = ObjectId::environment_object(environment.shared());

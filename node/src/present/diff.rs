@@ -6,7 +6,9 @@ use foldhash::HashSet;
 use pennon_client::api::ObjectDiff;
 use pennon_evaluator::document::{Document, IMPORTED, Policy, Segment};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
-use serde_json::Value;
+use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase};
+use serde::Deserialize;
+use serde_json::{Value, json};
 use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
 
 use super::named;
@@ -111,11 +113,44 @@ impl From<Segment> for Outline {
     }
 }
 
+impl From<ExperimentConfig> for Outline {
+    fn from(config: ExperimentConfig) -> Self {
+        let mut fields = json!(config);
+        fields["metrics"] = names(&config.metrics).into();
+        if let Some(fields) = fields.as_object_mut() {
+            // The cluster's own records, which the lines below sum up.
+            let own = ["phases", "removed_rules", "stopped_version"];
+            fields.retain(|name, _| !own.contains(&name.as_str()));
+        }
+        let mut outline = Self::of_fields(&fields);
+        outline.lines.extend(config.phases.iter().map(phase));
+        outline
+    }
+}
+
+fn phase(phase: &ExperimentPhase) -> String {
+    let total: f64 = phase.weights.iter().map(|weight| *weight as f64).sum();
+    let shares = phase.variants.iter().zip(&phase.weights);
+    let shares = shares.map(|(variant, weight)| {
+        let percent = words::rounded(100.0 * *weight as f64 / total);
+        format!("{percent}% {}", name(variant))
+    });
+    let state = match (phase.ended_ms, &phase.sums, phase.final_sums()) {
+        (None, ..) => "running",
+        (_, None, _) => "ended",
+        (_, _, None) => "ended, with provisional results",
+        _ => "ended, with final results",
+    };
+    let shares = Vec::from_iter(shares).join(" / ");
+    format!("phase {}: {shares}, {state}", phase.number)
+}
+
 impl Outline {
     pub(crate) fn of(kind: ObjectKind, value: &Value) -> Self {
         let document = match kind {
             ObjectKind::Policy => Policy::from_json(value).ok().map(Self::from),
             ObjectKind::Segment => Segment::from_json(value).ok().map(Self::from),
+            ObjectKind::Experiment => ExperimentConfig::deserialize(value).ok().map(Self::from),
             _ => None,
         };
         document.unwrap_or_else(|| Self::of_fields(value))
@@ -199,8 +234,6 @@ fn unordered(old: &[String], new: &[String]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn split(weights: &[(&str, u32)], more: Value) -> Value {

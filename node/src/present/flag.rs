@@ -44,7 +44,10 @@ pub(crate) fn describe(
                     .object()
                     .is_some_and(|id| id == *object || id == definition)
         };
-        change.obstacle(now_ms).is_some() && change.writes.iter().any(is_here)
+        // An earlier one was about a deleted flag with the same key.
+        let began = change.timeline.first().zip(view.creation(object.key()));
+        let is_earlier = began.is_some_and(|(began, flag)| began.at_ms < flag.at_ms);
+        !is_earlier && change.obstacle(now_ms).is_some() && change.writes.iter().any(is_here)
     });
     let mut pending = Vec::from_iter(pending.chain(lapsed));
     pending.sort_by_key(|(_, change)| (change.started_rollout().is_none(), change.due_ms));

@@ -7,7 +7,7 @@ use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Rejection, Request, WRITES_MAX};
+use pennon_raft_store::plan::{Operation, Rejection, Request, WRITES_MAX};
 use pennon_raft_store::values::{PendingChange, StoredValue};
 
 use super::{DryRun, Editor};
@@ -58,17 +58,47 @@ impl Editor {
     }
 
     /// The warnings about a missing approval and interrupted pending changes. A refusal is left to the write.
-    pub(crate) fn release_warnings(&self, request: Request) -> Vec<Warning> {
+    pub(crate) fn release_warnings(&self, mut request: Request) -> Vec<Warning> {
         let view: &Machine = &self.view;
         let mut warnings = Vec::new();
         let is_gated = |key: &EnvironmentKey| view.requires_approval(key.as_str());
         let may_warn = view.unfinished().next().is_some() || view.environments().any(is_gated);
-        if may_warn
-            && request.writes.len() <= WRITES_MAX
-            && let Ok(Some(run)) = self.decide_unapproved(request, &mut warnings)
-        {
+        if !may_warn {
+            return warnings;
+        }
+        if request.writes.len() <= WRITES_MAX {
+            self.add_release_warnings(request, &mut warnings);
+            return warnings;
+        }
+        // Planning a large restore would take too long, so the writes that matter are planned one by one.
+        let mut needs_approval = false;
+        request.origin.request = None;
+        for write in std::mem::take(&mut request.writes) {
+            let value = match &write.operation {
+                Operation::Put(text) => Some(&**text),
+                _ => None,
+            };
+            let may_need =
+                !needs_approval && view.reached_by(&write.object, value).iter().any(is_gated);
+            if !may_need && view.pending_on(&write.object).next().is_none() {
+                continue;
+            }
+            let mut alone = request.clone();
+            alone.writes.push(write);
+            // Only a harmless write passes the gate, and that depends on no other write.
+            needs_approval |= may_need && self.decide(&alone).is_err();
+            self.add_release_warnings(alone, &mut warnings);
+        }
+        warnings.extend(needs_approval.then(|| approval_required(&request)));
+        let mut seen = BTreeSet::new();
+        warnings.retain(|one| seen.insert(one.message.clone()));
+        warnings
+    }
+
+    fn add_release_warnings(&self, request: Request, warnings: &mut Vec<Warning>) {
+        if let Ok(Some(run)) = self.decide_unapproved(request, warnings) {
             let written = run.writes.iter().map(|write| &write.object);
-            let (after, version) = (run.draft.machine(), view.next_version());
+            let (after, version) = (run.draft.machine(), self.view.next_version());
             warnings.extend(consequences::interrupted(
                 after,
                 &self.caller,
@@ -76,7 +106,6 @@ impl Editor {
                 written,
             ));
         }
-        warnings
     }
 
     /// Turns a missing approval into a warning.
@@ -91,13 +120,7 @@ impl Editor {
             Err(EditError::Refused(why))
                 if matches!(Rejection::from(&*why), Rejection::ApprovalRequired(..)) =>
             {
-                let message = match request.onto {
-                    None => "this needs an approval, and is refused unless one is requested",
-                    Some(_) => {
-                        "this needs an approval, so the restore is refused without an override"
-                    }
-                };
-                warnings.push(Warning::new("approval-required", message.into()));
+                warnings.push(approval_required(&request));
                 request.overrides_approval = true;
                 self.decide(&request)
             }
@@ -129,4 +152,12 @@ impl Editor {
             preview.warnings.extend(review.warnings());
         }
     }
+}
+
+fn approval_required(request: &Request) -> Warning {
+    let message = match request.onto {
+        None => "this needs an approval, and is refused unless one is requested",
+        Some(_) => "this needs an approval, so the restore is refused without an override",
+    };
+    Warning::new("approval-required", message.into())
 }
