@@ -8,6 +8,7 @@
 
 use std::fmt::Write as _;
 use std::io;
+use std::path::Path;
 
 use pennon_client::Error;
 use pennon_client::api::{Problem, VersionConflictProblem};
@@ -67,9 +68,20 @@ impl Failure {
         }
     }
 
+    /// A failure that has no exit code of its own.
+    pub(crate) fn other(message: impl Into<String>) -> Failure {
+        Failure::new(Exit::Failure, message)
+    }
+
     /// The command line cannot be carried out.
     pub(crate) fn usage(message: impl Into<String>) -> Failure {
         Failure::new(Exit::Usage, message)
+    }
+
+    /// A file cannot be written.
+    pub(crate) fn unwritable(file: &Path, why: &io::Error) -> Failure {
+        let text = format!("cannot write {}: {why}", file.display());
+        Failure::other(text)
     }
 
     /// Everything is said already; only the exit code is left.
@@ -303,7 +315,7 @@ impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Failure::finished(),
-            _ => Failure::new(Exit::Failure, format!("cannot write the output: {error}")),
+            _ => Failure::other(format!("cannot write the output: {error}")),
         }
     }
 }
@@ -314,20 +326,13 @@ const USERS_NAMED: usize = 3;
 
 /// The fields of a problem that say more than its detail, a line each.
 fn details(problem: &Map<String, Value>) -> Vec<String> {
-    let list = |name: &str| {
-        problem
-            .get(name)
-            .and_then(Value::as_array)
-            .map_or(&[][..], Vec::as_slice)
-    };
+    let list = |name: &str| problem.get(name).map_or(&[][..], crate::editing::list);
     let faults = list("faults").iter().skip(FAULTS_NAMED).map(|fault| {
-        let text = |name: &str| fault.get(name).and_then(Value::as_str).unwrap_or_default();
-        let place = if text("pointer").is_empty() {
-            "(the whole value)"
-        } else {
-            text("pointer")
-        };
-        format!("{}: {}", shown(place), shown(text("message")))
+        let place = fault["pointer"]
+            .as_str()
+            .filter(|pointer| !pointer.is_empty());
+        let place = place.unwrap_or("(the whole value)");
+        shown(&format!("{place}: {}", brief(&fault["message"])))
     });
     let users = list("users").iter().skip(USERS_NAMED);
     let users = users.map(|user| format!("used by {}", shown(&brief(user))));
@@ -339,7 +344,7 @@ mod tests {
     use super::*;
 
     fn with_problem(problem: Value) -> String {
-        let mut failure = Failure::new(Exit::Failure, "invalid");
+        let mut failure = Failure::other("invalid");
         failure.problem = problem.as_object().cloned().map(Box::new);
         failure.text()
     }

@@ -6,6 +6,7 @@
 //! command returns a `Failure` instead of printing it, so that exit codes are chosen in one place.
 
 mod commands;
+mod compact;
 mod failure;
 mod help;
 mod input;
@@ -80,7 +81,7 @@ enum Command {
     Rule(edit::rule::RuleCommand),
     /// Undo one change, keeping later ones
     Undo(edit::UndoCommand),
-    /// Roll out a flag in steps, with automatic rollback
+    /// Roll out a flag in timed steps, with automatic rollback
     #[command(subcommand)]
     Rollout(pending::RolloutCommand),
     /// Alias of pending that lists changes awaiting approval
@@ -106,7 +107,7 @@ enum Command {
     Export(repository::ExportCommand),
     /// Compare local files with the cluster
     Diff(repository::CompareCommand),
-    /// Apply local files to the cluster as one atomic change
+    /// Apply local files to the cluster
     Apply(repository::ApplyCommand),
     /// Import flags from LaunchDarkly, Unleash or flagd without reassigning subjects
     Import(repository::import::ImportCommand),
@@ -132,7 +133,7 @@ enum Command {
     Doctor(doctor::DoctorCommand),
     /// Back up the configuration and its history, or verify a backup
     Backup(backup::BackupCommand),
-    /// Restore a backup into a running cluster as one atomic change
+    /// Restore a backup into a running cluster
     Restore(backup::RestoreCommand),
     /// Create a new cluster from a backup or a surviving node's data
     Recover(backup::RecoverCommand),
@@ -189,9 +190,9 @@ pub fn main() -> ExitCode {
     let parsed = command()
         .try_get_matches()
         .and_then(refuse_client_options_of_dev)
-        .and_then(|matches| Cli::from_arg_matches(&matches));
-    let cli = match parsed {
-        Ok(cli) => cli,
+        .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, projects(&matches))));
+    let (cli, projects) = match parsed {
+        Ok(parsed) => parsed,
         Err(error) => {
             // Nobody is left to tell when this cannot be printed.
             let _ = error.print();
@@ -199,7 +200,7 @@ pub fn main() -> ExitCode {
         }
     };
     let terminal = cli.connection.terminal();
-    match run(cli) {
+    match run(cli, &projects) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             terminal.failure(&failure);
@@ -208,7 +209,21 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(cli: Cli) -> Result<(), Failure> {
+/// The values of any command's `--project`, unless the command writes files without a cluster.
+fn projects(matches: &ArgMatches) -> Vec<String> {
+    match (
+        matches.subcommand(),
+        matches.try_get_many::<String>("project"),
+    ) {
+        (Some((_, inner)), _) => projects(inner),
+        (None, Ok(Some(names))) if !matches!(matches.try_contains_id("out"), Ok(true)) => {
+            names.filter(|name| !name.is_empty()).cloned().collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn run(cli: Cli, projects: &[String]) -> Result<(), Failure> {
     let is_node = matches!(cli.command, Command::Serve(_) | Command::Dev(_));
     let mut runtime = match is_node {
         true => tokio::runtime::Builder::new_multi_thread(),
@@ -217,12 +232,10 @@ fn run(cli: Cli) -> Result<(), Failure> {
     if is_node {
         runtime.worker_threads(workers());
     }
-    let runtime = runtime.enable_all().build().map_err(|why| {
-        Failure::new(
-            Exit::Failure,
-            format!("cannot start the async runtime: {why}"),
-        )
-    })?;
+    let runtime = runtime
+        .enable_all()
+        .build()
+        .map_err(|why| Failure::other(format!("cannot start the async runtime: {why}")))?;
     // The others connect to nothing, or say themselves what there is to wait for.
     let waits = !matches!(
         cli.command,
@@ -241,6 +254,12 @@ fn run(cli: Cli) -> Result<(), Failure> {
     let asking = waits.then(|| cli.connection.asking().ok()).flatten();
     let connection = cli.connection.clone();
     let result = runtime.block_on(async {
+        // With `-o json`, stderr is for the problem document.
+        if let Some(asking) = asking.as_ref().filter(|one| one.terminal.is_table()) {
+            for project in projects {
+                let _ = hints::check_project(asking, project).await;
+            }
+        }
         let mut running = pin!(dispatch(cli));
         tokio::select! {
             biased;

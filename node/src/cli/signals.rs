@@ -2,7 +2,7 @@
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 
 /// Receives the signals that ask a process to end.
 #[derive(Debug)]
@@ -15,9 +15,7 @@ impl Signals {
     /// Takes the signals over; from now on they do not end the process by themselves.
     pub(crate) fn take() -> Result<Signals, Failure> {
         let listen = |kind| {
-            signal(kind).map_err(|why| {
-                Failure::new(Exit::Failure, format!("cannot listen for signals: {why}"))
-            })
+            signal(kind).map_err(|why| Failure::other(format!("cannot listen for signals: {why}")))
         };
         Ok(Signals {
             interrupt: listen(SignalKind::interrupt())?,
@@ -44,7 +42,7 @@ impl Signals {
         tokio::select! {
             () = end => Ok(()),
             name = self.next() => {
-                Err(Failure::new(Exit::Failure, format!("stopped immediately by a second {name}; open requests were aborted")))
+                Err(Failure::other(format!("stopped immediately by a second {name}; open requests were aborted")))
             }
         }
     }

@@ -88,7 +88,16 @@ impl Split {
             settings.bucketing.bucket_by =
                 Vec::from_iter((attribute != SUBJECT_KEY).then(|| attribute.clone()));
         }
-        self.lay_out(before, settings, flag, salt)
+        match (
+            self.percentages.is_empty() && self.bucket_by.is_some(),
+            before.variant(),
+        ) {
+            (false, _) => self.lay_out(before, settings, flag, salt),
+            (true, None) => Ok(settings.into()),
+            (true, Some(variant)) => Err(invalid(format!(
+                "all its subjects get {variant}, so there is nothing to bucket; give percentages too"
+            ))),
+        }
     }
 
     /// As [`Split::apply`]. Everything but the weights is taken from `rollout`.

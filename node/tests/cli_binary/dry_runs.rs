@@ -137,3 +137,38 @@ fn webhook_queues() {
     dry(&node, "webhook discard chat unknown").exits(3);
     assert!(ids().contains(&id));
 }
+
+fn with_enabled_flag() -> Single {
+    let node = crate::import::node();
+    for line in ["env create e", "flag create f", "flag enable f -e e"] {
+        node.run(line).exits(0);
+    }
+    node
+}
+
+#[test]
+fn a_review_says_in_words_what_happens_to_an_experiment() {
+    let node = with_enabled_flag();
+    node.run("metric create m --kind conversion").exits(0);
+    let start = "experiment start x -e e --flag f --control off --metric m";
+    let review = node.run(&format!("{start} --dry-run")).exits(0);
+    review.prints("+ phase 1: 50% off / 50% on, running");
+    node.run(start).exits(0);
+    let review = node.run("experiment stop x -e e --dry-run").exits(0);
+    let text = review.prints("+ phase 1: 50% off / 50% on, ended").out;
+    assert!(!text.contains('{'), "{text}");
+    node.run("flag rollout f on=70 --rule 1 -e e --dry-run")
+        .complains("this begins phase 2 of experiment x in e;");
+    node.run("policy delete f -e e --dry-run")
+        .complains("this ends experiment x in e [");
+}
+
+#[test]
+fn the_dry_run_of_an_edit_warns_of_a_missing_approval() {
+    let node = with_enabled_flag();
+    node.run("env edit e --require-approval true").exits(0);
+    let edit = "flag rollout f on=5 -e e";
+    let review = node.run(&format!("{edit} --dry-run")).exits(0);
+    review.complains("[approval-required]");
+    node.run(edit).exits(6);
+}

@@ -490,3 +490,39 @@ fn the_history_shows_each_change_in_words() {
         "{table}"
     );
 }
+
+#[test]
+fn a_rule_gets_another_attribute_to_bucket_by_and_keeps_its_weights() {
+    let node = crate::import::node();
+    node.run("env create e").exits(0);
+    node.run("flag create f").exits(0);
+    for serve in ["on=12.5", "on"] {
+        let add = format!("rule add f -e e --serve {serve} --when");
+        node.run_with(&add, &["country in DE"]).exits(0);
+    }
+    let rules = || node.run("rule list f -e e -o json").json()["items"].take();
+    let mut expected = rules();
+    expected[0]["serve"]["rollout"]["bucket_by"] = "team".into();
+    node.run("rule edit f 1 -e e --bucket-by team").exits(0);
+    assert_eq!(rules(), expected);
+    let refused = node.run("rule edit f 2 -e e --bucket-by team").exits(1);
+    refused.complains("nothing to bucket");
+    let history = node.run("flag history f -e e --limit 2").exits(0);
+    assert_eq!(history.complains("older changes").out.lines().count(), 3);
+}
+
+#[test]
+fn a_new_flag_lacks_the_lapsed_rollout_of_a_deleted_one() {
+    let node = crate::import::node();
+    for line in [
+        "env create e",
+        "flag create f",
+        "rollout start f -e e --steps 10,100 --every 1h",
+        "flag delete f --with-policies",
+        "flag create f",
+    ] {
+        node.run(line).exits(0);
+    }
+    let list = node.run("flag list -e e -o json").json();
+    assert_eq!(list["items"][0]["activity"], serde_json::json!([]));
+}

@@ -212,3 +212,10 @@ fn the_reference_states_shared_options_once() {
         assert_eq!(page.matches(&format!("| `{option}")).count(), 1, "{option}");
     }
 }
+
+#[test]
+fn the_two_rollout_commands_point_to_each_other() {
+    let help = |first, second| crate::support::run(&[first, second, "--help"], &[]).exits(0);
+    help("flag", "rollout").prints("rollout start");
+    help("rollout", "start").prints("flag rollout");
+}

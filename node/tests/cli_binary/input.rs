@@ -168,3 +168,21 @@ fn a_log_level_never_silences_a_node_by_accident() {
     fs::write(dir.path().join("token"), utf16(&"t".repeat(32))).unwrap();
     Process::start_in(dir.path(), &["serve", "--config", "node.toml"], &[]).says("WARN");
 }
+
+#[test]
+fn a_lone_surrogate_in_a_subject_is_the_replacement_character() {
+    let node = crate::import::node();
+    node.run("env create e").exits(0);
+    node.run("flag create f").exits(0);
+    node.run_with("rule add f -e e --serve on --when", &["name in A\u{fffd}"])
+        .exits(0);
+    node.run("flag enable f -e e").exits(0);
+    node.run(r#"eval f -e e -s u --attr-json name="A\ud83d""#)
+        .exits(0)
+        .prints("f = true");
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let line = r#"{"flag":"f","context":{"targetingKey":"u","name":"A\ud83d"},"value":true}"#;
+    std::fs::write(&log, line).unwrap();
+    node.run_with("replay -e e -f", &[log.path().to_str().unwrap()])
+        .exits(0);
+}

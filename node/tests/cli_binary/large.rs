@@ -87,6 +87,12 @@ fn apply_and_restore_order_several_change_sets_by_dependency() {
     node.run_with("restore --yes", &[&path("empty")])
         .exits(0)
         .prints("10003 deleted");
+    node.run("env edit e --require-approval true").exits(0);
+    node.run_with("restore --dry-run", &[&path("full")])
+        .complains("[approval-required]");
+    node.run("env edit e --require-approval false --override --reason test")
+        .exits(0);
+    node.run("env put e --value {}").exits(0);
     node.run_with("restore --yes", &[&path("full")])
         .exits(0)
         .prints("10003 created");
@@ -97,6 +103,44 @@ fn apply_and_restore_order_several_change_sets_by_dependency() {
         node.run("eval f0000 -e e --subject u -o json").json()["variant"],
         "on"
     );
+    // Lists of several pages are whole.
+    for line in ["flag list -e e", "policy list -e e", "eval --all -e e -s u"] {
+        assert_eq!(node.run(line).exits(0).out.lines().count(), count + 1);
+        let json = node.run(&format!("{line} -o json")).json();
+        assert_eq!(json["items"].as_array().unwrap().len(), count, "{line}");
+        assert!(json["version"].is_u64() && json["next"].is_null(), "{line}");
+    }
+    node.run_with(
+        "rule add f4999 -e e --position 1 --serve off --when",
+        &["zip starts_with 10"],
+    )
+    .exits(0);
+    node.run("eval --all -e e -s u --attr zip=10115")
+        .complains("--attr-str zip=10115");
+}
+
+#[test]
+fn many_new_files_do_not_bring_back_a_flag_that_was_deleted_by_hand() {
+    let (node, directory) = (crate::import::node(), tempfile::tempdir().unwrap());
+    let root = directory.path().display();
+    node.run("flag create f7").exits(0);
+    let flag = node.run("flag get f7 -o json").json()["value"].take();
+    node.run("flag delete f7").exits(0);
+    std::fs::create_dir(directory.path().join("flags")).unwrap();
+    for n in 0..60 {
+        let mut flag = flag.clone();
+        flag["key"] = format!("f{n}").into();
+        std::fs::write(format!("{root}/flags/f{n}.json"), flag.to_string()).unwrap();
+    }
+    node.run(&format!("apply --yes -f {root}"))
+        .exits(4)
+        .complains("1 object was changed manually")
+        .complains("flag f7: deleted by");
+    let applied = node
+        .run(&format!("apply --yes --keep -f {root} -o json"))
+        .exits(0)
+        .json();
+    assert_eq!(applied["results"].as_array().unwrap().len(), 59);
 }
 
 #[test]

@@ -137,7 +137,125 @@ fn everyday() {
     replay("everyday.md", |_, _| {});
 }
 
-/// Runs the commands in the page's first table from top to bottom.
+/// How each job begins, a command that shows its outcome, and what that prints. Without a command, the job prints it.
+const OUTCOMES: [(&str, &str, &[&str]); 27] = [
+    (
+        "Create environments",
+        "env list",
+        &["production", "staging"],
+    ),
+    (
+        "Create a flag",
+        "flag list",
+        &["one-page - boolean", "ranking - string"],
+    ),
+    (
+        "Change tags",
+        "flag get ranking",
+        &["\"search\"", "Ranks results", "\"c\": \"vector\""],
+    ),
+    ("Give it a", "flag list", &["one-page checkout ada"]),
+    (
+        "Add a rule",
+        "rule list one-page",
+        &[
+            "1 rule-1 email ends_with",
+            "2 rule-2 country in \"DE\" 25% on",
+        ],
+    ),
+    (
+        "Change a rule",
+        "rule list one-page",
+        &["country in \"DE\", \"AT\" 25% on"],
+    ),
+    (
+        "Reorder or remove",
+        "rule list one-page",
+        &["SERVES 1 rule-1 email ends_with \"@example.com\" on - default"],
+    ),
+    (
+        "Target individuals",
+        "policy get one-page",
+        &["\"on\", \"subjects\": [ \"user-1\", \"user-2\" ]"],
+    ),
+    (
+        "[Review]",
+        "rule list one-page",
+        &["default all others off"],
+    ),
+    (
+        "Serve a percentage",
+        "flag list",
+        &["ada on boolean", "10% on / 90% off"],
+    ),
+    (
+        "Add a prerequisite",
+        "policy get ranking",
+        &["\"flag\": \"one-page\""],
+    ),
+    (
+        "Undo a change",
+        "policy get ranking || true",
+        &["there is no policy ranking"],
+    ),
+    (
+        "Find flags",
+        "",
+        &["SERVES one-page checkout", "SERVES ranking - string"],
+    ),
+    ("See what one subject", "", &["one-page true on TARGET"]),
+    ("[Hide a flag", "flag list", &["string (server-only)"]),
+    (
+        "Fill a segment",
+        "segment get beta",
+        &["\"included\": [ \"user-1\" ]"],
+    ),
+    (
+        "Compare, promote",
+        "eval one-page -e production -s user-2",
+        &["one-page = true"],
+    ),
+    (
+        "Run an [experiment]",
+        "experiment list",
+        &["ranking-test running 1 ranking purchase"],
+    ),
+    (
+        "Roll out [with",
+        "",
+        &["running at 25%", "cancelled", "10% on / 90% off"],
+    ),
+    (
+        "[Schedule]",
+        "pending list",
+        &["scheduled for 2927-01-05T09:00:00Z disable ranking"],
+    ),
+    (
+        "Require [approval]",
+        "rule list one-page -e production",
+        &["20% on / 80% off"],
+    ),
+    ("[Import]", "audit --search import", &["create flag"]),
+    ("Find [stale", "", &["one-page unknown"]),
+    (
+        "Archive or delete",
+        "flag get old-banner || true",
+        &["there is no flag old-banner"],
+    ),
+    (
+        "Follow a change",
+        "",
+        &["one-page: enabled in staging", "0 of 0 clients"],
+    ),
+    ("Send [webhooks]", "webhook get chat", &["\"slack\": true"]),
+    (
+        "Create [tokens]",
+        "token list --token-file admin.token",
+        &[" admin ", " server production "],
+    ),
+];
+
+/// Runs the commands in the page's first table from top to bottom, and checks what each job achieves.
 #[test]
 fn everyday_jobs() {
     let receiver = Held::any();
@@ -155,14 +273,13 @@ fn everyday_jobs() {
     .unwrap();
     let page = std::fs::read_to_string(docs.join("everyday.md")).unwrap();
     let (table, _) = page.split_once("\n## ").unwrap();
-    let spans = table.split('`').filter(|span| span.starts_with("pennon "));
-    let commands = Vec::from_iter(spans);
-    assert!(commands.len() > 30);
+    let jobs = Vec::from_iter(table.split("\n| ").skip(2));
+    assert_eq!(jobs.len(), OUTCOMES.len());
     let first = |line: &str, field: &str| {
         let item = node.run(line).exits(0).json()["items"][0][field].take();
         item.to_string().replace('"', "")
     };
-    for command in commands {
+    let run = |command: &str| {
         let words = command.split(' ').map(|word| match word {
             "VERSION" => first("audit -o json", "version"),
             "ID" => first("pending list --kind approval -o json", "key"),
@@ -183,7 +300,20 @@ fn everyday_jobs() {
         );
         assert!(output.ends_with("DONE\n"), "{line}\n{output}");
         assert!(!output.contains("nothing to change"), "{line}");
+        Vec::from_iter(output.split_whitespace()).join(" ")
+    };
+    let mut missing = Vec::new();
+    for (job, (name, probe, expected)) in jobs.into_iter().zip(OUTCOMES) {
+        assert!(job.starts_with(name), "{job}");
+        let commands = job.split('`').filter(|span| span.starts_with("pennon "));
+        let mut output = String::from_iter(commands.map(run));
+        if !probe.is_empty() {
+            output = run(&format!("pennon {probe}"));
+        }
+        let absent = expected.iter().filter(|text| !output.contains(**text));
+        missing.extend(absent.map(|text| format!("{name}: {text:?} is not in: {output}")));
     }
+    assert!(missing.is_empty(), "{}", missing.join("\n"));
 }
 
 #[test]

@@ -163,3 +163,44 @@ fn lists_show_and_filter_the_lifecycle() {
     );
     assert!(!table.contains("archive"), "{table}");
 }
+
+#[test]
+fn a_project_that_nothing_uses_is_pointed_out() {
+    let teams = Teams::start();
+    let as_admin = |line: &str| teams.run(&teams.admin, line).exits(0);
+    for line in [
+        "flag create new --dry-run",
+        "flag edit rank --dry-run",
+        "flag list",
+        "flag cleanup",
+        "segment add s u1 -e prod --dry-run",
+        "token create --env prod --dry-run",
+    ] {
+        as_admin(&format!("{line} --project chekout")).complains(
+            "no flag, segment or token uses project chekout yet; did you mean checkout?",
+        );
+    }
+    as_admin("segment add s u1 -e prod --project growth");
+    teams.token("--project billing");
+    for used in ["checkout", "growth", "billing"] {
+        let said = as_admin(&format!("flag list --project {used}")).err;
+        assert!(!said.contains("warning"), "{said}");
+    }
+}
+
+#[test]
+fn a_token_is_revoked_by_a_name_that_only_it_has() {
+    let teams = Teams::start();
+    let as_admin = |line: &str| teams.run(&teams.admin, line);
+    as_admin("token create --kind server").complains("--env: exactly one");
+    let ci = as_admin("token create --project checkout -e prod --name ci")
+        .exits(0)
+        .out;
+    teams.run(&ci, "flag enable cart -e prod").exits(0);
+    as_admin("token revoke ci").exits(0);
+    teams.run(&ci, "flag list").exits(6);
+    as_admin("token revoke ci").exits(3);
+    teams.token("--name twin");
+    teams.token("--name twin");
+    as_admin("token revoke twin").exits(2).complains("2 tokens");
+}

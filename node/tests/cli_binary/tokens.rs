@@ -64,7 +64,7 @@ fn a_token_does_what_it_is_for_until_it_is_revoked() {
         .complains("browser");
     by(admin, "token create --kind server")
         .exits(1)
-        .complains("/environments");
+        .complains("--env");
     let shop = "token create --kind server --environment prod --description shop -o json";
     let shop = by(admin, shop).exits(0).json();
     assert_eq!(

@@ -5,14 +5,14 @@
 //! what was shown and agreed to; `recover` changes neither backup nor old directory.
 
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use pennon_client::Version;
-use pennon_client::api::{NamedValue, ObjectName, RestoreRequest, Restored, RestoredObject, ops};
+use pennon_client::api::{ObjectName, Restored, RestoredObject, ops};
 use pennon_raft_store::backup::{self, Backup, FirstNode, MAGIC, Recovered, Source};
 use pennon_raft_store::command::{ClusterId, ObjectId, ObjectKind};
 use pennon_raft_store::disk::{Disk, RealDisk};
@@ -26,19 +26,17 @@ use crate::cli::commands::change_sets::{ChangeSets, Write};
 use crate::cli::commands::objects::lists::print_rows;
 use crate::cli::commands::write::{WriteArgs, send};
 use crate::cli::commands::{delivery, repository};
+use crate::cli::compact::Compact;
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::output::terminal::{Cell, Paint, Terminal, agree, counted};
+use crate::cli::output::terminal::{Cell, Joined, Paint, SHOWN_MAX, Terminal, agree, counted};
 use crate::cli::output::warnings;
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::connection::Asking;
 use crate::clock::{Clock, SystemClock};
 use crate::http::named;
 use crate::kinds::KindSpec;
 use crate::server::NODE_ID_MAX;
 use crate::settings::{LISTEN_DEFAULT, PEER_LISTEN_DEFAULT};
-use crate::verify;
-
-/// Differences shown at most; `-o json` gives all of them.
-const SHOWN_MAX: usize = 50;
+use crate::{stored, verify};
 
 #[derive(Args, Debug)]
 #[command(
@@ -140,32 +138,22 @@ async fn take(asking: &Asking, file: &Path, force: bool) -> Result<(), Failure> 
         return Err(Failure::usage(text));
     }
     let aside = aside_of(file)?;
-    let taken = fetch(asking, &aside).await;
-    let kept = match taken {
-        Ok(()) => open(&aside).and_then(|backup| {
-            std::fs::rename(&aside, file).map_err(|why| unwritable(file, &why))?;
-            sync_directory(file)?;
-            Ok(backup)
-        }),
-        Err(failure) => Err(failure),
-    };
-    match kept {
-        Ok(backup) => say(&asking.terminal, file, &backup, "saved"),
-        Err(failure) => {
-            // What is there is no backup; if it cannot be removed, its name says so.
-            let _ = std::fs::remove_file(&aside);
-            Err(failure)
-        }
-    }
+    let kept = fetch(asking, &aside).await.and_then(|()| {
+        let backup = open(&aside)?;
+        std::fs::rename(&aside, file).map_err(|why| Failure::unwritable(file, &why))?;
+        sync_directory(file).map(|()| backup)
+    });
+    // What is there is no backup; if it cannot be removed, its name says so.
+    let backup = kept.inspect_err(|_| drop(std::fs::remove_file(&aside)))?;
+    say(&asking.terminal, file, &backup, "saved")
 }
 
 async fn fetch(asking: &Asking, aside: &Path) -> Result<(), Failure> {
-    let mut options = OpenOptions::new();
-    let file = options.write(true).create(true).truncate(true).open(aside);
-    let mut file = file.map_err(|why| unwritable(aside, &why))?;
+    let unwritable = |why| Failure::unwritable(aside, &why);
+    let mut file = File::create(aside).map_err(unwritable)?;
     let mut keep = |piece: &[u8]| file.write_all(piece);
     asking.admin.download("/v1/backup", &mut keep).await?;
-    file.sync_all().map_err(|why| unwritable(aside, &why))
+    file.sync_all().map_err(unwritable)
 }
 
 fn check(terminal: &Terminal, file: &Path) -> Result<(), Failure> {
@@ -250,21 +238,17 @@ fn content(machine: &Machine) -> String {
 /// `pennon restore`.
 pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(), Failure> {
     let backup = open(&command.file)?;
-    let objects = backup.machine().all_objects();
+    let machine = backup.machine();
     // The cluster's own tokens stay as they are. (I12)
-    let objects = objects.filter(|(id, _)| !id.kind().is_operational());
-    let wanted: BTreeMap<&ObjectId, Value> = objects
-        .map(|(id, object)| (id, serde_json::from_str(&object.value).unwrap_or_default()))
-        .collect();
-    let objects = wanted.iter().map(|(id, value)| {
-        build!(NamedValue {
-            object: named(id),
-            value: value.clone()
-        })
+    let wanted = machine
+        .all_objects()
+        .filter(|(id, _)| !id.kind().is_operational());
+    let wanted = wanted.map(|(id, _)| {
+        let mut item = json!(named(id));
+        item["value"] = stored::value(machine, id);
+        Compact::of(&item)
     });
-    let restore = ops::Restore::new(&build!(RestoreRequest {
-        objects: objects.collect()
-    }));
+    let restore = ops::Restore::of(&Vec::from_iter(wanted));
     let preview = asking.question(restore.clone().dry_run(true)).await?;
     let objects = &preview.objects;
     let ids: Vec<_> = objects
@@ -273,36 +257,37 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         .collect::<Result<_, _>>()?;
     // Deletions are ordered by what the objects refer to.
     let current = match preview.deleted > 0 {
-        true => repository::values(&asking).await?,
+        true => repository::configuration(&asking).await?.0,
         false => BTreeMap::new(),
     };
     let writes = ids.iter().zip(objects).map(|(object, one)| Write {
         object,
         version: one.version.map_or(0, Version::get),
-        before: current.get(object),
-        after: wanted.get(object),
+        before: current.get(object).cloned(),
+        after: machine
+            .object(object)
+            .map(|_| stored::value(machine, object).into()),
     });
     let sets = ChangeSets::new(writes.collect());
     sets.announce(&asking);
     if command.why.is_dry_run() || objects.is_empty() {
-        return report(&asking, &preview, &preview.json(), "would");
+        return report(&asking, &preview, true, sets.len());
     }
     if !command.yes {
-        report(&asking, &preview, &preview.json(), "would")?;
+        report(&asking, &preview, true, sets.len())?;
         agree("Restore?", "use --yes to restore or --dry-run to preview")?;
     }
-    let (json, restored) = if sets.is_atomic() {
+    let restored = if sets.is_atomic() {
         let done = send(&asking, restore.onto(preview.onto.as_str()), &command.why).await?;
-        (done.json(), done.into_inner())
+        done.into_inner()
     } else {
-        let mut last = sets.post(&asking, &command.why, true).await?;
-        let mut json = preview.json();
-        for name in ["version", "delivery", "change_sets", "warnings"] {
-            json[name] = last.json[name].take();
-        }
-        (json.clone(), decode(&json)?)
+        let last = sets.post(&asking, &command.why, true).await?.written;
+        let mut restored = preview.into_inner();
+        (restored.version, restored.delivery) = (last.version, last.delivery);
+        restored.warnings = last.warnings;
+        restored
     };
-    report(&asking, &restored, &json, "did")?;
+    report(&asking, &restored, false, sets.len())?;
     if asking.terminal.is_table() {
         warnings::report(&asking.terminal, &restored.warnings);
     }
@@ -310,29 +295,28 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
 }
 
 pub(crate) fn id_of(name: &ObjectName) -> Result<ObjectId, Failure> {
-    let id = || {
-        ObjectId::new(
-            name.kind.parse().ok()?,
-            name.environment.as_deref().and_then(|key| key.parse().ok()),
-            &name.key,
+    let environment = name.environment.as_deref().and_then(|key| key.parse().ok());
+    let kind = name.kind.parse().ok();
+    let id = kind.and_then(|kind| ObjectId::new(kind, environment, &name.key).ok());
+    let text = || {
+        format!(
+            "this release cannot restore objects of kind {:?}; upgrade the CLI",
+            name.kind
         )
-        .ok()
     };
-    id().ok_or_else(|| {
-        Failure::new(
-            Exit::Failure,
-            format!(
-                "this release cannot restore objects of kind {:?}; upgrade the CLI",
-                name.kind
-            ),
-        )
-    })
+    id.ok_or_else(|| Failure::other(text()))
 }
 
-fn report(asking: &Asking, restored: &Restored, body: &Value, word: &str) -> Result<(), Failure> {
+fn report(
+    asking: &Asking,
+    restored: &Restored,
+    is_preview: bool,
+    change_sets: usize,
+) -> Result<(), Failure> {
     let terminal = &asking.terminal;
     if !terminal.is_table() {
-        return terminal.value(body);
+        let (first, rest) = (restored, json!({"change_sets": change_sets}));
+        return terminal.value(&Joined { first, rest });
     }
     let Restored {
         version,
@@ -345,7 +329,7 @@ fn report(asking: &Asking, restored: &Restored, body: &Value, word: &str) -> Res
         warnings,
         ..
     } = restored;
-    if *tokens_kept > 0 && word == "would" {
+    if *tokens_kept > 0 && is_preview {
         terminal.note("tokens are not restored; the cluster keeps its current tokens");
     }
     if all.is_empty() {
@@ -353,7 +337,7 @@ fn report(asking: &Asking, restored: &Restored, body: &Value, word: &str) -> Res
             "no differences: the cluster matches the backup at version {version}"
         ));
     }
-    if word == "would" {
+    if is_preview {
         let row = |one: &RestoredObject| {
             let (op, paint) = match one.op.as_str() {
                 "create" => ("create", Paint::Good),
@@ -371,17 +355,15 @@ fn report(asking: &Asking, restored: &Restored, body: &Value, word: &str) -> Res
         };
         let head = ["", "KIND", "ENVIRONMENT", "KEY", "CURRENT VERSION"];
         print_rows(asking, &head, all.iter().take(SHOWN_MAX).map(row))?;
-        if all.len() > SHOWN_MAX {
-            terminal.line(format!("… and {} more", all.len() - SHOWN_MAX))?;
-        }
+        terminal.more(all.len())?;
         warnings::report(terminal, warnings);
     }
-    terminal.line(match word {
-        "would" => format!(
+    terminal.line(match is_preview {
+        true => format!(
             "this would create {created}, change {changed}, delete {deleted}; \
              {unchanged} unchanged"
         ),
-        _ => format!(
+        false => format!(
             "restored as version {version}: {created} created, {changed} changed, \
              {deleted} deleted; {unchanged} unchanged"
         ),
@@ -390,7 +372,7 @@ fn report(asking: &Asking, restored: &Restored, body: &Value, word: &str) -> Res
 
 /// `pennon recover`.
 pub(crate) fn recover(command: RecoverCommand, terminal: &Terminal) -> Result<(), Failure> {
-    let failed = |why: &dyn std::fmt::Display| Failure::new(Exit::Failure, why.to_string());
+    let failed = |why: &dyn std::fmt::Display| Failure::other(why.to_string());
     let mut random = rand::rng();
     let first = FirstNode {
         cluster: ClusterId::new(random.random()),
@@ -410,9 +392,11 @@ pub(crate) fn recover(command: RecoverCommand, terminal: &Terminal) -> Result<()
         (None, Some((_, disk))) => Source::Node(disk),
         (None, None) => return Err(Failure::usage("either --backup or --survivor is required")),
     };
-    std::fs::create_dir_all(&command.data).map_err(|why| unwritable(&command.data, &why))?;
+    std::fs::create_dir_all(&command.data)
+        .map_err(|why| Failure::unwritable(&command.data, &why))?;
     let _lock = DirectoryLock::acquire(&command.data).map_err(|why| failed(&why))?;
-    let disk = RealDisk::new(&command.data).map_err(|why| unwritable(&command.data, &why))?;
+    let disk =
+        RealDisk::new(&command.data).map_err(|why| Failure::unwritable(&command.data, &why))?;
     let disk: Arc<dyn Disk> = Arc::new(disk);
     let (recovered, damage) =
         backup::recover_checked(&source, &disk, &first).map_err(|why| failed(&why))?;
@@ -471,7 +455,7 @@ fn locked(directory: &Path) -> Result<(DirectoryLock, Arc<dyn Disk>), Failure> {
         return Err(Failure::usage(text));
     }
     let lock = DirectoryLock::acquire(directory);
-    let lock = lock.map_err(|why| Failure::new(Exit::Failure, why.to_string()))?;
+    let lock = lock.map_err(|why| Failure::other(why.to_string()))?;
     let disk = RealDisk::new(directory).map_err(|why| unreadable(directory, &why))?;
     Ok((lock, Arc::new(disk)))
 }
@@ -493,19 +477,9 @@ fn aside_of(file: &Path) -> Result<PathBuf, Failure> {
 fn sync_directory(file: &Path) -> Result<(), Failure> {
     let (directory, _) = parts(file)?;
     let synced = File::open(&directory).and_then(|directory| directory.sync_all());
-    synced.map_err(|why| unwritable(file, &why))
-}
-
-fn unwritable(file: &Path, why: &io::Error) -> Failure {
-    Failure::new(
-        Exit::Failure,
-        format!("cannot write {}: {why}", file.display()),
-    )
+    synced.map_err(|why| Failure::unwritable(file, &why))
 }
 
 fn unreadable(file: &Path, why: &io::Error) -> Failure {
-    Failure::new(
-        Exit::Failure,
-        format!("cannot read {}: {why}", file.display()),
-    )
+    Failure::other(format!("cannot read {}: {why}", file.display()))
 }

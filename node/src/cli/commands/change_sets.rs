@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::admin::Response;
 use pennon_client::api::{Change, ChangesWritten, PendingWritten, ops};
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::lint::Warning;
@@ -13,11 +12,11 @@ use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::{Value, json};
 
-use super::write::{self, WriteArgs};
+use super::write::WriteArgs;
+use crate::cli::compact::Compact;
 use crate::cli::failure::Failure;
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::Asking;
-use crate::editing::list;
 use crate::http::named;
 use crate::stored::segments_named;
 
@@ -32,16 +31,16 @@ pub(crate) struct Write<'a> {
     pub(crate) object: &'a ObjectId,
     /// The current version, or 0.
     pub(crate) version: u64,
-    pub(crate) before: Option<&'a Value>,
+    pub(crate) before: Option<Compact>,
     /// `None` deletes.
-    pub(crate) after: Option<&'a Value>,
+    pub(crate) after: Option<Compact>,
 }
 
 /// The response to the last change set, with the results and warnings of all.
 pub(crate) struct Posted {
     pub(crate) written: ChangesWritten,
     pub(crate) pending: Option<PendingWritten>,
-    /// For `-o json`.
+    /// For `-o json`. Of several change sets, it has only the last one's `results`.
     pub(crate) json: Value,
 }
 
@@ -49,21 +48,18 @@ pub(crate) struct ChangeSets<'a> {
     writes: Vec<Write<'a>>,
     /// Indexes into `writes`.
     sets: Vec<Vec<usize>>,
-    /// Whether a pending change is reported here, which ends the command.
-    reports_pending: bool,
 }
 
 impl<'a> ChangeSets<'a> {
     pub(crate) fn new(writes: Vec<Write<'a>>) -> Self {
         let size = |write: &Write<'_>| {
-            write.after.map_or(0, |value| value.to_string().len()) + write.object.key().len() + 100
+            write.after.as_deref().map_or(0, str::len) + write.object.key().len() + 100
         };
         let sizes = Vec::from_iter(writes.iter().map(size));
         if writes.len() <= WRITES_MAX && sizes.iter().sum::<usize>() <= SINGLE_BYTES_MAX {
             return Self {
                 sets: vec![(0..writes.len()).collect()],
                 writes,
-                reports_pending: true,
             };
         }
         let depths = [depths(&writes, false), depths(&writes, true)];
@@ -91,19 +87,11 @@ impl<'a> ChangeSets<'a> {
                 }
             }
         }
-        Self {
-            writes,
-            sets,
-            reports_pending: true,
-        }
+        Self { writes, sets }
     }
 
-    /// Makes [`Self::post`] return the response of a pending change to the caller.
-    pub(crate) fn returning_pending(self) -> Self {
-        Self {
-            reports_pending: false,
-            ..self
-        }
+    pub(crate) fn len(&self) -> usize {
+        self.sets.len()
     }
 
     pub(crate) fn is_atomic(&self) -> bool {
@@ -136,7 +124,6 @@ impl<'a> ChangeSets<'a> {
         }
         let mut all = ChangesWritten::default();
         let mut json = Value::Null;
-        let mut results = Vec::new();
         for (done, set) in self.sets.iter().enumerate() {
             let relocated = |pointer: &str| {
                 let pointer = pointer.strip_prefix('/')?;
@@ -149,7 +136,8 @@ impl<'a> ChangeSets<'a> {
             } else {
                 why.committed()
             };
-            let sent = self.send(asking, set, &why, restores).await;
+            let post = ops::PostChanges::new(&self.body(set)).restore(restores.then_some(true));
+            let sent = why.send(asking, post).await;
             let response = match sent.map_err(|failure| failure.with_places(relocated)) {
                 Ok(response) => response,
                 Err(failure) if done == 0 => return Err(failure),
@@ -161,7 +149,9 @@ impl<'a> ChangeSets<'a> {
                     )));
                 }
             };
-            json = response.json();
+            if is_last {
+                json = response.json();
+            }
             let pending = response.pending()?;
             let written = response.into_inner();
             if self.is_atomic() {
@@ -171,7 +161,6 @@ impl<'a> ChangeSets<'a> {
                     json,
                 });
             }
-            results.extend_from_slice(list(&json["results"]));
             all.results.extend(written.results);
             for mut warning in written.warnings {
                 warning.pointer = relocated(&warning.pointer).unwrap_or_default();
@@ -186,7 +175,6 @@ impl<'a> ChangeSets<'a> {
                 all.version
             ));
         }
-        json["results"] = results.into();
         json["warnings"] = json!(all.warnings);
         json["change_sets"] = self.sets.len().into();
         Ok(Posted {
@@ -197,24 +185,29 @@ impl<'a> ChangeSets<'a> {
     }
 
     /// Names the other projects that the writes affect, and fails if a limited role does not allow them.
+    ///
+    /// With `is_agreed`, nobody waits for these warnings. The writes return them too, so they are not sent twice.
     pub(crate) async fn check(
         &self,
         asking: &Asking,
         why: &WriteArgs,
+        is_agreed: bool,
     ) -> Result<Vec<Warning>, Failure> {
         let mut all = Vec::new();
+        let session = asking.call(ops::GetSession::new()).await;
+        let is_limited = session
+            .as_ref()
+            .is_ok_and(|one| one.limited_roles.is_some());
+        if is_agreed && !why.is_dry_run() && session.is_ok() && !is_limited {
+            return Ok(all);
+        }
         for set in self.sets.iter().filter(|set| !set.is_empty()) {
             let check = ops::CheckChanges::new(&self.body(set));
             match asking.question(check).await {
                 Ok(checked) => all.extend(checked.into_inner().warnings),
+                Err(failure) if is_limited => return Err(failure),
                 // An older node has no projects, and a viewer may still see a dry run.
-                Err(failure) => {
-                    let session = asking.call(ops::GetSession::new()).await;
-                    if session.is_ok_and(|one| one.limited_roles.is_some()) {
-                        return Err(failure);
-                    }
-                    break;
-                }
+                Err(_) => break,
             }
         }
         if let Some(first) = self.sets.first().filter(|set| !set.is_empty()) {
@@ -232,27 +225,10 @@ impl<'a> ChangeSets<'a> {
         let changes = set.iter().map(|at| {
             let write = &self.writes[*at];
             let expected = Version::new(write.version).unwrap_or(Version::MAX); // I2
-            json!(Change::new(
-                named(write.object),
-                write.after.cloned(),
-                Some(expected)
-            ))
+            let value = write.after.as_ref().map(Compact::value);
+            json!(Change::new(named(write.object), value, Some(expected)))
         });
         changes.collect()
-    }
-
-    async fn send(
-        &self,
-        asking: &Asking,
-        set: &[usize],
-        why: &WriteArgs,
-        restores: bool,
-    ) -> Result<Response<ChangesWritten>, Failure> {
-        let post = ops::PostChanges::new(&self.body(set)).restore(restores.then_some(true));
-        match self.reports_pending {
-            true => write::send(asking, post, why).await,
-            false => why.send(asking, post).await,
-        }
     }
 }
 
@@ -280,13 +256,17 @@ fn node(object: &ObjectId) -> Node<'_> {
 fn depths<'a>(writes: &[Write<'a>], deleted: bool) -> BTreeMap<Node<'a>, u8> {
     let mut edges = Vec::new();
     for write in writes.iter().filter(|one| one.after.is_none() == deleted) {
-        let (user, Some(value)) = (node(write.object), write.after.or(write.before)) else {
+        let (user, Some(value)) = (
+            node(write.object),
+            write.after.as_ref().or(write.before.as_ref()),
+        ) else {
             continue;
         };
         let used = match write.object.kind() {
-            ObjectKind::Segment => segments_named(ObjectKind::Segment, &value.to_string()),
+            ObjectKind::Segment => segments_named(ObjectKind::Segment, value),
+            _ if !value.contains("prerequisites") => continue,
             _ => {
-                let needed = Policy::from_json(value).map(|policy| policy.prerequisites);
+                let needed = Policy::parse(value).map(|policy| policy.prerequisites);
                 let needed = needed.into_iter().flatten();
                 needed.map(|one| one.flag.to_string()).collect()
             }

@@ -13,12 +13,10 @@ use pennon_client::api::{
 use pennon_evaluator::Version;
 
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::output::terminal::{Cell, Paint, counted, json_name, or_dash, shown};
+use crate::cli::input::values::EnvArgs;
+use crate::cli::output::terminal::{Cell, Paint, SHOWN_MAX, counted, json_name, or_dash, shown};
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
-
-/// Laggards shown in a table at most.
-const SHOWN_MAX: usize = 50;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -31,14 +29,13 @@ pub(crate) struct StatusCommand {
     /// Flag key; omit for the whole environment
     flag: Option<String>,
 
-    /// Environment
-    #[arg(short, long, env = "PENNON_ENV", value_name = "ENV")]
-    env: String,
+    #[command(flatten)]
+    scope: EnvArgs,
 }
 
 /// `pennon status`.
 pub(crate) async fn status(command: StatusCommand, asking: Asking) -> Result<(), Failure> {
-    let env = &command.env;
+    let env = &command.scope.env;
     let response = match &command.flag {
         Some(flag) => {
             let found = asking.call(ops::GetFlagStatus::new(env, flag)).await;
@@ -149,11 +146,7 @@ fn people(asking: &Asking, delivery: &Delivery) -> Result<(), Failure> {
         let header = ["LAGGARD", "STATE", "NODE", "VERSION", "SEEN", "STALE IN"];
         terminal.line(terminal.table(&header, rows))?;
     }
-    let total = delivery.laggards_total.unwrap_or_default();
-    let more = total.saturating_sub(SHOWN_MAX as u64);
-    if more > 0 {
-        terminal.line(format!("… and {more} more"))?;
-    }
+    terminal.more(delivery.laggards_total.unwrap_or_default() as usize)?;
     if let Some(doubt) = doubt(delivery) {
         terminal.line(doubt)?;
     }

@@ -25,7 +25,7 @@ use tokio::net::TcpListener;
 
 use crate::cli::commands::serve::{self, Wires};
 
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Terminal, counted};
 use crate::cli::remote::connection::Asking;
 use crate::cli::signals::Signals;
@@ -99,11 +99,9 @@ impl Made {
     fn read(data: &Path) -> Result<Option<Made>, Failure> {
         let file = data.join(MADE);
         let unusable = |why: String| {
-            Failure::new(
-                Exit::Failure,
-                format!("{} cannot be used: {why}", file.display()),
+            Failure::other(format!("{} cannot be used: {why}", file.display())).hint(
+                "This file records the cluster's size and ports. Use another --data directory.",
             )
-            .hint("This file records the cluster's size and ports. Use another --data directory.")
         };
         match pennon_client::read_text(&file) {
             Ok(text) => toml::from_str(&text)
@@ -123,10 +121,10 @@ impl Made {
         let written =
             std::fs::create_dir_all(data).and_then(|()| std::fs::write(data.join(MADE), text));
         written.map_err(|why| {
-            Failure::new(
-                Exit::Failure,
-                format!("cannot use the data directory {}: {why}", data.display()),
-            )
+            Failure::other(format!(
+                "cannot use the data directory {}: {why}",
+                data.display()
+            ))
             .hint("Set --data to a writable directory.")
         })
     }
@@ -144,17 +142,14 @@ impl Made {
             peer_port: command.peer_port.unwrap_or(base.peer_port),
         };
         if let Some(made) = made.filter(|made| *made != asked) {
-            return Err(Failure::new(
-                Exit::Failure,
-                format!(
-                    "the cluster in {} was created with --nodes {} --port {} --peer-port \
+            return Err(Failure::other(format!(
+                "the cluster in {} was created with --nodes {} --port {} --peer-port \
                      {}, which cannot be changed",
-                    command.data.display(),
-                    made.nodes,
-                    made.port,
-                    made.peer_port
-                ),
-            )
+                command.data.display(),
+                made.nodes,
+                made.port,
+                made.peer_port
+            ))
             .hint(
                 "Omit these options to restart it, or use another --data \
                  directory for a new cluster.",
@@ -192,10 +187,10 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
     terminal.note(format!("starting {} …", counted(nodes.len(), "node")));
     let life = async {
         tokio::select! {
-            why = failed(&nodes, terminal) => Failure::new(Exit::Failure, why),
+            why = failed(&nodes, terminal) => Failure::other(why),
             // A cluster that is ready lives until a signal or a failure.
             shown = show(&command, &nodes, &urls, terminal) => match shown {
-                Ok(()) => Failure::new(Exit::Failure, failed(&nodes, terminal).await),
+                Ok(()) => Failure::other(failed(&nodes, terminal).await),
                 Err(failure) => failure,
             },
         }
@@ -328,10 +323,9 @@ async fn show(
             .first()
             .map(|node| node.app().waits_for())
             .unwrap_or_default();
-        return Err(Failure::new(
-            Exit::Failure,
-            format!("the cluster has no leader after {READY_MAX:?}: {waits}"),
-        )
+        return Err(Failure::other(format!(
+            "the cluster has no leader after {READY_MAX:?}: {waits}"
+        ))
         .hint("Run it again with --log info to see why."));
     }
 
@@ -349,7 +343,7 @@ async fn show(
     let sampled = is_new && !command.no_sample;
     if sampled {
         let sample: Value = serde_json::from_str(SAMPLE)
-            .map_err(|why| Failure::new(Exit::Failure, format!("the sample is not JSON: {why}")))?;
+            .map_err(|why| Failure::other(format!("the sample is not JSON: {why}")))?;
         asking
             .call(ops::PostChanges::new(&sample).reason("sample of pennon dev"))
             .await?;

@@ -71,7 +71,11 @@ impl ReviewArgs {
             let mut body = response.json();
             let mut preview = response.into_inner();
             preview.warnings.extend_from_slice(notes);
-            if self.why.is_deferred() {
+            let missing = self.missing_approval(asking, &preview).await;
+            let mut why = self.why.clone();
+            why.request_approval |= missing.is_some() && !why.is_dry_run();
+            preview.warnings.extend(missing);
+            if why.is_deferred() {
                 self.defer(&request, &mut preview)?;
             }
             body["warnings"] = json!(preview.warnings);
@@ -88,9 +92,8 @@ impl ReviewArgs {
                 self.why.check_override(asking, &body["changes"]).await?;
                 return terminal.result(&body, DRY_RUN);
             }
-            let why = self
-                .confirm(&preview, request.promote.is_some())?
-                .or(summary.into());
+            let why = self.confirm(why, &preview, request.promote.is_some())?;
+            let why = why.or(summary.into());
             let written = match write::post(asking, &preview.changes.into(), &why).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
                     continue;
@@ -131,23 +134,42 @@ impl ReviewArgs {
         }
     }
 
-    fn confirm(&self, preview: &Preview, always: bool) -> Result<WriteArgs, Failure> {
-        let is_protected = !preview.protected.is_empty() && is_interactive();
-        if !self.yes && (always || is_protected) {
-            let notice = if is_protected {
-                format!("{} is protected. ", preview.protected.join(", "))
-            } else {
-                String::new()
-            };
-            agree(
-                &format!("{notice}Save?"),
-                "nothing was changed; use --yes to save",
-            )?;
-            if is_protected && self.why.reason.is_none() {
-                return Ok(self.why.or(ask_reason()?));
-            }
+    /// The warning that an approval is needed, for a dry run or for a person who can be asked to request one.
+    async fn missing_approval(&self, asking: &Asking, preview: &Preview) -> Option<Warning> {
+        let is_asked = self.why.is_dry_run() || (!self.yes && is_interactive());
+        if !is_asked || self.why.is_deferred() || self.why.is_override {
+            return None;
         }
-        Ok(self.why.clone())
+        let checked = asking.question(ops::CheckChanges::new(&json!(preview.changes)));
+        let mut warnings = checked.await.ok()?.into_inner().warnings.into_iter();
+        warnings.find(|one| one.code == "approval-required")
+    }
+
+    fn confirm(
+        &self,
+        why: WriteArgs,
+        preview: &Preview,
+        always: bool,
+    ) -> Result<WriteArgs, Failure> {
+        let is_protected = !preview.protected.is_empty() && is_interactive();
+        let requests = why.request_approval && !self.why.request_approval;
+        if self.yes || !(always || is_protected || requests) {
+            return Ok(why);
+        }
+        let mut question = if requests {
+            "Request approval?"
+        } else {
+            "Save?"
+        }
+        .to_owned();
+        if is_protected {
+            question = format!("{} is protected. {question}", preview.protected.join(", "));
+        }
+        agree(&question, "nothing was changed; use --yes to save")?;
+        match is_protected && why.reason.is_none() {
+            true => Ok(why.or(ask_reason()?)),
+            false => Ok(why),
+        }
     }
 
     /// Applies an edit to a flag's policy, and saves the result as a draft.
@@ -230,7 +252,7 @@ async fn read_or_null(asking: &Asking, place: &ObjectName) -> Result<Value, Fail
 fn document<D: Document>(value: &Value) -> Result<D, Failure> {
     D::from_json(value).map_err(|faults| {
         let message = format!("cannot read the stored value: {}", EditError::from(faults));
-        Failure::new(Exit::Failure, message).hint("Use a CLI of the nodes' release.")
+        Failure::other(message).hint("Use a CLI of the nodes' release.")
     })
 }
 
@@ -315,9 +337,9 @@ impl PolicyArgs {
                 owner: Owner::Experiment { key },
                 ..
             } => format!("pennon experiment stop {key} --env {env}"),
-            _ => return Failure::new(Exit::Failure, message),
+            _ => return Failure::other(message),
         };
-        Failure::new(Exit::Failure, message).hint(format!("Run: {hint}"))
+        Failure::other(message).hint(format!("Run: {hint}"))
     }
 }
 

@@ -3,11 +3,14 @@
 //! What must hold: an unknown flag is exit code 3, whether the node refuses or answers with the
 //! reason `FLAG_NOT_FOUND`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
-use pennon_client::api::{Evaluation, EvaluationRequest, ops};
+use pennon_client::api::{Evaluation, EvaluationRequest, Object, ops};
+use pennon_raft_store::command::ObjectKind;
 use serde_json::Value;
 
-use super::objects::lists::print_rows;
+use super::objects::lists::Listing;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::values::{AttributeArgs, EnvArgs};
 use crate::cli::output::terminal::{Cell, Paint, brief, cut, shown};
@@ -17,6 +20,8 @@ use crate::present::explanation::{Tree, tree};
 
 /// The longest value shown in the table of all flags, in characters.
 const VALUE_CHARS_MAX: usize = 20;
+/// The most flags that are explained to look for attributes of the wrong type.
+const EXPLAINED_MAX: usize = 100;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -57,21 +62,55 @@ impl SubjectArgs {
         let request = EvaluationRequest::new(&self.subject, self.attributes.read()?);
         Ok((&self.scope.env, request))
     }
+
+    /// Only a hint, which a token that may not read rules does not get.
+    async fn suggest_text(
+        &self,
+        asking: &Asking,
+        mut flags: Vec<String>,
+        subject: &EvaluationRequest,
+    ) {
+        let (env, names) = (&self.scope.env, self.attributes.guessed_types());
+        if names.is_empty() {
+            return;
+        }
+        if flags.len() > EXPLAINED_MAX {
+            // The policies that name such an attribute come first.
+            let mut naming = BTreeSet::new();
+            let visit = |policy: Object| {
+                let text = policy.value.to_string();
+                naming.extend(
+                    names
+                        .iter()
+                        .any(|name| text.contains(name))
+                        .then_some(policy.key),
+                );
+            };
+            let _ = asking.each(ObjectKind::Policy, Some(env), visit).await;
+            flags.sort_by_key(|flag| !naming.contains(flag));
+        }
+        let mut all = Tree::default();
+        for flag in flags.iter().take(EXPLAINED_MAX) {
+            match asking
+                .question(ops::ExplainFlag::new(env, flag, subject).trial())
+                .await
+            {
+                Ok(found) => all.not_text.extend(tree(&found.trace, None).not_text),
+                Err(_) => break,
+            }
+        }
+        suggest_text(asking, &all);
+    }
 }
 
 /// Evaluates one flag or all.
 pub(crate) async fn run(command: EvalCommand, asking: Asking) -> Result<(), Failure> {
     let (env, subject) = command.subject.read(&asking)?;
     let Some(flag) = &command.flag else {
-        let evaluate = ops::EvaluateFlags::new(env, &subject).trial();
-        let list = asking.admin.call_all(evaluate).await;
-        let list = list.map_err(|error| Failure::of_question(error, false));
-        let list = hints::in_environment(&asking, env, list).await?;
-        warn_of_ignored(&asking, &list.ignored);
-        return match asking.terminal.is_table() {
-            true => all(&asking, &list.items),
-            false => asking.terminal.value(&list.json()),
-        };
+        let flags = all(&asking, env, &subject).await;
+        let flags = hints::in_environment(&asking, env, flags).await?;
+        command.subject.suggest_text(&asking, flags, &subject).await;
+        return Ok(());
     };
     let evaluation = asking.question(ops::EvaluateFlag::new(env, flag, &subject).trial());
     let evaluation = hints::in_environment(&asking, env, evaluation.await).await?;
@@ -79,13 +118,8 @@ pub(crate) async fn run(command: EvalCommand, asking: Asking) -> Result<(), Fail
     if asking.terminal.is_table() {
         one(&asking, flag, &evaluation)?;
     }
-    if command.subject.attributes.has_guessed_types() {
-        // Only a hint, which a token that may not read rules does not get.
-        let explained = asking.question(ops::ExplainFlag::new(env, flag, &subject).trial());
-        if let Ok(explanation) = explained.await {
-            suggest_text(&asking, &tree(&explanation.trace, None));
-        }
-    }
+    let flags = vec![flag.clone()];
+    command.subject.suggest_text(&asking, flags, &subject).await;
     Ok(())
 }
 
@@ -135,55 +169,56 @@ pub(super) async fn check(
 }
 
 fn one(asking: &Asking, flag: &str, evaluation: &Evaluation) -> Result<(), Failure> {
-    let value = asking
-        .terminal
-        .paint(shown(&brief(served(evaluation))), Paint::Bold);
-    asking.terminal.line(format!("{} = {value}", shown(flag)))?;
-    let variant = evaluation.variant.as_deref().unwrap_or("-");
-    let bucket = evaluation
-        .bucket
-        .map_or_else(String::new, |bucket| format!(", bucket {bucket}"));
-    asking
-        .terminal
-        .line(format!("  variant  {}", shown(variant)))?;
-    asking.terminal.line(format!(
-        "  reason   {}{bucket}{}{}",
-        reason(evaluation),
-        experiment(evaluation),
-        detail(evaluation)
-    ))?;
-    asking.terminal.line(format!(
-        "  version  {} (when the flag last changed)",
+    let terminal = &asking.terminal;
+    let value = terminal.paint(shown(&brief(served(evaluation))), Paint::Bold);
+    terminal.line(format!(
+        "{} = {value}\n  variant  {}\n  reason   {}\n  version  {} (when the flag last changed)",
+        shown(flag),
+        shown(evaluation.variant.as_deref().unwrap_or("-")),
+        reason(
+            evaluation,
+            evaluation.bucket.map(|bucket| format!("bucket {bucket}"))
+        ),
         evaluation.config_version
     ))
 }
 
-fn all(asking: &Asking, evaluations: &[Evaluation]) -> Result<(), Failure> {
-    if evaluations.is_empty() {
-        asking.terminal.note("no active flags in this environment");
-        return Ok(());
+/// Prints all evaluations, and returns the flags that are enabled.
+async fn all(
+    asking: &Asking,
+    env: &str,
+    subject: &EvaluationRequest,
+) -> Result<Vec<String>, Failure> {
+    let (mut listing, mut enabled) = (Listing::default(), Vec::new());
+    let mut pages = asking
+        .admin
+        .call_pages(ops::EvaluateFlags::new(env, subject).trial());
+    let unanswered = |error| Failure::of_question(error, false);
+    while let Some(page) = pages.next().await.map_err(unanswered)? {
+        if page.next.is_none() {
+            warn_of_ignored(asking, &page.ignored);
+        }
+        let found = page.items.iter().filter(|one| one.reason != "DISABLED");
+        enabled.extend(found.map(|one| one.flag.clone()));
+        listing.add(asking, &page, page.items.iter().map(row));
     }
-    let rows = evaluations.iter().map(|evaluation| {
-        let value = cut(&brief(served(evaluation)), VALUE_CHARS_MAX);
-        let value = match served(evaluation) {
-            Value::Bool(true) => Cell::painted(value, Paint::Good),
-            Value::Bool(false) => Cell::painted(value, Paint::Warn),
-            _ => value.into(),
-        };
-        vec![
-            evaluation.flag.as_str().into(),
-            value,
-            evaluation.variant.as_deref().unwrap_or("-").into(),
-            format!(
-                "{}{}{}",
-                reason(evaluation),
-                experiment(evaluation),
-                detail(evaluation)
-            )
-            .into(),
-        ]
-    });
-    print_rows(asking, &["FLAG", "VALUE", "VARIANT", "REASON"], rows)
+    match asking.terminal.is_table() && listing.rows.is_empty() {
+        true => asking.terminal.note("no active flags in this environment"),
+        false => listing.print(asking, ["FLAG", "VALUE", "VARIANT", "REASON"])?,
+    }
+    Ok(enabled)
+}
+
+fn row(evaluation: &Evaluation) -> Vec<Cell> {
+    let value = cut(&brief(served(evaluation)), VALUE_CHARS_MAX);
+    let value = match served(evaluation) {
+        Value::Bool(true) => Cell::painted(value, Paint::Good),
+        Value::Bool(false) => Cell::painted(value, Paint::Warn),
+        _ => value.into(),
+    };
+    let variant = evaluation.variant.as_deref().unwrap_or("-").into();
+    let reason = reason(evaluation, None).into();
+    vec![evaluation.flag.as_str().into(), value, variant, reason]
 }
 
 /// The value, or null if the caller's default applies.
@@ -191,23 +226,14 @@ pub(crate) fn served(evaluation: &Evaluation) -> &Value {
     evaluation.value.as_ref().unwrap_or(&Value::Null)
 }
 
-/// The reason and the rule.
-pub(crate) fn reason(evaluation: &Evaluation) -> String {
-    let reason = shown(&evaluation.reason);
-    match evaluation.rule_id.as_deref() {
-        Some(rule) => format!("{reason} {}", shown(rule)),
-        None => reason,
-    }
-}
-
-/// The experiment, to stand behind the reason.
-pub(crate) fn experiment(evaluation: &Evaluation) -> String {
-    let key = evaluation.experiment.as_deref();
-    key.map_or_else(String::new, |key| format!(", experiment {}", shown(key)))
-}
-
-/// The detail of the reason, to stand behind it.
-pub(crate) fn detail(evaluation: &Evaluation) -> String {
-    let detail = evaluation.detail.as_deref();
-    detail.map_or_else(String::new, |detail| format!(", {}", shown(detail)))
+/// The reason with its rule, then the bucket if it is given, the experiment and the detail.
+pub(crate) fn reason(evaluation: &Evaluation, bucket: Option<String>) -> String {
+    let mut text = evaluation.reason.clone();
+    text.extend(evaluation.rule_id.iter().map(|rule| format!(" {rule}")));
+    let experiment = evaluation
+        .experiment
+        .as_ref()
+        .map(|key| format!("experiment {key}"));
+    let parts = [Some(text), bucket, experiment, evaluation.detail.clone()];
+    shown(&Vec::from_iter(parts.into_iter().flatten()).join(", "))
 }

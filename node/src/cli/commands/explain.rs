@@ -9,7 +9,7 @@
 use clap::Args;
 use pennon_client::api::{Evaluation, Explanation, TraceLine, ops};
 
-use crate::cli::commands::evaluate::{self, SubjectArgs, detail, experiment, reason, served};
+use crate::cli::commands::evaluate::{self, SubjectArgs, reason, served};
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Paint, Terminal, brief, cut, or_dash, shown};
 use crate::cli::remote::connection::Asking;
@@ -55,11 +55,9 @@ fn show(asking: &Asking, flag: &str, env: &str, explanation: &Explanation) -> Re
     let value = terminal.paint(value, Paint::Bold);
     let variant = shown(evaluation.variant.as_deref().unwrap_or("-"));
     terminal.line(format!("{} = {value}  (variant {variant})", shown(flag)))?;
-    let detail = detail(evaluation);
     terminal.line(format!(
-        "  {}{}{detail}; last changed at version {}, decided at version {}, {}",
-        reason(evaluation),
-        experiment(evaluation),
+        "  {}; last changed at version {}, decided at version {}, {}",
+        reason(evaluation, None),
         evaluation.config_version,
         or_dash(evaluation.snapshot_version),
         shown(evaluation.freshness.as_deref().unwrap_or("?"))

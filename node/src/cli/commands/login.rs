@@ -161,6 +161,9 @@ pub(crate) async fn whoami(asking: &Asking) -> Result<(), Failure> {
 
 pub(crate) async fn logout(asking: &Asking) -> Result<(), Failure> {
     match asking.call(ops::SignOut::new()).await {
+        Err(failure) if failure.text().contains("no sign-in") => {
+            return Err(failure.reworded("you are not signed in with pennon login".into()));
+        }
         Err(failure) if failure.exit() != Exit::Denied => return Err(failure),
         _ => credentials::store(&asking.urls, None)?,
     }

@@ -77,8 +77,8 @@ async fn generic(
         Verb::Put(command) => command.run(asking, &place(&command.key)).await,
         Verb::Delete(command) => command.run(asking, &place(&command.key)).await,
         Verb::Diff(command) => command.run(asking, &place(&command.key)).await,
-        Verb::History(args) => {
-            lists::history(asking, &place(&args.key)).await?;
+        Verb::History { args, limit } => {
+            lists::history(asking, &place(&args.key), limit).await?;
             suggest_policy(
                 "To see who enabled or disabled it",
                 format!("history {} --env ENV", args.key),

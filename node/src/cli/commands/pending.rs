@@ -102,7 +102,7 @@ pub(crate) enum PendingVerb {
       --guard purchase --guard crashes --tolerate crashes=0.1pp
   pennon rollout get new-search --env production")]
 pub(crate) enum RolloutCommand {
-    /// Enable a flag and roll out a variant in steps
+    /// Enable a flag and roll out a variant in timed steps. To set a percentage once, use flag rollout
     Start(Box<StartArgs>),
     /// List rollouts
     List(ListArgs),

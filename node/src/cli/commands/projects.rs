@@ -5,8 +5,12 @@ use std::time::Duration;
 use clap::Args;
 use pennon_client::api::{FlagConfig, Object, ops};
 use pennon_evaluator::document::Flag;
+use serde_json::json;
 
-use super::objects::lists::{self, moment, print_rows};
+use super::objects::lists::Cells::Described;
+use super::objects::lists::{
+    self, Column, DESCRIPTION, FLAG, Listing, OWNER, PROJECT, SERVES, STATE, TYPE, VERSION, moment,
+};
 use super::usage::StaleArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, or_dash, shown};
@@ -89,47 +93,55 @@ impl ListCommand {
         let list = ops::ListFlags::new()
             .project(self.filter.project.as_deref())
             .owner(self.filter.owner.as_deref());
-        let all = asking.admin.call_all(list).await?;
-        let (body, mut items) = (all.json(), all.into_inner().items);
-        items.retain(|item| self.matches(item));
-        let Some(env) = &self.env else {
-            return lists::flags(asking, body, &items, None);
+        let columns: &[Column<'_>] = match (&self.env, self.long) {
+            (None, _) => &[FLAG, PROJECT, OWNER, TYPE, VERSION, DESCRIPTION],
+            (_, false) => &[FLAG, PROJECT, OWNER, STATE, TYPE, VERSION, SERVES],
+            (_, true) => &[FLAG, STATE, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
         };
-        let mut described = lists::describe(asking, env, &items).await?;
-        if let Some(state) = &self.state {
-            described.retain(|_, one| one.state == *state);
-            items.retain(|item| described.contains_key(&item.key));
+        let mut listing = Listing::default();
+        let mut pages = asking.admin.call_pages(list);
+        while let Some(page) = pages.next().await? {
+            let mut found = Vec::from_iter(page.items.iter().enumerate());
+            found.retain(|(_, item)| self.matches(item));
+            let wanted = found.iter().map(|(_, item)| *item);
+            let flags = lists::describe(asking, self.env.as_deref(), wanted).await?;
+            let sent = (!asking.terminal.is_table()).then(|| listing.open(&page));
+            for (at, item) in found {
+                let flag = flags.get(&item.key);
+                match (&sent, flag) {
+                    _ if self.state.is_some()
+                        && self.state.as_ref() != flag.map(|one| &one.state) => {}
+                    (None, _) => listing.rows.extend(lists::row(columns, item, flag)),
+                    (Some(_), _) if self.long => {
+                        listing.items.extend(flag.map(|one| json!(one).into()))
+                    }
+                    (Some(sent), None) => listing.items.push(sent[at].clone()),
+                    (Some(sent), Some(flag)) => {
+                        let mut json = sent[at].value();
+                        json["enabled"] = json!(flag.enabled);
+                        json["state"] = json!(flag.state);
+                        json["activity"] = json!(flag.activity);
+                        listing.items.push(json.into());
+                    }
+                }
+            }
         }
-        if !self.long {
-            return lists::flags(asking, body, &items, Some(&described));
-        }
-        if !asking.terminal.is_table() {
-            let items = Vec::from_iter(described.into_values());
-            return asking.terminal.value(&serde_json::json!({"items": items}));
-        }
-        let rows = described.into_values().map(|one| {
-            let unknown = |text: Option<String>| Cell::from(text.unwrap_or("unknown".into()));
-            vec![
-                one.key.as_str().into(),
-                lists::state(&one),
-                or_dash(one.project).into(),
-                or_dash(one.owner).into(),
-                or_dash(one.remove_by).into(),
-                unknown(one.created_at.as_deref().map(moment)),
-                unknown(one.created_by),
-            ]
-        });
-        let header = [
-            "FLAG",
-            "STATE",
-            "PROJECT",
-            "OWNER",
-            "REMOVE BY",
-            "CREATED",
-            "BY",
-        ];
-        print_rows(asking, &header, rows)
+        listing.print(asking, columns.iter().map(|column| column.0))
     }
+}
+
+const REMOVE_BY: Column<'_> = (
+    "REMOVE BY",
+    Described(|flag| or_dash(flag.remove_by.as_ref()).into()),
+);
+const CREATED: Column<'_> = (
+    "CREATED",
+    Described(|flag| known(flag.created_at.as_deref().map(moment))),
+);
+const BY: Column<'_> = ("BY", Described(|flag| known(flag.created_by.clone())));
+
+fn known(text: Option<String>) -> Cell {
+    text.as_deref().unwrap_or("unknown").into()
 }
 
 #[derive(Args, Debug)]
@@ -148,11 +160,7 @@ impl CleanupCommand {
             .project(self.filter.project.as_deref())
             .owner(self.filter.owner.as_deref());
         let found = asking.call(list).await?;
-        if !asking.terminal.is_table() {
-            return asking.terminal.value(&found.json());
-        }
-        let found = found.into_inner();
-        let rows = found.items.into_iter().map(|one| {
+        let rows = found.items.iter().cloned().map(|one| {
             let next = match (one.can_archive, one.usage.as_str(), one.variant) {
                 (true, ..) => format!("pennon flag archive {}", one.key),
                 (_, "unused", _) => {
@@ -170,12 +178,14 @@ impl CleanupCommand {
                 next.into(),
             ]
         });
-        print_rows(
-            asking,
-            &["FLAG", "PROJECT", "OWNER", "WHY", "USAGE", "NEXT"],
-            rows,
-        )?;
-        for why in found.unknown_because {
+        let mut listing = Listing::default();
+        listing.add(asking, &found, rows);
+        listing.print(asking, ["FLAG", "PROJECT", "OWNER", "WHY", "USAGE", "NEXT"])?;
+        for why in found
+            .unknown_because
+            .iter()
+            .filter(|_| asking.terminal.is_table())
+        {
             asking
                 .terminal
                 .note(shown(&format!("usage is unknown: {why}")));

@@ -20,7 +20,6 @@ use pennon_client::api::ops;
 use pennon_client_core::snapshot::readable;
 
 use pennon_evaluator::{EnvironmentKey, Snapshot};
-use serde_json::json;
 
 use self::compare::Comparer;
 use self::entry::Entry;
@@ -30,6 +29,7 @@ use crate::cli::input::source::Lines;
 use crate::cli::input::values::EnvArgs;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
+use crate::host_values::well_formed;
 use crate::import::Vendor;
 
 /// How often the download starts again because the environment changed in between.
@@ -78,10 +78,7 @@ impl ReplayCommand {
         };
         let unreadable = |why| Failure::usage(format!("{name} cannot be read: {why}"));
         let lines = lines.map_err(unreadable)?;
-        let snapshot = match download(asking, env).await {
-            Ok(snapshot) => snapshot,
-            Err(failure) => return Err(hints::with_environment(asking, env, failure).await),
-        };
+        let snapshot = hints::in_environment(asking, env, download(asking, env).await).await?;
         let comparer = Comparer {
             snapshot,
             vendor: self.from,
@@ -93,7 +90,7 @@ impl ReplayCommand {
         let (summary, read) = replaying.await.map_err(failed)?;
         let printed = match asking.terminal.is_table() {
             true => print::summary(&asking.terminal, &summary),
-            false => asking.terminal.value(&json!(summary)),
+            false => asking.terminal.value(&summary),
         };
         // The verdict comes before a printing error: `pennon replay | head` must not pass.
         read.map_err(unreadable)?;
@@ -111,7 +108,7 @@ fn replay(comparer: &Comparer, mut lines: Lines) -> (Summary, io::Result<()>) {
             Ok(true) => {}
             end => return (summary, end.map(drop)),
         }
-        match Entry::parse(&line, comparer.vendor, comparer.now_ms) {
+        match Entry::parse(&well_formed(&line), comparer.vendor, comparer.now_ms) {
             Ok(None) => {}
             Ok(Some(entry)) => summary.count(lines.number, &entry, &comparer.compare(&entry)),
             Err(why) => summary.count_invalid(lines.number, &why),
@@ -159,5 +156,5 @@ fn load(body: &[u8], env: &EnvironmentKey) -> Result<Snapshot, Failure> {
 }
 
 fn failed(why: impl std::fmt::Display) -> Failure {
-    Failure::new(Exit::Failure, format!("cannot replay the log: {why}"))
+    Failure::other(format!("cannot replay the log: {why}"))
 }

@@ -18,13 +18,10 @@ pub(crate) mod import;
 mod plan;
 mod yaml;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use pennon_client::api::HistoryLine;
-use pennon_raft_store::command::ObjectId;
-use serde_json::Value;
+use pennon_client::api::Origin;
 
 use self::export::export_to;
 use self::plan::Plan;
@@ -38,9 +35,6 @@ use crate::cli::remote::connection::Asking;
 
 /// What the reason of a change begins with that came from files. What begins otherwise was done by hand.
 const APPLIED: &str = "applied from files";
-
-/// Lines shown at most of each kind; `-o json` gives all of them.
-const SHOWN_MAX: usize = 50;
 
 /// Histories that are asked for at a time.
 const ASKED_MAX: usize = 16;
@@ -152,7 +146,7 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
     }
     let sets = plan.change_sets();
     sets.announce(&asking);
-    let printed = sets.check(&asking, &command.why).await?;
+    let printed = sets.check(&asking, &command.why, command.yes).await?;
     if command.why.is_dry_run() {
         asking.terminal.note(DRY_RUN);
         return Ok(());
@@ -162,17 +156,25 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
     }
     let why = command.why.beginning(APPLIED);
     let Posted {
-        written, mut json, ..
+        written,
+        pending,
+        mut json,
     } = sets
         .post(&asking, &why, false)
         .await
         .map_err(|failure| plan.explained(failure))?;
-
-    json["kept"] = plan.kept().into();
-    let text = format!("applied as version {}", written.version);
-    asking.terminal.result(&json, text)?;
+    if let Some(pending) = pending {
+        return super::pending::report(&asking, &json, &pending).await;
+    }
     if is_table {
+        asking
+            .terminal
+            .line(format!("applied as version {}", written.version))?;
         warnings::report_consequences(&asking.terminal, &written.warnings, &printed);
+    } else {
+        json["kept"] = plan.kept().into();
+        json.as_object_mut().map(|all| all.shift_remove("results"));
+        asking.terminal.list("results", &written.results, &json)?;
     }
     delivery::report(&asking, written.delivery)
 }
@@ -182,16 +184,9 @@ pub(crate) async fn configuration(asking: &Asking) -> Result<Configuration, Fail
     Ok(cluster::Cluster::read(asking).await?.configuration())
 }
 
-/// The current value of every object that files can hold.
-pub(super) async fn values(asking: &Asking) -> Result<BTreeMap<ObjectId, Value>, Failure> {
-    let objects = cluster::Cluster::read(asking).await?.objects.into_iter();
-    Ok(objects.map(|(object, held)| (object, held.value)).collect())
-}
-
 /// Whether a change came from files.
-fn is_applied(change: &HistoryLine) -> bool {
-    let rest = change
-        .origin
+fn is_applied(origin: &Origin) -> bool {
+    let rest = origin
         .reason
         .as_ref()
         .and_then(|reason| reason.strip_prefix(APPLIED));

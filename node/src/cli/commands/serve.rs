@@ -20,7 +20,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::auth::AdminTokens;
 use crate::broken::{Broken, VARIABLE};
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 use crate::cli::log_targets;
 use crate::cli::output::terminal::may_colour;
 use crate::cli::signals::Signals;
@@ -112,9 +112,7 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
         exposures_rate: settings.exposures_rate,
         exposures_held: settings.exposures_held,
         admin_tokens,
-        raft: RaftOptions {
-            ..RaftOptions::every(settings.snapshot_every)
-        },
+        raft: RaftOptions::every(settings.snapshot_every),
         broken,
         ..NodeOptions::single(&settings.name)
     };
@@ -135,7 +133,7 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
         why = lead(&node, &settings, &urls) => {
             // A second signal may cut the end short; the reason stays the same.
             let _ = signals.unless_impatient(node.shutdown()).await;
-            Err(Failure::new(Exit::Failure, format!("node {} stopped: {why}", settings.name)))
+            Err(Failure::other(format!("node {} stopped: {why}", settings.name)))
         }
     }
 }
@@ -338,9 +336,8 @@ pub(crate) async fn start(
     };
     let name = options.name.clone();
     let started = Node::start_with(options, surroundings, extensions).await;
-    let node = started.map_err(|why| {
-        Failure::new(Exit::Failure, format!("node {name} failed to start: {why}"))
-    })?;
+    let node =
+        started.map_err(|why| Failure::other(format!("node {name} failed to start: {why}")))?;
     for (purpose, identity) in wires.identities {
         let metrics = node.app().metrics().clone();
         tokio::spawn(identity.keep(move |end| metrics.certificate_ends(purpose, end)));
@@ -380,28 +377,22 @@ pub(crate) async fn listen(
 fn cannot_listen(option: &str, address: &str, why: &io::Error) -> Failure {
     let port = address.rsplit(':').next().unwrap_or_default();
     match why.kind() {
-        io::ErrorKind::AddrInUse => Failure::new(
-            Exit::Failure,
-            format!("{address} is in use by another process; nothing was changed"),
-        )
-        .hint(format!(
-            "See which one with: ss -ltnp 'sport = :{port}'   (or: lsof -i :{port})"
-        ))
-        .hint(format!("Choose another address with {option}.")),
-        io::ErrorKind::AddrNotAvailable => Failure::new(
-            Exit::Failure,
-            format!("{address} is not an address of this machine"),
-        )
-        .hint(format!("Choose a local address with {option}.")),
-        io::ErrorKind::PermissionDenied => Failure::new(
-            Exit::Failure,
-            format!("not permitted to listen on {address}: {why}"),
-        )
-        .hint(format!("Choose port 1024 or higher with {option}.")),
-        _ => Failure::new(
-            Exit::Failure,
-            format!("cannot listen on {address} ({option}): {why}"),
-        ),
+        io::ErrorKind::AddrInUse => {
+            let text = format!("{address} is in use by another process; nothing was changed");
+            let see =
+                format!("See which one with: ss -ltnp 'sport = :{port}'   (or: lsof -i :{port})");
+            let other = format!("Choose another address with {option}.");
+            Failure::other(text).hint(see).hint(other)
+        }
+        io::ErrorKind::AddrNotAvailable => {
+            Failure::other(format!("{address} is not an address of this machine"))
+                .hint(format!("Choose a local address with {option}."))
+        }
+        io::ErrorKind::PermissionDenied => {
+            Failure::other(format!("not permitted to listen on {address}: {why}"))
+                .hint(format!("Choose port 1024 or higher with {option}."))
+        }
+        _ => Failure::other(format!("cannot listen on {address} ({option}): {why}")),
     }
 }
 
@@ -461,7 +452,7 @@ pub(crate) fn start_logging(log: &str, format: LogFormat) -> Result<(), Failure>
         LogFormat::Text => logging.with_ansi(colour).with_target(false).try_init(),
         LogFormat::Json => logging.json().flatten_event(true).try_init(),
     };
-    set.map_err(|why| Failure::new(Exit::Failure, format!("cannot initialize logging: {why}")))
+    set.map_err(|why| Failure::other(format!("cannot initialize logging: {why}")))
 }
 
 impl From<SettingsError> for Failure {

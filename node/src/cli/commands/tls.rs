@@ -4,7 +4,7 @@
 //! is there already is used again and never replaced; private keys are for their owner alone.
 
 use std::fs::OpenOptions;
-use std::io::{self, Write};
+use std::io::Write;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, chown};
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ use rcgen::{
 };
 use serde_json::json;
 
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Terminal, shown};
 use crate::net::tls::{Files, Identity};
 
@@ -77,7 +77,7 @@ pub(crate) fn make(dir: &Path, hosts: &[String], days: u16) -> Result<Made, Fail
     }
     let file = |name: &str| dir.join(name);
     let (ca, ca_key) = (file("ca.pem"), file("ca.key"));
-    std::fs::create_dir_all(dir).map_err(|why| cannot_write(dir, &why))?;
+    std::fs::create_dir_all(dir).map_err(|why| Failure::unwritable(dir, &why))?;
     let is_new = !ca.exists() && !ca_key.exists();
     let key = match is_new {
         true => new_key()?,
@@ -116,7 +116,7 @@ pub(crate) fn make(dir: &Path, hosts: &[String], days: u16) -> Result<Made, Fail
     }
     checked?;
     for (from, to) in replaced {
-        std::fs::rename(from, to).map_err(|why| cannot_write(to, &why))?;
+        std::fs::rename(from, to).map_err(|why| Failure::unwritable(to, &why))?;
     }
     Ok(Made {
         files: Files {
@@ -228,11 +228,7 @@ fn valid(params: &mut CertificateParams, today: Date, until: Date) -> Result<(),
 fn check(files: &Files, hosts: &[String]) -> Result<(), Failure> {
     let useless = |why: &dyn std::fmt::Display| {
         let authority = files.authority.as_deref().unwrap_or(Path::new("ca.pem"));
-        Failure::new(
-            Exit::Failure,
-            format!("the certificate failed verification: {why}"),
-        )
-        .hint(format!(
+        Failure::other(format!("the certificate failed verification: {why}")).hint(format!(
             "{} and its key must come from pennon tls create; move them away to create a new CA.",
             authority.display()
         ))
@@ -253,13 +249,12 @@ fn new_key() -> Result<KeyPair, Failure> {
 fn read_key(key: &Path, ca: &Path) -> Result<KeyPair, Failure> {
     let text = pennon_client::read_text(key).map_err(|why| {
         let (key, ca) = (key.display(), ca.display());
-        Failure::new(Exit::Failure, format!("{key} cannot be read: {why}")).hint(format!(
+        Failure::other(format!("{key} cannot be read: {why}")).hint(format!(
             "The key of {ca} is required to sign certificates. Restore it, or use another --dir \
              for a new CA."
         ))
     })?;
-    KeyPair::from_pem(&text)
-        .map_err(|why| Failure::new(Exit::Failure, format!("{}: {why}", key.display())))
+    KeyPair::from_pem(&text).map_err(|why| Failure::other(format!("{}: {why}", key.display())))
 }
 
 fn write(file: &Path, text: &str, secret: bool) -> Result<(), Failure> {
@@ -270,7 +265,7 @@ fn write(file: &Path, text: &str, secret: bool) -> Result<(), Failure> {
         open.write_all(text.as_bytes())?;
         open.sync_all()
     });
-    written.map_err(|why| cannot_write(file, &why))
+    written.map_err(|why| Failure::unwritable(file, &why))
 }
 
 /// Gives a file to whom the one belongs that it replaces: the node that reads it may be somebody else than who
@@ -287,24 +282,14 @@ fn belong_as(new: &Path, old: &Path) -> Result<(), Failure> {
     });
     given.map_err(|why| {
         let (old, owner) = (old.display(), before.uid());
-        Failure::new(Exit::Failure, format!("{old} cannot be replaced: {why}")).hint(format!(
+        Failure::other(format!("{old} cannot be replaced: {why}")).hint(format!(
             "The file is owned by user {owner}: renew it as that user, or as root."
         ))
     })
 }
 
-fn cannot_write(file: &Path, why: &io::Error) -> Failure {
-    Failure::new(
-        Exit::Failure,
-        format!("{} cannot be written: {why}", file.display()),
-    )
-}
-
 fn failed(why: impl std::fmt::Display) -> Failure {
-    Failure::new(
-        Exit::Failure,
-        format!("cannot create the certificate: {why}"),
-    )
+    Failure::other(format!("cannot create the certificate: {why}"))
 }
 
 /// A host as it stands in a URL.

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::cli::commands::objects::lists;
 use crate::cli::commands::write::{self, WriteArgs};
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::input::values::seconds;
+use crate::cli::input::values::{seconds, set_given};
 use crate::cli::output::terminal::shown;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
@@ -43,9 +43,9 @@ pub(crate) enum TokenCommand {
 #[derive(Args, Debug)]
 pub(crate) struct CreateCommand {
     /// Token kind: admin (full access), writer (change flags), server (fetch rules) or browser
-    /// (evaluate only)
-    #[arg(long, value_name = "KIND", value_parser = parse_kind)]
-    kind: TokenKind,
+    /// (evaluate only). With --role or --project, the default is writer
+    #[arg(long, value_name = "KIND", value_parser = parse_kind, required_unless_present_any = ["role", "project"])]
+    kind: Option<TokenKind>,
 
     /// Environment: one for server and browser, one or several for writer, or '*' for all
     #[arg(
@@ -91,7 +91,7 @@ pub(crate) struct CreateCommand {
 
 #[derive(Args, Debug)]
 pub(crate) struct RevokeCommand {
-    /// Token ID, or the full token
+    /// Token ID or name, or the full token
     #[arg(value_name = "TOKEN")]
     id: String, // `token` is what --token gives.
 
@@ -128,22 +128,18 @@ pub(crate) async fn run(command: TokenCommand, asking: Asking) -> Result<(), Fai
 }
 
 async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> {
-    let CreateCommand { kind, env, .. } = &command;
-    let mut token = NewToken::of(*kind, env.clone());
+    let (kind, env) = (command.kind.unwrap_or(TokenKind::Writer), &command.env);
+    let mut token = NewToken::of(kind, env.clone());
     if let Some(description) = &command.description {
         token = token.described(description);
     }
     let mut value = token.value();
-    let guards = [
-        ("name", json!(command.name)),
-        roles(command.role.as_deref(), &command.project)?,
-        ("expires_at", json!(command.expires)),
-        ("application", json!(command.app)),
-        ("rate_limit", json!(command.rate_limit)),
-    ];
-    for (name, given) in guards.into_iter().filter(|(_, given)| !given.is_null()) {
-        value[name] = given;
-    }
+    let (field, roles) = roles(command.role.as_deref(), &command.project)?;
+    let given = json!({
+        "name": command.name, field: roles, "expires_at": command.expires,
+        "application": command.app, "rate_limit": command.rate_limit,
+    });
+    set_given(&mut value, &given);
     let name = ObjectName::new(ObjectKind::Token.as_str(), None, token.id());
     let created = command
         .why
@@ -151,6 +147,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         .await;
     let option = |pointer: &str| match pointer {
         "/name" => Some("--name".to_owned()),
+        "/environments" => Some("--env".to_owned()),
         "/roles" => Some("--role".to_owned()),
         "/limited_roles" => Some("--role or --project".to_owned()),
         "/application" => Some("--app".to_owned()),
@@ -182,7 +179,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         token.id(),
         described(&value)
     ));
-    if *kind == TokenKind::Admin {
+    if kind == TokenKind::Admin {
         asking.terminal.note(
             "Authentication is on: every request needs a token, from --token-file or \
              PENNON_TOKEN_FILE.",
@@ -219,21 +216,30 @@ fn roles(role: Option<&str>, projects: &[String]) -> Result<(&'static str, Value
 /// A token as programs get it.
 fn made(token: &NewToken, value: &Value) -> Value {
     let mut shown = json!({"id": token.id(), "token": token.text()});
-    for (name, field) in value.as_object().into_iter().flatten() {
-        shown[name] = field.clone();
-    }
+    set_given(&mut shown, value);
     shown
 }
 
 async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> {
     let id = TokenId::of(&command.id).map(|id| id.to_string());
-    let id = id.unwrap_or(command.id);
-    let name = ObjectName::new(ObjectKind::Token.as_str(), None, &id);
-    let found = asking.get(&name).await?;
+    let wanted = id.unwrap_or(command.id);
+    let mut all = asking
+        .list(ObjectKind::Token, None)
+        .await?
+        .into_inner()
+        .items;
+    all.retain(|one| one.key == wanted || lists::holder(one).as_ref() == Some(&wanted));
+    let only = all.first().filter(|_| all.len() == 1);
+    let Some(found) = all.iter().find(|one| one.key == wanted).or(only) else {
+        let exit = all.first().map_or(Exit::NotFound, |_| Exit::Usage);
+        let text = format!("{} tokens have this ID or name", all.len());
+        return Err(Failure::new(exit, text).hint("To find its ID: pennon token list"));
+    };
+    let name = ObjectName::new(ObjectKind::Token.as_str(), None, &found.key);
     let expected = Expected::At(found.version);
     let written = command.why.write(asking, &name, None, expected).await?;
     let was = described(&found.value);
-    write::report(asking, &id, &written, |(_, version)| {
+    write::report(asking, &found.key, &written, |(_, version)| {
         format!(
             "revoked at version {version}. It was {was}; its open streams are closed and further \
              requests are rejected."

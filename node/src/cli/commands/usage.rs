@@ -71,9 +71,8 @@ impl StaleArgs {
             })
             .collect();
         if !asking.terminal.is_table() {
-            return asking
-                .terminal
-                .value(&json!({"items": items, "unknown_because": unknown_because}));
+            let rest = json!({"unknown_because": unknown_because});
+            return asking.terminal.list("items", &items, &rest);
         }
         let rows = items.into_iter().map(|one| {
             vec![
@@ -123,7 +122,7 @@ impl ClientsCommand {
 
 fn print_clients(asking: &Asking, list: &ClientList) -> Result<(), Failure> {
     if !asking.terminal.is_table() {
-        return asking.terminal.value(&json!(list));
+        return asking.terminal.value(list);
     }
     let behind = list.items.iter().filter(|one| one.lag > 0).count();
     asking.terminal.line(format!(
@@ -133,19 +132,17 @@ fn print_clients(asking: &Asking, list: &ClientList) -> Result<(), Failure> {
         list.changed_at
     ))?;
     let rows = list.items.iter().map(|one| {
+        let paint = if one.lag == 0 {
+            Paint::Good
+        } else {
+            Paint::Warn
+        };
         vec![
             one.id.as_str().into(),
             one.node.as_str().into(),
             one.state.as_str().into(),
             one.version.to_string().into(),
-            Cell::painted(
-                one.lag.to_string(),
-                if one.lag == 0 {
-                    Paint::Good
-                } else {
-                    Paint::Warn
-                },
-            ),
+            Cell::painted(one.lag.to_string(), paint),
         ]
     });
     print_rows(asking, &["CLIENT", "NODE", "STATE", "VERSION", "LAG"], rows)

@@ -14,7 +14,7 @@ use clap::Args;
 use jiff::Zoned;
 use pennon_client::api::{SnapshotOutline, StateOutline, ops};
 use pennon_client::{Client, Status, Version};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cli::failure::Failure;
 use crate::cli::input::values::EnvArgs;
@@ -148,38 +148,45 @@ fn show_status(asking: &Asking, before: &Status, now: &Status) -> Result<(), Fai
 }
 
 fn say(asking: &Asking, event: &str, status: &Status, text: &str) -> Result<(), Failure> {
-    let version = status.version.unwrap_or_default();
-    let age_ms = status
+    let (version, node) = (status.version.unwrap_or_default(), &status.endpoint);
+    let age = status
         .age
-        .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-    if !asking.terminal.is_table() {
-        return asking.terminal.item(&json!({"event": event,
-            "time": Zoned::now().timestamp().to_string(),
-            "version": version, "age_ms": age_ms,
-                "node": status.endpoint.to_string(), "text": text}));
-    }
-    let age = age_ms.map_or_else(String::new, |ms| format!(", at most {ms} ms old"));
+        .map(|age| format!(", at most {} ms old", age.as_millis()));
     let line = format!(
-        "{event}: {text} ({}, version {version}{age})",
-        status.endpoint
+        "{event}: {text} ({node}, version {version}{})",
+        age.unwrap_or_default()
     );
     let paint = match event {
         "disconnected" | "stale" => Paint::Warn,
         _ => Paint::Dim,
     };
-    asking.terminal.line(format!(
-        "{}  {}",
-        clock(),
-        asking.terminal.paint(line, paint)
-    ))
+    let json = json!({"event": event, "version": version, "node": node.to_string(), "text": text});
+    print(
+        asking,
+        json,
+        status.age,
+        &asking.terminal.paint(line, paint),
+    )
 }
 
-fn clock() -> String {
-    Zoned::now().strftime("%H:%M:%S").to_string()
+/// Prints an event with its time.
+fn print(
+    asking: &Asking,
+    mut json: Value,
+    age: Option<Duration>,
+    line: &str,
+) -> Result<(), Failure> {
+    let (now, terminal) = (Zoned::now(), &asking.terminal);
+    json["time"] = now.timestamp().to_string().into();
+    json["age_ms"] = json!(age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)));
+    match terminal.is_table() {
+        true => terminal.line(format!("{}  {line}", now.strftime("%H:%M:%S"))),
+        false => terminal.item(&json),
+    }
 }
 
 /// One flag or segment that is different.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 struct Change {
     version: Version,
     kind: String,
@@ -189,30 +196,20 @@ struct Change {
 
 impl Change {
     fn show(&self, asking: &Asking, age: Option<Duration>) -> Result<(), Failure> {
-        let age_ms = age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        if !asking.terminal.is_table() {
-            return asking.terminal.item(&json!({"event": "change",
-                "time": Zoned::now().timestamp().to_string(),
-                "version": self.version, "kind": self.kind, "key": self.key,
-                    "what": self.what, "age_ms": age_ms}));
-        }
+        let mut json = json!(self);
+        json["event"] = "change".into();
         let paint = match self.what {
             "enabled" | "added" => Paint::Good,
             "disabled" | "removed" => Paint::Warn,
             _ => Paint::Bold,
         };
         let what = asking.terminal.paint(self.what, paint);
-        let kind = if self.kind == "flag" {
-            String::new()
-        } else {
-            format!("{} ", self.kind)
+        let name = match self.kind.as_str() {
+            "flag" => shown(&self.key),
+            kind => shown(&format!("{kind} {}", self.key)),
         };
-        asking.terminal.line(format!(
-            "{}  version {:<6} {kind}{} {what}",
-            clock(),
-            self.version.to_string(),
-            shown(&self.key)
-        ))
+        let line = format!("version {:<6} {name} {what}", self.version.get());
+        print(asking, json, age, &line)
     }
 }
 
@@ -253,18 +250,11 @@ impl Seen {
             named.insert(key.clone());
             self.states.insert(key, state.clone());
         }
-        let gone: Vec<(String, String)> = match whole {
-            Some(_) => Vec::from_iter(
-                self.states
-                    .keys()
-                    .filter(|key| !named.contains(*key))
-                    .cloned(),
-            ),
-            None => body
-                .removals
-                .iter()
-                .map(|one| (one.kind.clone(), one.key.clone()))
-                .collect(),
+        let unnamed = self.states.keys().filter(|key| !named.contains(*key));
+        let removals = body.removals.iter();
+        let gone: Vec<_> = match whole {
+            Some(_) => unnamed.cloned().collect(),
+            None => Vec::from_iter(removals.map(|one| (one.kind.clone(), one.key.clone()))),
         };
         for key in gone {
             if self.states.remove(&key).is_some() {

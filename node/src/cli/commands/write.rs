@@ -103,7 +103,7 @@ pub(crate) struct WriteArgs {
 
     /// Apply the change once another person approves it
     #[arg(long, conflicts_with_all = ["ack", "is_override"])]
-    request_approval: bool,
+    pub(super) request_approval: bool,
 
     /// As an admin, skip a required approval; audited
     #[arg(long = "override", requires = "reason")]

@@ -36,7 +36,8 @@ pub(crate) fn read_text(file: &Path) -> Result<(String, String), Failure> {
 }
 
 fn read_bytes(from: impl Read) -> std::io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
+    // Most files then take one read.
+    let mut bytes = Vec::with_capacity(4096);
     match from.take(INPUT_LEN_MAX as u64).read_to_end(&mut bytes)? {
         INPUT_LEN_MAX => Err(std::io::ErrorKind::FileTooLarge.into()),
         _ => Ok(bytes),

@@ -11,6 +11,7 @@ use serde_json::{Map, Number, Value};
 use crate::cli::failure::Failure;
 use crate::cli::input::document::{self, parse, read_file, without_envelope};
 use crate::cli::output::terminal::{Terminal, shown};
+use crate::host_values::well_formed;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct EnvArgs {
@@ -72,10 +73,11 @@ impl AttributeArgs {
         }
     }
 
-    /// Whether an `--attr` is read as something other than text.
-    pub(crate) fn has_guessed_types(&self) -> bool {
-        let mut values = self.plain.iter().filter_map(|pair| pair.split_once('='));
-        values.any(|(_, text)| guessed(text).is_ok_and(|value| !value.is_string()))
+    /// The names of the `--attr`s that are read as something other than text.
+    pub(crate) fn guessed_types(&self) -> Vec<&str> {
+        let pairs = self.plain.iter().filter_map(|pair| pair.split_once('='));
+        let guesses = pairs.filter(|(_, text)| guessed(text).is_ok_and(|value| !value.is_string()));
+        guesses.map(|(name, _)| name.trim()).collect()
     }
 
     /// Reads the attributes.
@@ -89,7 +91,8 @@ impl AttributeArgs {
             ),
             ("--attr-str", &self.text, |text| Ok(text.into())),
             ("--attr-json", &self.json, |text| {
-                document::json(text).map_err(|why| why.to_string())
+                let text = well_formed(text.as_bytes());
+                document::json(&String::from_utf8_lossy(&text)).map_err(|why| why.to_string())
             }),
         ] {
             for pair in given {
@@ -104,6 +107,14 @@ impl AttributeArgs {
             }
         }
         Ok(attributes)
+    }
+}
+
+/// Sets the fields of a value for which an option was given.
+pub(crate) fn set_given(value: &mut Value, options: &Value) {
+    let all = options.as_object().into_iter().flatten();
+    for (name, given) in all.filter(|(_, given)| !given.is_null()) {
+        value[name] = given.clone();
     }
 }
 

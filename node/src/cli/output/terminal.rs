@@ -6,24 +6,27 @@
 //!
 //! Left out: which columns a table has (each command knows its own).
 
+use std::collections::BTreeMap;
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::ValueEnum;
-use comfy_table::{ColumnConstraint, ContentArrangement, Row, Table, Width, presets};
 use pennon_client::api::ObjectName;
+use serde::Serialize;
 use serde_json::Value;
+use unicode_width::UnicodeWidthStr;
 
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 pub(crate) use crate::present::words::cut;
 
+/// The items of a long list that are printed; `-o json` gives all of them.
+pub(crate) const SHOWN_MAX: usize = 50;
+
 /// Between two columns of a table.
-const GAP: u16 = 2;
+const GAP: usize = 2;
 
-/// The least room for the last column before the others are cut as well.
-const LAST_COLUMN_MIN: usize = 8;
-
-/// Like the first column, these hold what other commands take as arguments, and are never cut.
-const ARGUMENT_COLUMNS: [&str; 6] = ["BEFORE", "FLAG", "NEXT", "OBJECT", "RULE", "VERSION"];
+/// The columns of free text. Only these are ever cut: in the last place, and to no less than `CUT_WIDTH_MIN`.
+const FREE_TEXT: [&str; 5] = ["DESCRIPTION", "DETAIL", "SERVES", "VALUE", "WHY"];
+const CUT_WIDTH_MIN: usize = 20;
 
 /// The format of what a command prints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -53,16 +56,7 @@ pub(crate) enum Paint {
 }
 
 impl Paint {
-    const ALL: [Paint; 5] = [
-        Paint::Good,
-        Paint::Bad,
-        Paint::Warn,
-        Paint::Dim,
-        Paint::Bold,
-    ];
     const RESET: &'static str = "\u{1b}[0m";
-    /// Ends a painted part of a cell.
-    const END: char = '\u{2060}';
 
     fn code(self) -> &'static str {
         match self {
@@ -73,24 +67,12 @@ impl Paint {
             Paint::Bold => "\u{1b}[1m",
         }
     }
-
-    /// Stands for the colour while a table is laid out. It has no width, and [`shown`] takes it
-    /// out of everything that comes from elsewhere.
-    fn mark(self) -> char {
-        match self {
-            Paint::Good => '\u{2061}',
-            Paint::Bad => '\u{2062}',
-            Paint::Warn => '\u{2063}',
-            Paint::Dim => '\u{2064}',
-            Paint::Bold => '\u{206a}',
-        }
-    }
 }
 
 /// One cell of a table.
 #[derive(Clone, Debug)]
 pub(crate) struct Cell {
-    text: String,
+    pub(crate) text: String,
     paint: Option<Paint>,
 }
 
@@ -107,7 +89,7 @@ impl Cell {
 impl From<&str> for Cell {
     fn from(text: &str) -> Cell {
         Cell {
-            text: shown(text),
+            text: shown(text).replace('\n', " "),
             paint: None,
         }
     }
@@ -119,12 +101,21 @@ impl From<String> for Cell {
     }
 }
 
+/// One object with the fields of two.
+#[derive(Serialize)]
+pub(crate) struct Joined<A, B> {
+    #[serde(flatten)]
+    pub(crate) first: A,
+    #[serde(flatten)]
+    pub(crate) rest: B,
+}
+
 /// Where a command writes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Terminal {
     format: Format,
     colour: bool,
-    width: Option<u16>,
+    width: Option<usize>,
 }
 
 impl Terminal {
@@ -138,25 +129,17 @@ impl Terminal {
 
     /// Looks at stdout and the environment.
     pub(crate) fn new(format: Format) -> Terminal {
-        let is_terminal = io::stdout().is_terminal();
-        let width = rustix::termios::tcgetwinsize(io::stdout())
-            .ok()
-            .map(|size| size.ws_col);
-        let width = width.filter(|columns| is_terminal && *columns > 0);
         Terminal {
             format,
-            colour: is_terminal && may_colour(),
-            width,
+            colour: io::stdout().is_terminal() && may_colour(),
+            width: columns(io::stdout()),
         }
     }
 
-    /// Leaves room at the side of tables.
-    pub(crate) fn narrower(&self, columns: usize) -> Terminal {
-        let columns = u16::try_from(columns).unwrap_or(u16::MAX);
-        Terminal {
-            width: self.width.map(|width| width.saturating_sub(columns)),
-            ..*self
-        }
+    /// The same with tables of this width.
+    pub(crate) fn within(&self, columns: usize) -> Terminal {
+        let width = Some(columns);
+        Terminal { width, ..*self }
     }
 
     /// Says whether people read this.
@@ -192,8 +175,27 @@ impl Terminal {
     ///
     /// # Errors
     /// As [`Terminal::line`].
-    pub(crate) fn value(&self, value: &Value) -> Result<(), Failure> {
+    pub(crate) fn value(&self, value: &impl Serialize) -> Result<(), Failure> {
         self.line(self.rendered(value).trim_end())
+    }
+
+    /// Prints an object that has a long list under `name`, and the fields of `rest`.
+    pub(crate) fn list(
+        &self,
+        name: &str,
+        items: &[impl Serialize],
+        rest: &impl Serialize,
+    ) -> Result<(), Failure> {
+        let first = BTreeMap::from([(name, items)]);
+        self.value(&Joined { first, rest })
+    }
+
+    /// Ends a list of which only the first [`SHOWN_MAX`] items were printed.
+    pub(crate) fn more(&self, total: usize) -> Result<(), Failure> {
+        match total.saturating_sub(SHOWN_MAX) {
+            0 => Ok(()),
+            more => self.line(format!("… and {more} more")),
+        }
     }
 
     /// Prints the text, or with `-o json` or `-o yaml` the value.
@@ -215,9 +217,9 @@ impl Terminal {
         }
     }
 
-    fn rendered(&self, value: &Value) -> String {
+    fn rendered(&self, value: &impl Serialize) -> String {
         match self.format {
-            Format::Yaml => serde_saphyr::to_string(value).unwrap_or_else(|_| value.to_string()),
+            Format::Yaml => serde_saphyr::to_string(value).unwrap_or_else(|_| pretty(value)),
             Format::Json | Format::Table => pretty(value),
         }
     }
@@ -229,14 +231,8 @@ impl Terminal {
         }
         match self.format {
             Format::Table => {
-                let is_terminal = io::stderr().is_terminal();
-                let width =
-                    rustix::termios::tcgetwinsize(io::stderr()).map_or(0, |size| size.ws_col);
-                let text = match is_terminal && width > 0 {
-                    true => wrapped(&failure.text(), usize::from(width)),
-                    false => failure.text(),
-                };
-                let colour = is_terminal && may_colour();
+                let text = wrapped(&failure.text(), columns(io::stderr()).unwrap_or(usize::MAX));
+                let colour = io::stderr().is_terminal() && may_colour();
                 self.note(match text.strip_prefix("error:") {
                     Some(rest) if colour => {
                         format!("{}error:{}{rest}", Paint::Bad.code(), Paint::RESET)
@@ -257,90 +253,83 @@ impl Terminal {
         }
     }
 
-    /// Lays out a table without lines around it. On a terminal every row is one line: empty
-    /// columns are left out, and the last column is cut first.
+    /// Lays out a table without lines around it. On a terminal, empty columns are left out, and
+    /// those that do not fit follow below their row.
     pub(crate) fn table(
         &self,
         header: &[&str],
         rows: impl IntoIterator<Item = Vec<Cell>>,
     ) -> String {
-        let rows: Vec<Vec<Cell>> = rows.into_iter().collect();
-        let mut table = Table::new();
-        table.load_style(presets::NOTHING).set_header(header);
-        for row in &rows {
-            let marked: Vec<String> = row.iter().map(|cell| self.marked(cell)).collect();
-            let mut row = Row::from(marked);
-            if self.width.is_some() {
-                row.max_height(1);
+        let rows = Vec::from_iter(rows);
+        let mut below = Vec::from_iter(header.iter().enumerate().filter_map(|(n, name)| {
+            let widest = rows
+                .iter()
+                .map(|row| row.get(n).map_or(0, |cell| cell.text.width()))
+                .max();
+            let is_shown = self.width.is_none() || widest != Some(0);
+            is_shown.then(|| (n, widest.unwrap_or(0).max(name.width())))
+        }));
+        let full = self.width.unwrap_or(usize::MAX);
+        let (mut beside, mut room) = (Vec::new(), full);
+        while let Some(&(n, width)) = below.first() {
+            let may_cut = below.len() == 1
+                && FREE_TEXT.iter().any(|name| header[n].starts_with(name))
+                && room >= CUT_WIDTH_MIN;
+            if width > room && !may_cut && !beside.is_empty() {
+                break;
             }
-            table.add_row(row);
+            below.remove(0);
+            beside.push((n, if may_cut { width.min(room) } else { width }));
+            room = room.saturating_sub(width + GAP);
         }
-        for column in table.column_iter_mut() {
-            column.set_padding((0, GAP));
+        let header_row = Vec::from_iter(header.iter().map(|name| Cell::from(*name)));
+        let mut table = self.paint(self.row(&header_row, &beside), Paint::Dim);
+        for row in &rows {
+            table += &format!("\n{}", self.row(row, &beside));
+            let rest = below.iter().filter_map(|&(n, _)| {
+                let text = &row.get(n).filter(|cell| !cell.text.is_empty())?.text;
+                Some(format!("  {}: {text}", header[n].to_lowercase()))
+            });
+            let rest = Vec::from_iter(rest);
+            let separator = if rest.concat().width() <= full {
+                ""
+            } else {
+                "\n"
+            };
+            if !rest.is_empty() {
+                table += &format!("\n{}", wrapped(&rest.join(separator), full));
+            }
         }
-        if let Some(width) = self.width {
-            constrain(&mut table, header, &rows, width);
-            // The gap behind the last column is cut off below.
-            let width = width.saturating_add(GAP);
-            table
-                .set_content_arrangement(ContentArrangement::Dynamic)
-                .set_width(width);
-        }
-        let laid_out = table.to_string();
-        let lines = laid_out.lines().enumerate().map(|(n, line)| match n {
-            0 => self.paint(line.trim_end(), Paint::Dim),
-            _ => unmarked(line.trim_end()),
-        });
-        lines.collect::<Vec<_>>().join("\n")
+        table
     }
 
-    fn marked(&self, cell: &Cell) -> String {
-        match cell.paint.filter(|_| self.colour) {
-            Some(paint) => format!("{}{}{}", paint.mark(), cell.text, Paint::END),
-            None => cell.text.clone(),
+    /// One line of a table. `columns` has the index and the width of each.
+    fn row(&self, cells: &[Cell], columns: &[(usize, usize)]) -> String {
+        let mut line = String::new();
+        for &(n, width) in columns {
+            let Some(cell) = cells.get(n) else { break };
+            // Some characters are two columns wide.
+            let mut shorter = (1..=width).rev().map(|chars| cut(&cell.text, chars));
+            let text = match cell.text.width() <= width {
+                true => cell.text.clone(),
+                false => shorter
+                    .find(|text| text.width() <= width)
+                    .unwrap_or_default(),
+            };
+            let padding = " ".repeat(width - text.width() + GAP);
+            line += &cell
+                .paint
+                .map_or(text.clone(), |paint| self.paint(text, paint));
+            line += &padding;
         }
+        line.trim_end().to_owned()
     }
 }
 
-/// Decides which columns may be cut to fit a terminal. No heading is.
-fn constrain(table: &mut Table, header: &[&str], rows: &[Vec<Cell>], width: u16) {
-    let cells = |n: usize| rows.iter().filter_map(move |row| row.get(n));
-    let is_empty = |n| !rows.is_empty() && cells(n).all(|cell| cell.text.is_empty());
-    let last = (0..header.len()).rfind(|&n| !is_empty(n)).unwrap_or(0);
-    let widths = table.column_max_content_widths();
-    let before_last = (0..last).filter(|&n| !is_empty(n));
-    let taken = before_last.map(|n| usize::from(widths[n].saturating_add(GAP)));
-    let fits = taken.sum::<usize>() + LAST_COLUMN_MIN <= width.into();
-    table.set_constraints(header.iter().enumerate().map(|(n, name)| {
-        if is_empty(n) {
-            ColumnConstraint::Hidden
-        } else if n == 0 || ARGUMENT_COLUMNS.contains(name) || (fits && n < last) {
-            ColumnConstraint::ContentWidth
-        } else {
-            ColumnConstraint::LowerBoundary(Width::Fixed(name.len() as u16 + GAP))
-        }
-    }));
-}
-
-/// Replaces marks by colours. A cell that was wrapped ends its colour with the line.
-fn unmarked(line: &str) -> String {
-    let mut out = String::with_capacity(line.len());
-    let mut open = false;
-    for c in line.chars() {
-        if let Some(paint) = Paint::ALL.into_iter().find(|paint| paint.mark() == c) {
-            out.push_str(paint.code());
-            open = true;
-        } else if c == Paint::END {
-            out.push_str(if open { Paint::RESET } else { "" });
-            open = false;
-        } else {
-            out.push(c);
-        }
-    }
-    if open {
-        out.push_str(Paint::RESET);
-    }
-    out
+/// The width of a terminal. A pipe has none.
+fn columns(stream: impl std::os::fd::AsFd) -> Option<usize> {
+    let size = rustix::termios::tcgetwinsize(stream).ok()?;
+    Some(size.ws_col.into()).filter(|columns| *columns > 0)
 }
 
 /// Makes text from elsewhere safe to show: line ends stay, other control characters and characters
@@ -383,6 +372,14 @@ fn wrapped(text: &str, width: usize) -> String {
     out.join("\n")
 }
 
+/// The first names, and how many more there are: `a, b and 3 more`.
+pub(crate) fn some_of(names: &[String], most: usize) -> String {
+    match names.len().saturating_sub(most) {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names[..most].join(", ")),
+    }
+}
+
 /// Counts in words: `1 node`, `3 nodes`.
 pub(crate) fn counted(n: usize, what: &str) -> String {
     format!("{n} {what}{}", if n == 1 { "" } else { "s" })
@@ -397,8 +394,8 @@ pub(crate) fn brief(value: &Value) -> String {
 }
 
 /// JSON, indented.
-pub(crate) fn pretty(value: &Value) -> String {
-    serde_json::to_string_pretty(value).unwrap_or_else(|_| value.to_string())
+pub(crate) fn pretty(value: &impl Serialize) -> String {
+    serde_json::to_string_pretty(value).unwrap_or_else(|why| unreachable!("plain data: {why}"))
 }
 
 /// Asks a person; whoever is none has to agree beforehand, and is told how.
@@ -409,7 +406,7 @@ pub(crate) fn agree(question: &str, beforehand: &str) -> Result<(), Failure> {
     }
     match ask(&format!("{question} [y/N] "))?.as_str() {
         "y" | "Y" | "yes" => Ok(()),
-        _ => Err(Failure::new(Exit::Failure, "nothing was changed")),
+        _ => Err(Failure::other("nothing was changed")),
     }
 }
 
@@ -420,7 +417,7 @@ pub(crate) fn is_interactive() -> bool {
 
 /// Asks for the reason of a change, which must not be empty.
 pub(crate) fn ask_reason() -> Result<String, Failure> {
-    let missing = || Failure::new(Exit::Failure, "a reason is required; nothing was changed");
+    let missing = || Failure::other("a reason is required; nothing was changed");
     let reason = Some(ask("Reason: ")?).filter(|reason| !reason.is_empty());
     reason.ok_or_else(missing)
 }
@@ -429,7 +426,7 @@ fn ask(prompt: &str) -> Result<String, Failure> {
     let mut answer = String::new();
     write!(io::stderr(), "{prompt}")
         .and_then(|()| io::stdin().lock().read_line(&mut answer))
-        .map_err(|why| Failure::new(Exit::Failure, format!("cannot read the answer: {why}")))?;
+        .map_err(|why| Failure::other(format!("cannot read the answer: {why}")))?;
     Ok(answer.trim().into())
 }
 
@@ -453,7 +450,7 @@ pub(crate) fn object_name(object: &ObjectName) -> String {
 }
 
 /// The name that an enum variant has in JSON.
-pub(crate) fn json_name(variant: &impl serde::Serialize) -> String {
+pub(crate) fn json_name(variant: &impl Serialize) -> String {
     or_dash(serde_json::to_value(variant).unwrap_or_default().as_str())
 }
 
@@ -489,32 +486,36 @@ mod tests {
         }
         .table(&["A", "B"], rows());
         assert_eq!(plain, "A     B\non    x\nlong  y");
-        let mut stripped = colourful.clone();
-        for code in Paint::ALL
-            .map(Paint::code)
-            .into_iter()
-            .chain([Paint::RESET])
-        {
-            stripped = stripped.replace(code, "");
-        }
-        assert_eq!(stripped, plain);
-        assert!(colourful.contains("\u{1b}[32mon\u{1b}[0m"), "{colourful:?}");
+        let painted = "\u{1b}[2mA     B\u{1b}[0m\n\u{1b}[32mon\u{1b}[0m    x\nlong  y";
+        assert_eq!(colourful, painted);
     }
 
     #[test]
-    fn on_a_terminal_a_row_is_one_line_and_its_key_is_never_cut() {
-        let narrow = Terminal {
-            width: Some(20),
-            ..PLAIN
-        };
-        let rows = [vec!["one two".into(), "three four five six".into()]];
-        assert_eq!(
-            narrow.table(&["A", "B"], rows),
-            "A        B\none two  three four…"
-        );
-        let row = ["k3v9x0q2m5t7", "", "a long name"].map(Cell::from);
-        let table = narrow.table(&["ID", "EMPTY", "NAME"], [row.into()]);
-        assert!(table.starts_with("ID            NAME\nk3v9x0q2m5t7  a"));
+    fn on_a_terminal_only_free_text_is_cut() {
+        let header = ["WHEN", "EMPTY", "BY", "WHY"];
+        let row = [
+            "2026-12-27 04:57Z",
+            "",
+            "token/k3v9x0q2m5t7 (ci)",
+            "明日の発売のために準備する",
+        ];
+        for (width, expected) in [
+            (64, "  token/k3v9x0q2m5t7 (ci)  明日の発売のために…"),
+            (
+                50,
+                "  token/k3v9x0q2m5t7 (ci)\n  why: 明日の発売のために準備する",
+            ),
+            (
+                40,
+                "\n  by: token/k3v9x0q2m5t7 (ci)\n  why: 明日の発売のために準備する",
+            ),
+        ] {
+            let table = PLAIN
+                .within(width)
+                .table(&header, [row.map(Cell::from).into()]);
+            assert_eq!(table.split_once("\n2026-12-27 04:57Z").unwrap().1, expected);
+            assert!(!table.contains("EMPTY"), "{table}");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, FlagKey, SegmentKey};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 
+use crate::cli::compact::Compact;
 use crate::cli::output::terminal::{Terminal, shown};
 use crate::lint::{self, Objects};
 use crate::managed::Owner;
@@ -22,7 +23,11 @@ pub(crate) fn report_consequences(terminal: &Terminal, warnings: &[Warning], pri
     let is_new = |one: &&Warning| {
         matches!(
             &*one.code,
-            "pending-change" | "negated-prerequisite" | "deletes-events" | "other-project"
+            "pending-change"
+                | "negated-prerequisite"
+                | "deletes-events"
+                | "other-project"
+                | "leaves-project"
         ) && !printed.contains(one)
     };
     report(
@@ -44,7 +49,7 @@ pub(crate) fn describe(warning: &Warning) -> String {
 }
 
 /// The JSON text of every object.
-pub(crate) struct Configuration(pub(crate) BTreeMap<ObjectId, String>);
+pub(crate) struct Configuration(pub(crate) BTreeMap<ObjectId, Compact>);
 
 impl Configuration {
     /// The warnings for writing an object's value over `previous`, which `rollout` manages.
@@ -66,14 +71,14 @@ impl Configuration {
 
 impl Objects for Configuration {
     fn text(&self, object: &ObjectId) -> Option<&str> {
-        self.0.get(object).map(String::as_str)
+        self.0.get(object).map(|text| &**text)
     }
 
     fn dependents(&self, environment: &EnvironmentKey, _: &SegmentKey) -> Vec<FlagKey> {
-        let here = self
-            .0
-            .keys()
-            .filter(|id| id.kind() == ObjectKind::Policy && id.environment() == Some(environment));
-        here.filter_map(|id| id.key().parse().ok()).collect()
+        let first = ObjectId::policy(environment.clone(), "");
+        let here = self.0.range(&first..).take_while(|(id, _)| {
+            id.kind() == ObjectKind::Policy && id.environment() == Some(environment)
+        });
+        here.filter_map(|(id, _)| id.key().parse().ok()).collect()
     }
 }

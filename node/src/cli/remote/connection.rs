@@ -104,8 +104,11 @@ pub(crate) struct Asking {
 
 /// Decodes a stored value.
 pub(crate) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
-    T::deserialize(body)
-        .map_err(|why| Failure::new(Exit::Failure, format!("unexpected response: {why}")))
+    T::deserialize(body).map_err(|why| Failure::other(format!("unexpected response: {why}")))
+}
+
+pub(crate) fn objects(kind: ObjectKind, environment: Option<&str>) -> ops::ListObjects {
+    ops::ListObjects::new(kind.as_str(), environment.filter(|_| kind.is_scoped()))
 }
 
 impl Asking {
@@ -153,14 +156,27 @@ impl Asking {
         }
     }
 
-    /// Reads all objects of a kind. Unscoped kinds ignore the environment.
+    /// Reads all objects of a kind that has few. Unscoped kinds ignore the environment.
     pub(crate) async fn list(
         &self,
         kind: ObjectKind,
         environment: Option<&str>,
     ) -> Result<Response<List>, Failure> {
-        let list = ops::ListObjects::new(kind.as_str(), environment.filter(|_| kind.is_scoped()));
-        Ok(self.admin.call_all(list).await?)
+        Ok(self.admin.call_all(objects(kind, environment)).await?)
+    }
+
+    /// Visits all objects of a kind, with one page in memory at a time.
+    pub(crate) async fn each(
+        &self,
+        kind: ObjectKind,
+        environment: Option<&str>,
+        mut visit: impl FnMut(Object),
+    ) -> Result<(), Failure> {
+        let mut pages = self.admin.call_pages(objects(kind, environment));
+        while let Some(page) = pages.next().await? {
+            page.into_inner().items.into_iter().for_each(&mut visit);
+        }
+        Ok(())
     }
 
     /// Prints the text, or with `-o json` or `-o yaml` the response.

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 
 fn file() -> Option<PathBuf> {
     let configured = std::env::var_os("XDG_CONFIG_HOME")
@@ -46,12 +46,8 @@ pub(crate) fn store(urls: &[String], token: Option<&str>) -> Result<(), Failure>
     }
     let file =
         file().ok_or_else(|| Failure::usage("set HOME or XDG_CONFIG_HOME to store the sign-in"))?;
-    replace(&file, &serde_json::json!(all).to_string()).map_err(|why| {
-        Failure::new(
-            Exit::Failure,
-            format!("cannot write {}: {why}", file.display()),
-        )
-    })
+    replace(&file, &serde_json::json!(all).to_string())
+        .map_err(|why| Failure::unwritable(&file, &why))
 }
 
 fn replace(file: &Path, text: &str) -> io::Result<()> {

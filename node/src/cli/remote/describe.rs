@@ -3,7 +3,7 @@
 use pennon_client::api::{DescribeRequest, FlagDescription, ops};
 
 use super::connection::Asking;
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 use crate::managed::{Owner, Owners};
 
 pub(crate) async fn request(
@@ -19,7 +19,7 @@ pub(crate) async fn request(
         Err(failure) if failure.text().contains("unknown path") => {
             // Not `Exit::NotFound`, which would tell a script that the flag does not exist.
             let why = "this command needs a node of release 0.3.0 or later";
-            Err(Failure::new(Exit::Failure, why)
+            Err(Failure::other(why)
                 .hint("Put an upgraded node first in --url. To find one: pennon cluster status"))
         }
         Err(failure) => Err(failure),

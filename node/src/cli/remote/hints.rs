@@ -3,15 +3,17 @@
 //! What must hold: a hint is extra. Whatever goes wrong while looking for one, the failure stays what
 //! it was.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use pennon_client::api::{ObjectName, ops};
-
+use pennon_client::api::{Object, ObjectName, ops};
+use pennon_raft_store::command::ObjectKind;
 use strsim::osa_distance;
 
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::output::terminal::shown;
+use crate::cli::output::terminal::{shown, some_of};
 use crate::cli::remote::connection::Asking;
+use crate::editing::list;
 use crate::kinds::KINDS;
 
 /// So many flags are compared with what was typed; in a larger cluster only the first ones.
@@ -52,6 +54,42 @@ pub(crate) async fn with_flag(asking: &Asking, flag: &str, failure: Failure) -> 
     }
 }
 
+/// Warns if nothing uses a project. Projects need not be created, so a mistyped one is valid.
+pub(crate) async fn check_project(asking: &Asking, project: &str) -> Result<(), Failure> {
+    let mut asking = asking.clone();
+    asking.admin = asking.admin.with_timeout(SILENCE_MAX);
+    let first = ops::ListFlags::new().project(project).limit(1);
+    if !asking.call(first).await?.items.is_empty() {
+        return Ok(());
+    }
+    let mut used = BTreeSet::new();
+    let mut visit = |one: Object| {
+        used.extend(one.value["project"].as_str().map(String::from));
+        let roles = one.value["limited_roles"].as_object().into_iter().flatten();
+        let roles = roles.flat_map(|(_, roles)| list(roles));
+        used.extend(roles.filter_map(|role| Some(role.as_str()?.split_once(':')?.1.to_owned())));
+    };
+    asking.each(ObjectKind::Flag, None, &mut visit).await?;
+    for env in &asking.list(ObjectKind::Environment, None).await?.items {
+        asking
+            .each(ObjectKind::Segment, Some(&env.key), &mut visit)
+            .await?;
+    }
+    let users = match asking.each(ObjectKind::Token, None, visit).await {
+        Ok(()) => "flag, segment or token",
+        Err(_) => "flag or segment that you can see",
+    };
+    if !used.contains(project) {
+        let used = Vec::from_iter(used);
+        let meant = nearest(project, &used).map(|name| format!("; did you mean {name}?"));
+        let text = format!("warning: no {users} uses project {project} yet");
+        asking
+            .terminal
+            .note(shown(&(text + &meant.unwrap_or_default())));
+    }
+    Ok(())
+}
+
 /// The result of a request in an environment, with [`with_environment`] applied to its failure.
 pub(crate) async fn in_environment<T>(
     asking: &Asking,
@@ -65,7 +103,7 @@ pub(crate) async fn in_environment<T>(
 }
 
 /// Adds, to a failure because something does not exist, the environment that was probably meant.
-pub(crate) async fn with_environment(asking: &Asking, env: &str, failure: Failure) -> Failure {
+async fn with_environment(asking: &Asking, env: &str, failure: Failure) -> Failure {
     if failure.exit() != Exit::NotFound {
         return failure;
     }
@@ -82,19 +120,8 @@ pub(crate) async fn with_environment(asking: &Asking, env: &str, failure: Failur
     if let Some(meant) = nearest(env, &keys) {
         return failure.hint(format!("Did you mean --env {}?", shown(meant)));
     }
-    let more = match keys.len() > ENVIRONMENTS_MAX {
-        true => ", …",
-        false => "",
-    };
-    let first: Vec<String> = keys
-        .iter()
-        .take(ENVIRONMENTS_MAX)
-        .map(|key| shown(key))
-        .collect();
-    failure.hint(format!(
-        "Available environments: {}{more}",
-        first.join(", ")
-    ))
+    let names = some_of(&keys, ENVIRONMENTS_MAX);
+    failure.hint(format!("Available environments: {names}"))
 }
 
 /// Adds, to a failure because an object does not exist, the environment and the flag that were probably meant.

@@ -24,7 +24,7 @@ const WIDTH: usize = 80;
 const KEY_CHARS_MAX: usize = 30;
 const ENVIRONMENT_CHARS_MAX: usize = 12;
 
-/// Between two columns, and before the first.
+/// Before the first column.
 const GAP: usize = 2;
 
 /// URLs that fit into one line.
@@ -97,61 +97,26 @@ async fn table(
     flags: &[Object],
     environments: &[&str],
 ) -> Result<String, Failure> {
-    // More columns than these would not fit.
-    let shown_environments: Vec<&str> = match environments.contains(&ENVIRONMENT) {
-        true => std::iter::once(ENVIRONMENT)
-            .chain(
-                environments
-                    .iter()
-                    .copied()
-                    .filter(|name| *name != ENVIRONMENT),
-            )
-            .take(2)
-            .collect(),
-        false => environments.iter().copied().take(2).collect(),
-    };
-    let mut policies = Vec::new();
-    for environment in &shown_environments {
-        let shown = &flags[..flags.len().min(FLAGS_MAX)];
-        policies.push(describe(asking, environment, shown).await?);
+    // More than two would not fit.
+    let mut environments = environments.to_vec();
+    environments.sort_by_key(|name| *name != ENVIRONMENT);
+    let shown = &flags[..flags.len().min(FLAGS_MAX)];
+    let (mut header, mut policies) = (vec!["FLAG".to_owned()], Vec::new());
+    for environment in environments.into_iter().take(2) {
+        header.push(cut(&environment.to_uppercase(), ENVIRONMENT_CHARS_MAX));
+        policies.push(describe(asking, Some(environment), shown).await?);
     }
-    let keys: Vec<&str> = flags
-        .iter()
-        .take(FLAGS_MAX)
-        .map(|flag| flag.key.as_str())
-        .collect();
-    let key_width = keys
-        .iter()
-        .map(|key| key.chars().count().min(KEY_CHARS_MAX))
-        .max()
-        .unwrap_or(0);
-    let names: Vec<String> = shown_environments
-        .iter()
-        .map(|name| cut(&name.to_uppercase(), ENVIRONMENT_CHARS_MAX))
-        .collect();
-    let taken: usize = names.iter().map(|name| name.chars().count() + GAP).sum();
-    let serves_width = WIDTH.saturating_sub(GAP + key_width + GAP + taken);
-    let serves = names.first().map(|first| format!("SERVES IN {first}"));
-    let header: Vec<&str> = std::iter::once("FLAG")
-        .chain(names.iter().map(String::as_str))
-        .chain(serves.as_deref())
-        .collect();
-    let rows = keys.iter().map(|key| {
-        let mut row: Vec<Cell> = vec![cut(key, KEY_CHARS_MAX).into()];
-        row.extend(
-            policies
-                .iter()
-                .map(|policies| policies.get(*key).map_or("-".into(), state)),
-        );
-        row.extend(policies.first().map(|first| {
-            Cell::from(cut(
-                &first.get(*key).map(summary).unwrap_or_default(),
-                serves_width,
-            ))
-        }));
+    header.extend(header.get(1).map(|first| format!("SERVES IN {first}")));
+    let rows = shown.iter().map(|flag| {
+        let mut row: Vec<Cell> = vec![cut(&flag.key, KEY_CHARS_MAX).into()];
+        let described = policies.iter().map(|all| all.get(&flag.key));
+        row.extend(described.clone().map(|one| one.map_or("-".into(), state)));
+        row.extend(described.take(1).flatten().map(|one| summary(one).into()));
         row
     });
-    let mut table = indented(&asking.terminal.narrower(GAP).table(&header, rows));
+    let header = Vec::from_iter(header.iter().map(String::as_str));
+    let table = asking.terminal.within(WIDTH - GAP).table(&header, rows);
+    let mut table = format!("  {}", table.replace('\n', "\n  "));
     if flags.len() > FLAGS_MAX {
         table.push_str(&format!(
             "\n  … and {} more: pennon flag list",
@@ -227,11 +192,4 @@ fn last(asking: &Asking) -> Vec<String> {
         String::new(),
         asking.terminal.paint("Press Ctrl-C to stop.", Paint::Dim),
     ]
-}
-
-fn indented(text: &str) -> String {
-    text.lines()
-        .map(|line| format!("  {line}"))
-        .collect::<Vec<_>>()
-        .join("\n")
 }

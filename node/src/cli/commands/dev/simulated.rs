@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use smol_str::format_smolstr;
 
 use super::READY_MAX;
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 use crate::core::Core;
 use crate::experiments::sums::DAY_MS;
 
@@ -17,12 +17,7 @@ const VISITORS: u32 = 6_000;
 
 /// Assigns visitors with the real policy, and has 20% convert with the flag off and 26% with it on.
 pub(super) async fn load(core: &Core) -> Result<(), Failure> {
-    let failed = |why: String| {
-        Failure::new(
-            Exit::Failure,
-            format!("cannot load the sample events: {why}"),
-        )
-    };
+    let failed = |why: String| Failure::other(format!("cannot load the sample events: {why}"));
     let view = core
         .confirmed(READY_MAX)
         .await

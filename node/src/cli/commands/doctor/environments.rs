@@ -7,7 +7,7 @@ use pennon_client::admin::{EnvironmentStatus, Laggard, LaggardState};
 use super::finding::{Finding, State};
 use super::judge::unseen;
 use super::seen::{Access, EnvironmentSeen, Refusal, Seen};
-use crate::cli::output::terminal::{age, counted, cut};
+use crate::cli::output::terminal::{age, counted, cut, some_of};
 
 /// So many of those who lack a version are named.
 const NAMED_MAX: usize = 5;
@@ -120,19 +120,15 @@ fn who_has_it(status: &EnvironmentStatus) -> Found {
         };
         return (State::Good, text + &unnamed, None);
     }
-    let named = missing.iter().take(NAMED_MAX).map(|one| named(one));
-    let named = named.collect::<Vec<_>>().join(", ");
-    let more = match missing.len().saturating_sub(NAMED_MAX) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
+    let named = Vec::from_iter(missing.iter().map(|one| named(one)));
+    let named = some_of(&named, NAMED_MAX);
     // Who was connected to a node that is gone has perhaps found another one.
     let is_known = |one: &&Laggard| one.state != LaggardState::NodeUnreachable;
     let state = match missing.iter().any(is_known) {
         true => State::Bad,
         false => State::Warning,
     };
-    let text = format!("version {version} has not reached {named}{more}");
+    let text = format!("version {version} has not reached {named}");
     let all = format!("Full list: pennon status --env {}", status.environment);
     let todo = format!("Check their logs or restart them. {all}");
     (state, text, Some(todo))

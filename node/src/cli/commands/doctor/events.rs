@@ -3,8 +3,7 @@
 use pennon_client::api::ops;
 use pennon_raft_store::command::ObjectKind;
 
-use super::finding::{Finding, State, checked};
-use crate::cli::failure::Failure;
+use super::finding::{Checked, Finding, State, checked};
 use crate::cli::remote::connection::Asking;
 
 const CHECK: &str = "events";
@@ -14,7 +13,7 @@ pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Fin
     checked(asking, CHECK, unknown, findings(asking, environment)).await
 }
 
-async fn findings(asking: &Asking, environment: Option<&str>) -> Result<Vec<Finding>, Failure> {
+async fn findings(asking: &Asking, environment: Option<&str>) -> Checked {
     let (mut found, mut retained, mut evicted) = (Vec::new(), 0, 0);
     let all = asking.list(ObjectKind::Environment, None).await?;
     for key in all
@@ -32,12 +31,6 @@ async fn findings(asking: &Asking, environment: Option<&str>) -> Result<Vec<Find
                 .map(|text| Finding::new(State::Warning, CHECK, format!("{key}: {text}"))),
         );
     }
-    if found.is_empty() {
-        found.push(Finding::new(
-            State::Good,
-            CHECK,
-            format!("events: {retained} stored, {evicted} expired"),
-        ));
-    }
-    Ok(found)
+    let good = format!("events: {retained} stored, {evicted} expired");
+    Ok((found, Some(good)))
 }

@@ -23,15 +23,21 @@ pub(super) struct Finding {
     pub(super) todo: Option<String>,
 }
 
+/// The problems that a check found, and what to say if there are none.
+pub(super) type Checked = Result<(Vec<Finding>, Option<String>), Failure>;
+
 /// The findings of a check that reads the configuration. `unknown` says why it may have had no response.
 pub(super) async fn checked(
     asking: &Asking,
     check: &'static str,
     unknown: &str,
-    findings: impl Future<Output = Result<Vec<Finding>, Failure>>,
+    findings: impl Future<Output = Checked>,
 ) -> Vec<Finding> {
     match tokio::time::timeout(asking.timeout, findings).await {
-        Ok(Ok(found)) => found,
+        Ok(Ok((found, Some(good)))) if found.is_empty() => {
+            vec![Finding::new(State::Good, check, good)]
+        }
+        Ok(Ok((found, _))) => found,
         // An older node has no such route.
         Ok(Err(failure)) if failure.exit() == Exit::NotFound => Vec::new(),
         _ => vec![Finding::new(State::Unknown, check, unknown)],

@@ -15,7 +15,7 @@ use futures_util::future::{join, join_all, join3};
 use http::header::{DATE, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue, Method};
 use jiff::Timestamp;
-use pennon_client::admin::{Admin, Cluster, Collection};
+use pennon_client::admin::{Admin, Collection};
 use pennon_client::api::{Operation, ops};
 use pennon_client::{Connecting, Connector, Endpoint, Error, Io, TcpConnector};
 use tokio::net::{TcpStream, lookup_host};
@@ -333,12 +333,8 @@ impl Given {
     pub(super) fn cluster_id(&self) -> Option<&str> {
         let node = self.place.node.as_ref().ok();
         let told = node.and_then(|node| node.numbers.about("cluster"));
-        told.or_else(|| self.cluster.as_ref().ok().map(id_of))
+        told.or_else(|| Some(&self.cluster.as_ref().ok()?.cluster_id))
     }
-}
-
-fn id_of(cluster: &Cluster) -> &str {
-    &cluster.cluster_id
 }
 
 /// Connects, and remembers how far that came: an error alone does not say it.

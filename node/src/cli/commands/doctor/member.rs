@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use jiff::Timestamp;
-use pennon_client::admin::{Cluster, Member, Role};
+use pennon_client::admin::{Cluster, Member};
 
 use super::finding::{Finding, State};
 use super::judge::unreached;
 use super::seen::{Node, Numbers, Place, Ready, Seen, value};
 use crate::cli::commands::cluster::LAG_USUAL;
-use crate::cli::output::terminal::age;
+use crate::cli::output::terminal::{age, json_name};
 use crate::metrics::WRITE_MAX;
 use crate::settings::is_everywhere;
 use crate::version::release;
@@ -196,12 +196,7 @@ fn of_node(name: &str, node: &Node, member: Option<&Member>, now: Timestamp) -> 
 /// What was looked at, of a node that is well.
 fn facts(node: &Node, member: Option<&Member>) -> String {
     let numbers = &node.numbers;
-    let role = member.map(|member| match &member.role {
-        Role::Leader => "leader".to_owned(),
-        Role::Follower => "follower".to_owned(),
-        Role::Learner => "learner".to_owned(),
-        Role::Other(word) => word.clone(),
-    });
+    let role = member.map(|member| json_name(&member.role));
     let is_ready = matches!(node.ready, Ready::Yes { .. });
     let ready = is_ready.then(|| "ready".to_owned());
     let stale = numbers.get("pennon_staleness_seconds");

@@ -2,9 +2,8 @@
 
 use pennon_raft_store::values::Obstacle;
 
-use super::finding::{Finding, State, checked};
+use super::finding::{Checked, Finding, State, checked};
 use crate::cli::commands::pending::{find, now_ms};
-use crate::cli::failure::Failure;
 use crate::cli::output::terminal::shown;
 use crate::cli::remote::connection::Asking;
 
@@ -16,12 +15,12 @@ pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Fin
     checked(asking, CHECK, unknown, findings(asking, environment)).await
 }
 
-async fn findings(asking: &Asking, environment: Option<&str>) -> Result<Vec<Finding>, Failure> {
+async fn findings(asking: &Asking, environment: Option<&str>) -> Checked {
     let is_here = |names: &[String]| {
         names.is_empty() || environment.is_none_or(|wanted| names.iter().any(|name| name == wanted))
     };
     let all = find(asking, |change| is_here(&change.environments)).await?;
-    let mut found = Vec::from_iter(all.iter().filter_map(|(object, change)| {
+    let found = Vec::from_iter(all.iter().filter_map(|(object, change)| {
         let (key, (obstacle, why)) = (&object.key, change.obstacle(now_ms())?);
         let (state, todo) = match obstacle {
             Obstacle::Blind => (
@@ -45,16 +44,7 @@ async fn findings(asking: &Asking, environment: Option<&str>) -> Result<Vec<Find
         );
         Some(Finding::new(state, CHECK, shown(&text)).todo(shown(&todo)))
     }));
-    if found.is_empty() {
-        let open = all
-            .iter()
-            .filter(|(_, change)| change.state.is_open())
-            .count();
-        found.push(Finding::new(
-            State::Good,
-            CHECK,
-            format!("pending changes: {open} open, none stuck"),
-        ));
-    }
-    Ok(found)
+    let open = all.iter().filter(|(_, change)| change.state.is_open());
+    let good = format!("pending changes: {} open, none stuck", open.count());
+    Ok((found, Some(good)))
 }

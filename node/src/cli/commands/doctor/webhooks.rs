@@ -4,9 +4,8 @@ use futures_util::future::try_join_all;
 use pennon_client::api::ops;
 use pennon_raft_store::command::ObjectKind;
 
-use super::finding::{Finding, State, checked};
+use super::finding::{Checked, Finding, State, checked};
 use crate::cli::commands::objects::webhook::problems;
-use crate::cli::failure::Failure;
 use crate::cli::remote::connection::Asking;
 
 const CHECK: &str = "webhooks";
@@ -16,7 +15,7 @@ pub(super) async fn check(asking: &Asking) -> Vec<Finding> {
     checked(asking, CHECK, unknown, findings(asking)).await
 }
 
-async fn findings(asking: &Asking) -> Result<Vec<Finding>, Failure> {
+async fn findings(asking: &Asking) -> Checked {
     let list = asking.list(ObjectKind::Webhook, None).await?;
     let all = &list.items;
     let statuses = all
@@ -33,9 +32,6 @@ async fn findings(asking: &Asking) -> Result<Vec<Finding>, Failure> {
             Finding::new(state, CHECK, text).todo(problem.remedy)
         }));
     }
-    if found.is_empty() && !all.is_empty() {
-        let text = format!("webhooks: {}, none failing", all.len());
-        found.push(Finding::new(State::Good, CHECK, text));
-    }
-    Ok(found)
+    let good = format!("webhooks: {}, none failing", all.len());
+    Ok((found, all.first().map(|_| good)))
 }

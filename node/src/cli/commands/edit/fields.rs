@@ -10,6 +10,7 @@ use super::{ReviewArgs, draft};
 use crate::cli::commands::objects::flag::read_variant;
 use crate::cli::commands::projects::LabelArgs;
 use crate::cli::failure::{Exit, Failure};
+use crate::cli::input::values::set_given;
 use crate::cli::output::terminal::json_name;
 use crate::cli::remote::connection::Asking;
 
@@ -100,16 +101,11 @@ impl EnvironmentFields {
         let bound_ms = self
             .staleness_bound
             .map(|bound| u64::try_from(bound.as_millis()).unwrap_or(u64::MAX));
-        let fields = [
-            ("name", json!(self.name)),
-            ("description", json!(self.description)),
-            ("protected", json!(self.protected)),
-            ("require_approval", json!(self.require_approval)),
-            ("staleness_bound_ms", json!(bound_ms)),
-        ];
-        for (name, given) in fields.into_iter().filter(|(_, given)| !given.is_null()) {
-            value[name] = given;
-        }
+        let given = json!({
+            "name": self.name, "description": self.description, "protected": self.protected,
+            "require_approval": self.require_approval, "staleness_bound_ms": bound_ms,
+        });
+        set_given(&mut value, &given);
         review
             .save(asking, draft(&object, base, value), "edit", &[])
             .await

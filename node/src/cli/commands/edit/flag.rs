@@ -9,7 +9,7 @@ use serde_json::json;
 use super::fields::FlagFields;
 use super::rule::read_split;
 use super::{PolicyArgs, ReviewArgs, document, draft, read_or_null};
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 use crate::cli::output::differ::print_diff;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
@@ -24,13 +24,13 @@ pub(crate) enum EditVerb {
         #[command(flatten)]
         flag: Definition,
     },
-    /// Serve variants to percentages of subjects, moving as few as possible
+    /// Serve variants to percentages of subjects now. For timed steps, use rollout start
     #[command(after_help = "Examples:
   pennon flag rollout new-search --env production on=10
   pennon flag rollout ranking --env production a=60 b=20 c=20
 
-The off variant takes up the difference to 100%; if it is the caller's default, the variants
-in use do. A disabled flag stays disabled.")]
+As few subjects as possible move. The off variant takes up the difference to 100%; if it is the
+caller's default, the variants in use do. A disabled flag stays disabled.")]
     Rollout {
         #[command(flatten)]
         policy: PolicyArgs,
@@ -187,7 +187,7 @@ impl EditVerb {
                     Ok(flag) => Edit::Require(Prerequisite::new(flag, variant, negate)),
                     Err(why) => {
                         let text = format!("invalid prerequisite: {why}");
-                        return Err(Failure::new(Exit::Failure, text));
+                        return Err(Failure::other(text));
                     }
                 };
                 review.edit(asking, &policy, edit, Vec::new()).await

@@ -38,7 +38,7 @@ Values are separated by commas. Put one in double quotes to keep a comma or to m
         review: ReviewArgs,
     },
     /// Change the conditions, the result or the name of a rule
-    #[command(group = ArgGroup::new("change").args(["when", "serve", "id"]).required(true).multiple(true))]
+    #[command(group = ArgGroup::new("change").args(["when", "serve", "id", "bucket_by"]).required(true).multiple(true))]
     Edit {
         #[command(flatten)]
         fields: RuleFields,
@@ -81,7 +81,7 @@ pub(crate) struct RuleFields {
     #[arg(long)]
     id: Option<String>,
     /// Attribute to hash for percentages, instead of the subject key
-    #[arg(long, value_name = "ATTRIBUTE", requires = "serve")]
+    #[arg(long, value_name = "ATTRIBUTE")]
     bucket_by: Option<String>,
     /// Compare text without regard to case
     #[arg(long, requires = "when")]
@@ -117,7 +117,8 @@ impl RuleCommand {
             }
             Self::Edit { fields, target } => {
                 let (when, notes) = fields.clauses(&target.policy)?;
-                let serve = fields.serve.first().map(|_| fields.choice()).transpose()?;
+                let serve = fields.serve.first().or(fields.bucket_by.as_ref());
+                let serve = serve.map(|_| fields.choice()).transpose()?;
                 let edit = Edit::ChangeRule {
                     rule: target.rule,
                     when: Some(when).filter(|when| !when.is_empty()),
@@ -211,6 +212,10 @@ impl RuleFields {
             let (mut clause, values) = self.clause(text)?;
             notes.extend(values::fill(&mut clause, values).map_err(|why| policy.failure(why))?);
             when.push(clause);
+        }
+        if self.bucket_by.is_some() && matches!(self.choice()?, Choice::Variant(_)) {
+            let text = "--bucket-by has no effect, because the rule serves one variant";
+            notes.push(Warning::new("note", text.to_owned()));
         }
         Ok((when, notes))
     }

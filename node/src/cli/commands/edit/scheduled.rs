@@ -11,7 +11,7 @@ use super::{PolicyArgs, ReviewArgs, print_review};
 use crate::cli::commands::backup::id_of;
 use crate::cli::commands::pending;
 use crate::cli::commands::write::{self, DRY_RUN, WriteArgs};
-use crate::cli::failure::{Exit, Failure};
+use crate::cli::failure::Failure;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::present::diff;
 
@@ -44,10 +44,7 @@ pub(super) async fn expected(
 }
 
 pub(super) fn unchanged() -> Failure {
-    Failure::new(
-        Exit::Failure,
-        "nothing was scheduled: the edit does not change the value at that time",
-    )
+    Failure::other("nothing was scheduled: the edit does not change the value at that time")
 }
 
 impl ReviewArgs {
@@ -91,8 +88,10 @@ impl ReviewArgs {
         if self.why.is_dry_run() {
             return terminal.result(&json!(preview), DRY_RUN);
         }
-        let why = self.confirm(&preview, false)?.or(summary.into());
+        let why = self.confirm(self.why.clone(), &preview, false)?;
         let changes = preview.changes.into();
-        write::post(asking, &changes, &why).await.map(drop)
+        write::post(asking, &changes, &why.or(summary.into()))
+            .await
+            .map(drop)
     }
 }

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use pennon_client::api::{MembersEdit, ObjectName, PreviewRequest};
+use pennon_client::api::{MembersEdit, Object, ObjectName, PreviewRequest};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::json;
 
 use super::ReviewArgs;
-use crate::cli::commands::objects::lists::print_rows;
+use crate::cli::commands::objects::lists::Listing;
 use crate::cli::failure::Failure;
 use crate::cli::input::{document::read_text, values::EnvArgs};
 use crate::cli::remote::connection::Asking;
@@ -87,32 +87,21 @@ impl SegmentVerb {
 async fn usage(asking: &Asking, environment: &str, segment: &str) -> Result<(), Failure> {
     let name = ObjectName::new(ObjectKind::Segment.as_str(), Some(environment), segment);
     asking.get(&name).await?;
-    let mut users = Vec::new();
+    let mut listing = Listing::default();
     for (kind, name) in [
         (ObjectKind::Policy, "flag"),
         (ObjectKind::Segment, "segment"),
     ] {
-        for one in asking
-            .list(kind, Some(environment))
-            .await?
-            .into_inner()
-            .items
-        {
+        let visit = |one: Object| {
             let used = segments_named(kind, &one.value.to_string());
             if used.iter().any(|key| key == segment) {
-                users.push((name, one.key));
+                listing
+                    .items
+                    .push(json!({"kind": name, "key": one.key}).into());
+                listing.rows.push(vec![name.into(), one.key.into()]);
             }
-        }
+        };
+        asking.each(kind, Some(environment), visit).await?;
     }
-    if asking.terminal.is_table() {
-        let rows = users
-            .into_iter()
-            .map(|(kind, key)| vec![kind.into(), key.into()]);
-        return print_rows(asking, &["KIND", "KEY"], rows);
-    }
-    let items: Vec<_> = users
-        .iter()
-        .map(|(kind, key)| json!({"kind": kind, "key": key}))
-        .collect();
-    asking.terminal.value(&json!({"items": items}))
+    listing.print(asking, ["KIND", "KEY"])
 }

@@ -87,7 +87,13 @@ pub(crate) enum Verb {
     /// Delete {object}
     Delete(DeleteCommand),
     /// Show the change history of {object}
-    History(KeyArgs),
+    History {
+        #[command(flatten)]
+        args: KeyArgs,
+        /// Show only the newest N changes
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        limit: Option<u32>,
+    },
     /// Compare two versions of {object}
     Diff(DiffCommand),
     /// Undo all changes to {object} after a version, even its deletion

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::cli::commands::write::{self, WriteArgs};
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::input::values::seconds;
+use crate::cli::input::values::{seconds, set_given};
 use crate::cli::remote::connection::Asking;
 
 /// The leader may store the first target at the same moment.
@@ -52,11 +52,8 @@ impl AutopilotVerb {
                 Some(found) => (found.value, Expected::At(found.version)),
                 None => (json!({}), Expected::Absent),
             };
-            for (name, given) in [("voters", voters), ("remove_after_seconds", remove_after)] {
-                if let Some(given) = given {
-                    value[name] = given.into();
-                }
-            }
+            let given = json!({"voters": voters, "remove_after_seconds": remove_after});
+            set_given(&mut value, &given);
             match why.write(asking, &place, Some(&value), precondition).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {}
                 answer => {

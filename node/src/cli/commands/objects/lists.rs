@@ -1,35 +1,125 @@
 //! Lists of objects, whole or as tables, and the words in which a table sums an object up.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use pennon_client::admin::Response;
 use pennon_client::api::{
     Application, Environment, FlagConfig, FlagDescription, Object, ObjectName, Token, ops,
 };
 use pennon_evaluator::Setting;
-use pennon_evaluator::document::{Document, Segment};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::ExperimentConfig;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::cli::commands::backup::id_of;
+use crate::cli::compact::Compact;
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, cut, or_dash};
-use crate::cli::remote::connection::{Asking, decode};
+use crate::cli::remote::connection::{Asking, decode, objects};
 use crate::cli::remote::describe;
+use crate::editing::list;
 use crate::present::diff;
 
 /// The longest description or value shown in a table, in characters.
 const TEXT_CHARS_MAX: usize = 60;
 
 /// A heading, and the cell of an object.
-type Column = (&'static str, fn(&Object) -> Cell);
+pub(crate) type Column<'a> = (&'a str, Cells);
 
-const VERSION: Column = ("VERSION", number);
-const UPDATED: Column = ("UPDATED", updated);
-const DESCRIPTION: Column = ("DESCRIPTION", |item| {
-    brief(item.value["description"].as_str().unwrap_or_default())
-});
+#[derive(Clone, Copy)]
+pub(crate) enum Cells {
+    Stored(fn(&Object) -> Cell),
+    /// From what the object's flag does in an environment.
+    Described(fn(&FlagDescription) -> Cell),
+}
+use Cells::{Described, Stored};
+
+pub(crate) const FLAG: Column<'_> = ("FLAG", Stored(key));
+pub(crate) const PROJECT: Column<'_> = ("PROJECT", Stored(|item| label(item, "project")));
+pub(crate) const OWNER: Column<'_> = ("OWNER", Stored(|item| label(item, "owner")));
+pub(crate) const TYPE: Column<'_> = ("TYPE", Stored(flag_type));
+pub(crate) const STATE: Column<'_> = ("STATE", Described(state));
+pub(crate) const SERVES: Column<'_> = ("SERVES", Described(|flag| summary(flag).into()));
+pub(crate) const VERSION: Column<'_> = ("VERSION", Stored(|item| item.version.to_string().into()));
+const UPDATED: Column<'_> = ("UPDATED", Stored(updated));
+pub(crate) const DESCRIPTION: Column<'_> = (
+    "DESCRIPTION",
+    Stored(|item| brief(item.value["description"].as_str().unwrap_or_default())),
+);
+
+/// A list that is collected page by page, and printed only when it is complete.
+#[derive(Default, Deserialize)]
+pub(crate) struct Listing {
+    /// For a table.
+    #[serde(skip)]
+    pub(crate) rows: Vec<Vec<Cell>>,
+    /// For JSON and YAML, with the other fields of the last page.
+    pub(crate) items: Vec<Compact>,
+    #[serde(flatten)]
+    pub(crate) rest: Map<String, Value>,
+}
+
+impl Listing {
+    /// Takes the other fields of a page, and returns its items as the node sent them.
+    pub(crate) fn open<T>(&mut self, page: &Response<T>) -> Vec<Compact> {
+        let Self { items, rest, .. } = serde_json::from_slice(page.bytes()).unwrap_or_default();
+        self.rest = rest;
+        items
+    }
+
+    /// Adds a page's JSON or, for a table, these rows.
+    pub(crate) fn add<T>(
+        &mut self,
+        asking: &Asking,
+        page: &Response<T>,
+        rows: impl Iterator<Item = Vec<Cell>>,
+    ) {
+        if asking.terminal.is_table() {
+            return self.rows.extend(rows);
+        }
+        let items = self.open(page);
+        self.items.extend(items);
+    }
+
+    /// Leaves out the columns for projects and owners if no row has one.
+    pub(crate) fn print<'a>(
+        mut self,
+        asking: &Asking,
+        header: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(), Failure> {
+        if !asking.terminal.is_table() {
+            return asking.terminal.list("items", &self.items, &self.rest);
+        }
+        let mut header = Vec::from_iter(header);
+        for label in [PROJECT.0, OWNER.0] {
+            if let Some(n) = header.iter().skip(1).position(|name| *name == label)
+                && self.rows.iter().all(|row| row[n + 1].text == "-")
+            {
+                header.remove(n + 1);
+                self.rows.iter_mut().for_each(|row| drop(row.remove(n + 1)));
+            }
+        }
+        print_rows(asking, &header, self.rows.into_iter())
+    }
+}
+
+/// The cells of an object. It has no row if they need a description that is missing.
+pub(crate) fn row(
+    columns: &[Column<'_>],
+    item: &Object,
+    flag: Option<&FlagDescription>,
+) -> Option<Vec<Cell>> {
+    let mut row = Vec::with_capacity(columns.len());
+    for (_, cells) in columns {
+        row.push(match cells {
+            Stored(cell) => cell(item),
+            Described(cell) => cell(flag?),
+        });
+    }
+    Some(row)
+}
 
 /// Lists a kind. One without its own columns shows its values.
 pub(crate) async fn run(
@@ -37,61 +127,63 @@ pub(crate) async fn run(
     kind: ObjectKind,
     env: Option<&str>,
 ) -> Result<(), Failure> {
-    let all = asking.list(kind, env).await?;
-    if !asking.terminal.is_table() {
-        return asking.terminal.value(&all.json());
-    }
-    let items = &all.items[..];
-    let columns: &[Column] = match kind {
+    let own: &[Column<'_>] = match kind {
         ObjectKind::Environment => &[
-            ("ENVIRONMENT", key),
-            ("NAME", |item| text(value::<Environment>(item).name)),
-            ("PROTECTED", protected),
+            ("NAME", Stored(|item| text(value::<Environment>(item).name))),
+            ("PROTECTED", Stored(protected)),
             VERSION,
             UPDATED,
         ],
-        ObjectKind::Application => &[
-            ("APPLICATION", key),
-            ("TAGS", |item| {
-                brief(&value::<Application>(item).tags.join(", "))
-            }),
-            VERSION,
-            UPDATED,
-            DESCRIPTION,
-        ],
+        ObjectKind::Application => &[("TAGS", Stored(tags)), VERSION, UPDATED, DESCRIPTION],
         // Without the secret.
-        ObjectKind::Webhook => &[
-            ("WEBHOOK", key),
-            ("URL", |item| text(item.value["url"].as_str())),
-            UPDATED,
-        ],
+        ObjectKind::Webhook => &[("URL", Stored(|item| label(item, "url"))), UPDATED],
         ObjectKind::Experiment => &[
-            ("EXPERIMENT", key),
-            ("STATE", experiment_state),
-            ("PHASE", phase),
-            ("FLAG", |item| value::<ExperimentConfig>(item).flag.into()),
-            ("METRICS", |item| {
-                value::<ExperimentConfig>(item).metrics.join(", ").into()
-            }),
+            ("STATE", Stored(experiment_state)),
+            ("PHASE", Stored(phase)),
+            ("FLAG", Stored(|item| label(item, "flag"))),
+            ("METRICS", Stored(metrics)),
             DESCRIPTION,
         ],
         ObjectKind::Token => &[
-            ("TOKEN", key),
-            ("NAME", holder),
-            ("KIND", |item| value::<Token>(item).kind.into()),
-            ("ENVIRONMENTS", token_environments),
-            ("RESTRICTIONS", restrictions),
+            ("NAME", Stored(|item| text(holder(item)))),
+            ("KIND", Stored(|item| label(item, "kind"))),
+            ("ENVIRONMENTS", Stored(token_environments)),
+            ("RESTRICTIONS", Stored(restrictions)),
             UPDATED,
-            ("BY", |item| text(item.updated_by.as_deref())),
+            ("BY", Stored(|item| text(item.updated_by.as_deref()))),
             DESCRIPTION,
         ],
-        ObjectKind::Segment => return list_segments(asking, items),
-        ObjectKind::Policy => return list_policies(asking, items, env.unwrap_or_default()).await,
-        _ => return list_values(asking, items, kind),
+        ObjectKind::Segment => &[
+            PROJECT,
+            ("INCLUDED", Stored(|item| count(item, "included"))),
+            ("EXCLUDED", Stored(|item| count(item, "excluded"))),
+            ("RULES", Stored(|item| count(item, "rules"))),
+            VERSION,
+            UPDATED,
+        ],
+        ObjectKind::Policy => &[STATE, VERSION, UPDATED, SERVES],
+        _ => &[VERSION, UPDATED, ("VALUE", Stored(stored_value))],
     };
-    let header = Vec::from_iter(columns.iter().map(|(heading, _)| *heading));
-    let row = |item| columns.iter().map(|(_, cell)| cell(item)).collect();
-    print_rows(asking, &header, items.iter().map(row))
+    let described_in = env.filter(|_| kind == ObjectKind::Policy && asking.terminal.is_table());
+    let heading = described_in.map_or(kind.as_str().to_uppercase(), |_| FLAG.0.into());
+    let columns = [&[(heading.as_str(), FLAG.1)], own].concat();
+    let mut listing = Listing::default();
+    let mut pages = asking.admin.call_pages(objects(kind, env));
+    while let Some(page) = pages.next().await? {
+        let flags = describe(asking, described_in, &page.items).await?;
+        let rows = page.items.iter();
+        let rows = rows.filter_map(|item| row(&columns, item, flags.get(&item.key)));
+        listing.add(asking, &page, rows);
+    }
+    // Settings that are not stored are listed too.
+    for name in Setting::ALL.map(Setting::as_str) {
+        if kind == ObjectKind::Setting && listing.rows.iter().all(|row| row[0].text != name) {
+            let see = format!("defaults; see pennon setting get {name}");
+            let dim = ["-", "-", &see].map(|text| Cell::painted(text, Paint::Dim));
+            listing.rows.push([&[name.into()], &dim[..]].concat());
+        }
+    }
+    listing.print(asking, columns.iter().map(|column| column.0))
 }
 
 /// The value of an object. One that this release cannot read leaves its cells empty.
@@ -113,141 +205,35 @@ pub(crate) fn print_rows(
     asking.terminal.line(asking.terminal.table(header, rows))
 }
 
-/// Prints a row for each object. After the key come its project and owner, if any of the objects has one.
-fn print_labelled<'a>(
+/// The flags with the keys of these objects, in words. Without an environment there are none.
+pub(crate) async fn describe<'a>(
     asking: &Asking,
-    header: &[&str],
-    rows: impl Iterator<Item = (&'a Object, Vec<Cell>)>,
-) -> Result<(), Failure> {
-    let (mut header, mut rows) = (header.to_vec(), Vec::from_iter(rows));
-    for (heading, field) in [("OWNER", "owner"), ("PROJECT", "project")] {
-        if rows.iter().any(|(item, _)| item.value[field].is_string()) {
-            header.insert(1, heading);
-            for (item, row) in &mut rows {
-                row.insert(1, or_dash(item.value[field].as_str()).into());
-            }
-        }
-    }
-    print_rows(asking, &header, rows.into_iter().map(|(_, row)| row))
-}
-
-/// Lists these flags of a response's `body`, with what they do in an environment if they are `described`.
-pub(crate) fn flags(
-    asking: &Asking,
-    mut body: Value,
-    items: &[Object],
-    described: Option<&BTreeMap<String, FlagDescription>>,
-) -> Result<(), Failure> {
-    if !asking.terminal.is_table() {
-        let keys = BTreeSet::from_iter(items.iter().map(|item| item.key.as_str()));
-        let mut shown: Vec<Value> = decode(&body["items"])?;
-        shown.retain(|flag| flag["key"].as_str().is_some_and(|key| keys.contains(key)));
-        for (flag, item) in shown.iter_mut().zip(items).filter(|_| described.is_some()) {
-            let one = described.and_then(|all| all.get(&item.key));
-            flag["enabled"] = json!(one.and_then(|one| one.enabled));
-            flag["state"] = json!(one.map(|one| &one.state));
-            flag["activity"] = json!(one.map(|one| &one.activity));
-        }
-        body["items"] = shown.into();
-        return asking.terminal.value(&body);
-    }
-    let header: &[&str] = match described {
-        Some(_) => &["FLAG", "STATE", "TYPE", "VERSION", "SERVES"],
-        None => &["FLAG", "TYPE", "VERSION", "DESCRIPTION"],
-    };
-    let rows = items.iter().filter_map(|item| {
-        let mut row = vec![key(item), flag_type(item), number(item)];
-        if let Some(described) = described {
-            let one = described.get(&item.key)?;
-            row.insert(1, state(one));
-            row.push(summary(one).into());
-        } else {
-            row.push(DESCRIPTION.1(item));
-        }
-        Some((item, row))
-    });
-    print_labelled(asking, header, rows)
-}
-
-/// Lists what the flags do in an environment.
-async fn list_policies(asking: &Asking, items: &[Object], env: &str) -> Result<(), Failure> {
-    let described = describe(asking, env, items).await?;
-    let rows = items.iter().filter_map(|item| {
-        let one = described.get(&item.key)?;
-        Some(vec![
-            key(item),
-            state(one),
-            number(item),
-            updated(item),
-            summary(one).into(),
-        ])
-    });
-    let header = ["FLAG", "STATE", "VERSION", "UPDATED", "SERVES"];
-    print_rows(asking, &header, rows)
-}
-
-/// The flags with the keys of these objects, in words.
-pub(crate) async fn describe(
-    asking: &Asking,
-    env: &str,
-    objects: &[Object],
+    env: Option<&str>,
+    objects: impl IntoIterator<Item = &'a Object>,
 ) -> Result<BTreeMap<String, FlagDescription>, Failure> {
-    let keys = Vec::from_iter(objects.iter().map(|item| item.key.clone()));
+    let Some(env) = env else {
+        return Ok(BTreeMap::new());
+    };
+    let keys = Vec::from_iter(objects.into_iter().map(|item| item.key.clone()));
     let described = describe::flags(asking, env, &keys).await?.into_iter();
     Ok(described.map(|one| (one.key.clone(), one)).collect())
 }
 
-/// Lists the segments of an environment.
-fn list_segments(asking: &Asking, items: &[Object]) -> Result<(), Failure> {
-    let header = [
-        "SEGMENT", "INCLUDED", "EXCLUDED", "RULES", "VERSION", "UPDATED",
-    ];
-    let rows = items.iter().map(|item| {
-        let counts = Segment::from_json(&item.value).map(|one| {
-            [one.included.len(), one.excluded.len(), one.rules.len()].map(|n| n.to_string())
-        });
-        let mut row = vec![key(item), number(item), updated(item)];
-        row.splice(
-            1..1,
-            counts.unwrap_or(["?"; 3].map(String::from)).map(Cell::from),
-        );
-        (item, row)
-    });
-    print_labelled(asking, &header, rows)
-}
-
-/// Lists keys and values. Settings that are not stored are listed too.
-fn list_values(asking: &Asking, items: &[Object], kind: ObjectKind) -> Result<(), Failure> {
-    let row = |one| {
-        vec![
-            key(one),
-            number(one),
-            updated(one),
-            brief(&one.value.to_string()),
-        ]
-    };
-    let unset = Setting::ALL
-        .into_iter()
-        .filter(|_| kind == ObjectKind::Setting)
-        .filter(|setting| !items.iter().any(|item| item.key == setting.as_str()));
-    let unset = unset.map(|setting| {
-        let dim = |text: &str| Cell::painted(text, Paint::Dim);
-        let see = format!("defaults; see pennon setting get {setting}");
-        vec![setting.as_str().into(), dim("-"), dim("-"), dim(&see)]
-    });
-    let name = kind.as_str().to_uppercase();
-    let header = [name.as_str(), "VERSION", "UPDATED", "VALUE"];
-    print_rows(asking, &header, items.iter().map(row).chain(unset))
-}
-
 /// Shows the history of one object, from the newest.
-pub(crate) async fn history(asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
+pub(crate) async fn history(
+    asking: &Asking,
+    place: &ObjectName,
+    limit: Option<u32>,
+) -> Result<(), Failure> {
     let list = ops::ListHistory::new(place).values(asking.values());
-    let history = asking.admin.call_all(list).await?;
+    let history = match limit {
+        Some(count) => asking.admin.call_first(list, count).await?,
+        None => asking.admin.call_all(list).await?,
+    };
     if !asking.terminal.is_table() {
         return asking.terminal.value(&history.json());
     }
-    let id = id_of(place)?;
+    let (id, has_more) = (id_of(place)?, history.next.is_some());
     let rows = history.into_inner().items.into_iter().map(|line| {
         let value = match line.value {
             None if line.op == "put" => Cell::painted("(large value)", Paint::Dim),
@@ -269,7 +255,11 @@ pub(crate) async fn history(asking: &Asking, place: &ObjectName) -> Result<(), F
         ]
     });
     let header = ["VERSION", "BEFORE", "WHEN", "WHO", "WHY", "CHANGE"];
-    print_rows(asking, &header, rows)
+    print_rows(asking, &header, rows)?;
+    if has_more {
+        asking.terminal.note("--limit leaves out older changes");
+    }
+    Ok(())
 }
 
 fn flag_type(item: &Object) -> Cell {
@@ -280,8 +270,24 @@ fn flag_type(item: &Object) -> Cell {
     }
 }
 
-fn number(item: &Object) -> Cell {
-    item.version.to_string().into()
+fn label(item: &Object, field: &str) -> Cell {
+    or_dash(item.value[field].as_str()).into()
+}
+
+fn count(item: &Object, field: &str) -> Cell {
+    list(&item.value[field]).len().to_string().into()
+}
+
+fn stored_value(item: &Object) -> Cell {
+    brief(&item.value.to_string())
+}
+
+fn tags(item: &Object) -> Cell {
+    brief(&value::<Application>(item).tags.join(", "))
+}
+
+fn metrics(item: &Object) -> Cell {
+    value::<ExperimentConfig>(item).metrics.join(", ").into()
 }
 
 fn key(item: &Object) -> Cell {
@@ -316,9 +322,9 @@ fn phase(item: &Object) -> Cell {
     or_dash(config.phases.last().map(|phase| phase.number)).into()
 }
 
-fn holder(item: &Object) -> Cell {
+pub(crate) fn holder(item: &Object) -> Option<String> {
     let token: Token = value(item);
-    text(token.person.map(|person| person.name).or(token.name))
+    token.person.map(|person| person.name).or(token.name)
 }
 
 fn token_environments(item: &Object) -> Cell {

@@ -122,7 +122,11 @@ pub(super) fn list(asking: &Asking, found: &[(Object, PendingChange)]) -> Result
 pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> {
     let terminal = &asking.terminal;
     let name = ObjectName::new(ObjectKind::Pending.as_str(), None, id);
-    let object = asking.call(ops::GetObject::new(&name)).await?;
+    let object = asking.call(ops::GetObject::new(&name)).await;
+    let object = object.map_err(|failure| match failure.exit() {
+        Exit::NotFound => failure.hint("To find its ID: pennon pending list"),
+        _ => failure,
+    })?;
     let change: PendingChange = decode(&object.value)?;
     let guards = guards(asking, id, &change).await?;
     if !terminal.is_table() {

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::summary::{Example, Summary, Tally};
 use crate::cli::commands::explain::step;
 use crate::cli::failure::Failure;
-use crate::cli::output::terminal::{Paint, Terminal, counted, shown};
+use crate::cli::output::terminal::{Paint, Terminal, counted, shown, some_of};
 
 /// Flags that are shown with an example, and flags that are named in a note; `-o json` has all.
 const EXAMPLES_MAX: usize = 50;
@@ -121,12 +121,7 @@ fn note<'a>(
     let names: Vec<String> = flags.map(|(key, _)| text(key)).collect();
     match names.len() {
         0 => Ok(()),
-        1..=NAMES_MAX => terminal.line(format!("{what}: {}", names.join(", "))),
-        all => terminal.line(format!(
-            "{what}: {} and {} more",
-            names[..NAMES_MAX].join(", "),
-            all - NAMES_MAX
-        )),
+        _ => terminal.line(format!("{what}: {}", some_of(&names, NAMES_MAX))),
     }
 }
 

@@ -3,7 +3,7 @@
 //! What must hold: a value comes with the version that it has; what the history does not have any more is never taken for
 //! something that did not happen.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pennon_client::api::{HistoryLine, Object, ops};
@@ -17,7 +17,9 @@ use serde_json::{Map, Value};
 use super::files::{exported_kinds, object_of};
 use super::is_applied;
 use super::plan::differing;
+use crate::cli::commands::backup::id_of;
 use crate::cli::commands::objects::lists::moment;
+use crate::cli::compact::Compact;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::warnings::Configuration;
 use crate::cli::remote::connection::Asking;
@@ -40,7 +42,7 @@ pub(super) struct Cluster {
 #[derive(Clone, Debug)]
 pub(super) struct Held {
     pub(super) version: u64,
-    pub(super) value: Value,
+    pub(super) value: Compact,
 }
 
 /// What became of an object after a version.
@@ -80,10 +82,10 @@ impl Cluster {
 
     /// The values alone.
     pub(super) fn configuration(&self) -> Configuration {
+        let objects = self.objects.iter();
         Configuration(
-            self.objects
-                .iter()
-                .map(|(object, held)| (object.clone(), held.value.to_string()))
+            objects
+                .map(|(object, held)| (object.clone(), held.value.clone()))
                 .collect(),
         )
     }
@@ -95,28 +97,41 @@ impl Cluster {
         environment: Option<&EnvironmentKey>,
     ) -> Result<(), Failure> {
         let is_recent = Features::THIS.of_kind(kind) >= EXPERIMENTS;
-        let items = match asking
-            .list(kind, environment.map(EnvironmentKey::as_str))
-            .await
-        {
-            // A node that does not know the kind has no such objects.
-            Err(failure) if is_recent && failure.exit() == Exit::NotFound => Vec::new(),
-            list => list?.into_inner().items,
+        let visit = |one: Object| {
+            let (version, value) = (one.version.get(), one.value.into());
+            let object = object_of(kind, environment, &one.key);
+            self.objects
+                .extend(object.map(|object| (object, Held { version, value })));
         };
-        for Object {
-            key,
-            version,
-            value,
-            ..
-        } in items
-        {
-            if let Some(object) = object_of(kind, environment, &key) {
-                let version = version.get();
-                self.objects.insert(object, Held { version, value });
-            }
+        let within = environment.map(EnvironmentKey::as_str);
+        match asking.each(kind, within, visit).await {
+            // A node that does not know the kind has no such objects.
+            Err(failure) if is_recent && failure.exit() == Exit::NotFound => Ok(()),
+            read => read,
         }
-        Ok(())
     }
+}
+
+/// The objects that were deleted by hand, as far as the history goes. `None` if that takes more than `lines_max` to find out.
+pub(super) async fn deleted_by_hand(asking: &Asking, lines_max: u64) -> Option<BTreeSet<ObjectId>> {
+    let (mut deleted, mut read) = (BTreeSet::new(), 0);
+    let mut pages = asking
+        .admin
+        .call_pages(ops::ListAudit::new().values("small"));
+    while read < lines_max {
+        let Some(page) = pages.next().await.ok()? else {
+            return Some(deleted);
+        };
+        read += page.scanned.max(page.items.len() as u64);
+        let lines = page
+            .items
+            .iter()
+            .filter(|line| line.op == "delete" && !is_applied(&line.origin));
+        for line in lines {
+            deleted.insert(id_of(&line.object).ok()?);
+        }
+    }
+    None
 }
 
 impl Past {
@@ -127,7 +142,7 @@ impl Past {
             _ => Map::new(),
         };
         let changes = self.changes.iter().rev().map(|(change, _)| change);
-        for change in changes.filter(|change| is_applied(change)) {
+        for change in changes.filter(|change| is_applied(&change.origin)) {
             let after = change.value.as_ref();
             for field in differing(change.before.value(), after) {
                 match after.and_then(|value| value.get(&field)) {
@@ -182,10 +197,10 @@ impl Past {
 pub(super) async fn rollout_of(
     asking: &Asking,
     object: &ObjectId,
-    value: &Value,
+    value: &str,
 ) -> Result<Option<Owner>, Failure> {
     let has_rule =
-        Policy::from_json(value).is_ok_and(|policy| policy.rules.iter().any(Ramp::has_written));
+        Policy::parse(value).is_ok_and(|policy| policy.rules.iter().any(Ramp::has_written));
     let Some(environment) = object.environment().filter(|_| has_rule) else {
         return Ok(None);
     };

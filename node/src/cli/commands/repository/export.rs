@@ -5,19 +5,19 @@
 //! deleted loses its file: what a token may not see is not gone. A file knows a version only when everything
 //! that happened up to it is in the file, or was left out in favour of what somebody wrote there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use pennon_raft_store::command::ObjectId;
 use serde_json::{Map, Value, json};
 
+use super::ASKED_MAX;
 use super::cluster::{Cluster, Held, Past};
 use super::files::{Exported, File, Files, Step, write};
 use super::plan::{by_hand, differing};
-use super::{ASKED_MAX, SHOWN_MAX};
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::output::terminal::{Paint, counted, shown};
+use crate::cli::output::terminal::{Paint, SHOWN_MAX, counted, shown};
 use crate::cli::remote::connection::Asking;
 
 /// What there is to say of a file that stays.
@@ -39,8 +39,11 @@ pub(super) async fn export_to(asking: &Asking, root: &Path, force: bool) -> Resu
     if foreign && !force {
         return Err(of_another(root, known.unwrap_or_default(), &cluster.id));
     }
-    let objects = files.objects.keys().chain(cluster.objects.keys());
-    let objects: BTreeSet<&ObjectId> = objects.collect();
+    let new = cluster
+        .objects
+        .keys()
+        .filter(|object| !files.objects.contains_key(object));
+    let objects = files.objects.keys().chain(new);
     let fates = stream::iter(objects).map(async |object| {
         let (file, held) = (files.objects.get(object), cluster.objects.get(object));
         let fate = match (foreign, held) {
@@ -49,12 +52,14 @@ pub(super) async fn export_to(asking: &Asking, root: &Path, force: bool) -> Resu
         };
         Ok::<_, Failure>((object.clone(), fate))
     });
-    let fates: Vec<(ObjectId, (Step, Word))> = fates.buffered(ASKED_MAX).try_collect().await?;
+    let mut fates = fates.buffered(ASKED_MAX);
     let (mut steps, mut words) = (BTreeMap::new(), Vec::new());
-    for (object, (step, word)) in fates {
-        words.push((object.to_string(), word));
+    while let Some((object, (step, word))) = fates.try_next().await? {
+        words.extend((word != Word::Nothing).then(|| (object.to_string(), word)));
         steps.insert(object, step);
     }
+    drop(fates);
+    drop(cluster.objects);
     let from = Exported {
         cluster: cluster.id,
         is_whole: true,
@@ -83,28 +88,18 @@ async fn fate(
     held: Option<&Held>,
     force: bool,
 ) -> Result<(Step, Word), Failure> {
+    let saved = |held: &Held| Step::Save(held.value.clone(), held.version);
     let (file, held) = match (file, held) {
         (Some(file), Some(held)) => (file, held),
-        (None, Some(held)) => {
-            let step = Step::Save(held.value.clone(), held.version);
-            return Ok((step, Word::Nothing));
-        }
         (Some(file), None) => return gone(asking, object, file, force).await,
-        (None, None) => return Ok((Step::Stay, Word::Nothing)),
+        (None, held) => return Ok((held.map_or(Step::Stay, saved), Word::Nothing)),
     };
-    if file.value == held.value {
-        let step = match file.version == held.version {
-            true => Step::Stay,
-            false => Step::Know(held.version),
-        };
-        return Ok((step, Word::Nothing));
-    }
-    if force {
-        let step = Step::Save(held.value.clone(), held.version);
-        return Ok((step, Word::Nothing));
-    }
-    if held.version == file.version {
-        return Ok((Step::Stay, Word::Own));
+    match (file.value == held.value, file.version == held.version) {
+        (true, true) => return Ok((Step::Stay, Word::Nothing)),
+        (true, false) => return Ok((Step::Know(held.version), Word::Nothing)),
+        _ if force => return Ok((saved(held), Word::Nothing)),
+        (false, true) => return Ok((Step::Stay, Word::Own)),
+        (false, false) => {}
     }
     let mut past = Past::of(asking, object, file.version).await?;
     // What came after it was read is for the next time.
@@ -112,18 +107,19 @@ async fn fate(
         .retain(|(change, _)| change.version.get() <= held.version);
     // With a hole in the history nobody knows what came from files.
     let known = past.is_whole.then(|| past.said_by_files());
-    let (merged, both) = merged(&file.value, &held.value, known.as_ref());
+    let (mine, theirs) = (file.value.value(), held.value.value());
+    let (merged, both) = merged(&mine, &theirs, known.as_ref());
     // A switch that was flipped there and back is as it was, and still somebody flipped it.
-    if both || !by_hand(Some(&held.value), Some(&merged), &past).is_empty() {
+    if both || !by_hand(Some(&theirs), Some(&merged), &past).is_empty() {
         return Ok((Step::Stay, Word::Both));
     }
-    let word = match merged == held.value {
+    let word = match merged == theirs {
         true => Word::Nothing,
         false => Word::Own,
     };
-    let step = match merged == file.value {
+    let step = match merged == mine {
         true => Step::Know(held.version),
-        false => Step::Save(merged, held.version),
+        false => Step::Save(merged.into(), held.version),
     };
     Ok((step, word))
 }
@@ -142,7 +138,7 @@ async fn gone(
     };
     Ok(match past.changes.first() {
         None if past.is_whole => (Step::Stay, Word::Own),
-        Some((deleted, _)) if force || deleted.before.value() == Some(&file.value) => {
+        Some((deleted, _)) if force || deleted.before.value() == Some(&file.value.value()) => {
             (Step::Remove, Word::Nothing)
         }
         _ => (Step::Stay, Word::Both),
@@ -197,9 +193,7 @@ fn report(
             for object in objects.iter().take(SHOWN_MAX) {
                 terminal.line(format!("{} {}", terminal.paint(word, paint), shown(object)))?;
             }
-            if objects.len() > SHOWN_MAX {
-                terminal.line(format!("… and {} more", objects.len() - SHOWN_MAX))?;
-            }
+            terminal.more(objects.len())?;
         }
         terminal.line(format!(
             "{}: {} written, {} removed",

@@ -25,6 +25,7 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::cli::compact::Compact;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::document::{
     EXPORTED_VERSION as VERSION, is_yaml, read_file, without_envelope,
@@ -63,7 +64,7 @@ pub(crate) struct Files {
 pub(crate) struct File {
     /// Within the directory.
     pub(crate) path: PathBuf,
-    pub(crate) value: Value,
+    pub(crate) value: Compact,
     /// The version at which the cluster had exactly what was exported here; 0 when nothing was.
     pub(crate) version: u64,
 }
@@ -75,7 +76,7 @@ pub(crate) enum Step {
     Stay,
     /// It stays but for the version.
     Know(u64),
-    Save(Value, u64),
+    Save(Compact, u64),
     Remove,
 }
 
@@ -85,7 +86,7 @@ impl Exported {
         if !self.is_whole {
             said["unfinished"] = true.into();
         }
-        save(&root.join(EXPORTED), &said, 0)
+        save(&root.join(EXPORTED), said, 0)
     }
 
     fn read(root: &Path) -> Result<Option<Exported>, Failure> {
@@ -236,7 +237,7 @@ impl Files {
         };
         let file = File {
             path,
-            value: without_envelope(value)?,
+            value: without_envelope(value)?.into(),
             version,
         };
         self.objects.insert(object, file);
@@ -252,8 +253,6 @@ pub(crate) fn write(
     from: &Exported,
 ) -> Result<(), Failure> {
     let names = Names::of(steps.keys());
-    let paths = steps.keys().map(|object| (object, names.path(object)));
-    let paths: BTreeMap<&ObjectId, PathBuf> = paths.collect();
     let known = before.exported.as_ref();
     if known.is_none_or(|known| known.cluster != from.cluster) {
         let begun = Exported {
@@ -263,22 +262,25 @@ pub(crate) fn write(
         begun.save(root)?;
     }
     // Some have to give way to a key that differs by capitals alone.
-    for (object, path) in &paths {
-        let there = before.objects.get(object);
-        if let Some(file) = there.filter(|file| file.path != *path && !names.is_alone(object)) {
-            save(&root.join(path), &file.value, file.version)?;
+    for (object, file) in &before.objects {
+        if !names.is_alone(object) && file.path != names.path(object) {
+            save(
+                &root.join(names.path(object)),
+                file.value.value(),
+                file.version,
+            )?;
             remove(&root.join(&file.path))?;
         }
     }
     for (object, step) in steps {
         let there = before.objects.get(object);
         let there = there.filter(|_| names.is_alone(object));
-        let path = there.map_or(&paths[object], |file| &file.path);
+        let path = root.join(there.map_or_else(|| names.path(object), |file| file.path.clone()));
         match step {
             Step::Stay => {}
-            Step::Know(version) => renumber(&root.join(path), *version)?,
-            Step::Save(value, version) => save(&root.join(path), value, *version)?,
-            Step::Remove => remove(&root.join(path))?,
+            Step::Know(version) => renumber(&path, *version)?,
+            Step::Save(value, version) => save(&path, value.value(), *version)?,
+            Step::Remove => remove(&path)?,
         }
     }
     // The last: what breaks off before is taken for what it was.
@@ -292,12 +294,16 @@ pub(super) fn edit(
     objects: &BTreeMap<&ObjectId, Option<&Value>>,
 ) -> Result<(), Failure> {
     let all = BTreeSet::from_iter(before.objects.keys().chain(objects.keys().copied()));
-    let names = Names::of(all.into_iter());
+    let names = Names::of(all.iter().copied());
     for (object, value) in objects {
         let file = before.objects.get(*object);
         let path = root.join(file.map_or_else(|| names.path(object), |file| file.path.clone()));
         match value {
-            Some(value) => save(&path, value, file.map_or(0, |file| file.version))?,
+            Some(value) => save(
+                &path,
+                Value::clone(value),
+                file.map_or(0, |file| file.version),
+            )?,
             None => remove(&path)?,
         }
     }
@@ -311,11 +317,16 @@ struct Names(BTreeMap<Name, usize>);
 type Name = (ObjectKind, Option<EnvironmentKey>, String);
 
 impl Names {
-    fn of<'a>(objects: impl Iterator<Item = &'a ObjectId>) -> Names {
-        let mut times = BTreeMap::new();
+    fn of<'a>(objects: impl Iterator<Item = &'a ObjectId> + Clone) -> Names {
+        let name =
+            |object: &ObjectId| Names::plain(object.kind(), object.environment(), object.key());
+        // Of two keys that differ by capitals alone, one has capitals.
+        let capitalized = objects
+            .clone()
+            .filter(|one| one.key().contains(char::is_uppercase));
+        let mut times = BTreeMap::from_iter(capitalized.map(|one| (name(one), 0)));
         for object in objects {
-            let name = Names::plain(object.kind(), object.environment(), object.key());
-            *times.entry(name).or_insert(0) += 1;
+            times.entry(name(object)).and_modify(|times| *times += 1);
         }
         Names(times)
     }
@@ -436,13 +447,14 @@ fn names(root: &Path, within: &Path) -> Result<Option<Vec<String>>, Failure> {
     for entry in entries {
         let entry = entry.map_err(unreadable)?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        let is_folder = entry.path().is_dir();
+        let file_type = entry.file_type().map_err(unreadable)?;
+        let is_folder = file_type.is_dir();
         let is_extra =
             !is_folder && (name.ends_with(".md") || ["Thumbs.db", "desktop.ini"].contains(&&*name));
         if name.starts_with('.') || name.ends_with('~') || is_extra {
             continue;
         }
-        if entry.file_type().map_err(unreadable)?.is_symlink() {
+        if file_type.is_symlink() {
             return Err(stranger(
                 root,
                 &within.join(name),
@@ -468,8 +480,7 @@ fn stranger(root: &Path, path: &Path, wanted: &str) -> Failure {
 /// What the name of a file begins with that is being written.
 const ASIDE: &str = ".new-";
 
-fn save(path: &Path, value: &Value, version: u64) -> Result<(), Failure> {
-    let mut value = value.clone();
+fn save(path: &Path, mut value: Value, version: u64) -> Result<(), Failure> {
     if let (Some(fields), 1..) = (value.as_object_mut(), version) {
         // Beside what matters most, `enabled`: of two changes to lines that touch each other git makes a conflict.
         fields.shift_insert(0, VERSION.to_owned(), version.into());
@@ -478,7 +489,7 @@ fn save(path: &Path, value: &Value, version: u64) -> Result<(), Failure> {
         true => (pennon_client::read_text(path).ok())
             .and_then(|old| super::yaml::updated(&old, &value))
             .map_or_else(|| serde_saphyr::to_string(&value), Ok)
-            .map_err(|why| unwritable(path, &io::Error::other(why)))?,
+            .map_err(|why| Failure::unwritable(path, &io::Error::other(why)))?,
         false => pretty(&value) + "\n",
     };
     super::yaml::warn_of_lost_comments(path, &text);
@@ -521,14 +532,16 @@ fn replace(path: &Path, text: &str) -> Result<(), Failure> {
         .map_err(|why| {
             // What is left of it is hidden, and replaced the next time.
             let _ = std::fs::remove_file(&aside);
-            unwritable(path, &why)
+            Failure::unwritable(path, &why)
         })
 }
 
 fn remove(path: &Path) -> Result<(), Failure> {
     super::yaml::warn_of_lost_comments(path, "");
     match std::fs::remove_file(path) {
-        Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(unwritable(path, &why)),
+        Err(why) if why.kind() != io::ErrorKind::NotFound => {
+            return Err(Failure::unwritable(path, &why));
+        }
         _ => {}
     }
     // Folders go with their last file, as in a repository. The outermost has `pennon.json`.
@@ -538,11 +551,6 @@ fn remove(path: &Path) -> Result<(), Failure> {
         .is_some_and(|folder| std::fs::remove_dir(folder).is_ok())
     {}
     Ok(())
-}
-
-fn unwritable(path: &Path, why: &io::Error) -> Failure {
-    let text = format!("{} cannot be written: {why}", path.display());
-    Failure::new(Exit::Failure, text)
 }
 
 #[cfg(test)]
@@ -565,7 +573,7 @@ mod tests {
         objects
             .map(|one| {
                 let value = json!({"key": one.to_string()});
-                (one, Step::Save(value, 7))
+                (one, Step::Save(value.into(), 7))
             })
             .collect()
     }
@@ -626,7 +634,7 @@ mod tests {
         for (key, path) in [("New", "flags/%4Eew.json"), ("new", "flags/new.json")] {
             let file = &second.objects[&ObjectId::flag(key)];
             assert_eq!(file.path, Path::new(path));
-            assert_eq!(file.value, json!({"key": format!("flag {key}")}));
+            assert_eq!(file.value.value(), json!({"key": format!("flag {key}")}));
         }
     }
 
@@ -644,7 +652,10 @@ mod tests {
         let files = exported(root.path(), &steps);
         assert_eq!(std::fs::read_to_string(own).unwrap(), written(12));
         let file = &files.objects[&ObjectId::flag("a")];
-        assert_eq!((file.version, &file.value), (12, &json!({"m": 1, "n": 1})));
+        assert_eq!(
+            (file.version, file.value.value()),
+            (12, json!({"m": 1, "n": 1}))
+        );
         assert!(!root.path().join("environments").exists());
         assert!(files.miss(&ObjectId::flag("c")) && !files.miss(&ObjectId::flag("a")));
         // Nothing is said about segments here.

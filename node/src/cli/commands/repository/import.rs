@@ -20,6 +20,7 @@ use super::files::{self, Files};
 use crate::cli::commands::change_sets::{self, ChangeSets, Posted};
 use crate::cli::commands::write::{DRY_RUN, WriteArgs};
 use crate::cli::commands::{delivery, pending};
+use crate::cli::compact::Compact;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::input::document::read_text;
 use crate::cli::input::values::EnvArgs;
@@ -104,8 +105,12 @@ impl ImportCommand {
             preview::show(terminal, &plan, &report)?;
         }
         if self.out.is_none() {
-            change_sets(&plan.switches).check(asking, &self.why).await?;
-            change_sets(&plan.writes).check(asking, &self.why).await?;
+            change_sets(&plan.switches)
+                .check(asking, &self.why, self.yes)
+                .await?;
+            change_sets(&plan.writes)
+                .check(asking, &self.why, self.yes)
+                .await?;
         }
         let mut deferred = None;
         let done = match &self.out {
@@ -240,10 +245,10 @@ fn change_sets(writes: &[Write]) -> ChangeSets<'_> {
     let writes = writes.iter().map(|write| change_sets::Write {
         object: &write.object,
         version: write.version,
-        before: write.deleted.as_ref(),
-        after: write.value.as_ref(),
+        before: write.deleted.as_ref().map(Compact::of),
+        after: write.value.as_ref().map(Compact::of),
     });
-    ChangeSets::new(writes.collect()).returning_pending()
+    ChangeSets::new(writes.collect())
 }
 
 async fn in_cluster(asking: &Asking, import: &Import) -> Result<Existing, Failure> {
@@ -273,7 +278,9 @@ async fn in_cluster(asking: &Asking, import: &Import) -> Result<Existing, Failur
         {
             existing.rollouts.insert(object.clone(), rollout);
         }
-        existing.objects.insert(object, (held.version, held.value));
+        existing
+            .objects
+            .insert(object, (held.version, held.value.value()));
     }
     let found = stream::iter(import.unrecorded(&existing))
         .map(|object| last_imported(asking, import, object));
@@ -305,7 +312,7 @@ async fn last_imported(
 fn in_files(files: &Files, import: &Import) -> Existing {
     let objects = files.objects.iter();
     let mut objects = BTreeMap::from_iter(
-        objects.map(|(object, file)| (object.clone(), (file.version, file.value.clone()))),
+        objects.map(|(object, file)| (object.clone(), (file.version, file.value.value()))),
     );
     // The environment is taken to exist: as a file, an empty one would reset its settings.
     objects

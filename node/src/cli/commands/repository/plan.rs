@@ -7,8 +7,7 @@
 //! What must hold: a field whose last change since the export did not come from files is never overwritten unless that is
 //! asked for; where the history cannot say so any more it counts as changed by hand.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -18,18 +17,24 @@ use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
 use serde_json::{Map, Value, json};
 
-use super::cluster::{Cluster, Held, Past, rollout_of, who};
+use super::cluster::{Cluster, Held, Past, deleted_by_hand, rollout_of, who};
 use super::files::{Exported, Files};
-use super::{ASKED_MAX, SHOWN_MAX, is_applied};
+use super::{ASKED_MAX, is_applied};
 use crate::cli::commands::change_sets::{ChangeSets, Write};
+use crate::cli::compact::Compact;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::differ::{self, print_lines};
-use crate::cli::output::terminal::{Paint, shown};
+use crate::cli::output::terminal::{Paint, SHOWN_MAX, shown};
 use crate::cli::output::warnings::{Configuration, describe};
 use crate::cli::remote::connection::{Asking, decode};
 use crate::editing::import::keep_record;
 use crate::http::named;
 use crate::managed::Owner;
+
+/// One request for an object's history costs about as much as reading so many lines of the audit log.
+const LINES_PER_REQUEST: u64 = 20;
+/// Up to so many new files cost no more than its first page.
+const NEW_ASKED_MAX: usize = 50;
 
 /// Everything that differs.
 pub(super) struct Plan {
@@ -51,7 +56,7 @@ struct Difference {
     /// The file, where there is one.
     path: Option<PathBuf>,
     now: Option<Held>,
-    then: Option<Value>,
+    then: Option<Compact>,
     /// The version that the file knows.
     since: u64,
     by_hand: Vec<ByHand>,
@@ -100,12 +105,11 @@ impl Plan {
         };
         for (object, mut file) in files.objects {
             // A file without an import record is an edit of the object, and does not remove the record.
-            if let Some(held) = cluster
-                .objects
-                .get(&object)
-                .filter(|_| file.value.get(IMPORTED).is_none())
+            let held = cluster.objects.get(&object);
+            if let Some(held) = held.filter(|held| held.value.contains(IMPORTED))
+                && file.value.value().get(IMPORTED).is_none()
             {
-                keep_record(&mut file.value, &held.value);
+                file.value = with_record(&file.value, held);
             }
             match cluster.objects.remove(&object) {
                 Some(held) if held.value == file.value => plan.same += 1,
@@ -129,22 +133,25 @@ impl Plan {
                 by_hand: Vec::new(),
             });
         }
-        let found = stream::iter(&plan.differences)
-            .map(|one| one.done_by_hand(asking))
-            .buffered(ASKED_MAX);
-        let found: Vec<Vec<ByHand>> = found.try_collect().await?;
-        for (one, by_hand) in plan.differences.iter_mut().zip(found) {
-            one.by_hand = by_hand;
-            one.keep_newer_record();
-        }
+        // A new file conflicts only with a deletion. For many files, the audit log finds those faster.
+        let is_new = |one: &Difference| one.now.is_none() && one.since == 0;
+        let deleted = match plan.differences.iter().filter(|one| is_new(one)).count() {
+            ..=NEW_ASKED_MAX => None,
+            new => deleted_by_hand(asking, new as u64 * LINES_PER_REQUEST).await,
+        };
+        let unsure = plan.differences.iter_mut().filter(|one| {
+            !is_new(one) || deleted.as_ref().is_none_or(|all| all.contains(&one.object))
+        });
+        let asked = stream::iter(unsure).map(|one| one.find_by_hand(asking));
+        asked.buffered(ASKED_MAX).try_collect::<()>().await?;
         let count = plan.differences.len();
         plan.differences.retain(Difference::is_some);
         plan.same += count - plan.differences.len();
         plan.differences.sort_by_key(|one| one.by_hand.is_empty());
         plan.project();
         for one in &plan.differences {
-            let now = one.now.as_ref().map_or(&Value::Null, |held| &held.value);
-            let rollout = rollout_of(asking, &one.object, now).await?;
+            let Some(now) = &one.now else { continue };
+            let rollout = rollout_of(asking, &one.object, &now.value).await?;
             plan.rollouts
                 .extend(rollout.map(|owner| (one.object.clone(), owner)));
         }
@@ -154,17 +161,16 @@ impl Plan {
     fn project(&mut self) {
         for one in &self.differences {
             match &one.then {
-                Some(value) => self.after.0.insert(one.object.clone(), value.to_string()),
+                Some(value) => self.after.0.insert(one.object.clone(), value.clone()),
                 None => self.after.0.remove(&one.object),
             };
         }
     }
 
     fn warnings(&self, one: &Difference) -> Vec<Warning> {
-        let previous = one.now.as_ref().map(|held| held.value.to_string());
+        let previous = one.now.as_ref().map(|held| &*held.value);
         let rollout = self.rollouts.get(&one.object).cloned();
-        self.after
-            .warnings(&one.object, previous.as_deref(), rollout)
+        self.after.warnings(&one.object, previous, rollout)
     }
 
     /// Whether there is nothing to apply.
@@ -240,7 +246,10 @@ impl Plan {
     pub(super) fn show(&self, asking: &Asking) -> Result<(), Failure> {
         let terminal = &asking.terminal;
         if !terminal.is_table() {
-            return terminal.value(&self.json());
+            let objects = Vec::from_iter(self.differences.iter().map(|one| self.json(one)));
+            let rest =
+                json!({"same": self.same, "without_file": self.only_there, "kept": self.kept});
+            return terminal.list("objects", &objects, &rest);
         }
         for kept in &self.kept {
             let kept = format!("{} {}", terminal.paint("keep", Paint::Warn), shown(kept));
@@ -263,8 +272,8 @@ impl Plan {
                 let text = format!("  since the export {}", shown(&by_hand.to_string()));
                 terminal.line(terminal.paint(text, Paint::Warn))?;
             }
-            if let (Some(now), Some(then)) = (&one.now, &one.then) {
-                print_lines(terminal, "  ", &differ::lines(Some(&now.value), Some(then)))?;
+            if let [Some(now), Some(then)] = one.values() {
+                print_lines(terminal, "  ", &differ::lines(Some(&now), Some(&then)))?;
             }
         }
         for one in &self.differences {
@@ -297,27 +306,26 @@ impl Plan {
         terminal.line(format!("{}; {same}", counts.join(", ")))
     }
 
-    fn json(&self) -> Value {
-        let differences = self.differences.iter().map(|one| {
-            let mut line = json!(named(&one.object));
-            line["op"] = one.op().into();
-            line["file"] = json!(one.path);
-            line["version"] = json!(one.now.as_ref().map(|held| held.version));
-            let now = one.now.as_ref().map(|held| &held.value);
-            line["changes"] = differ::pointers(now, one.then.as_ref()).into();
-            let by_hand = one.by_hand.iter();
-            let by_hand = by_hand.map(|by| json!({"fields": by.fields, "change": by.change}));
-            line["by_hand"] = by_hand.collect();
-            line["warnings"] = json!(self.warnings(one));
-            line
-        });
-        json!({
-            "objects": differences.collect::<Vec<_>>(),
-            "same": self.same,
-            "without_file": self.only_there,
-            "kept": self.kept,
-        })
+    fn json(&self, one: &Difference) -> Compact {
+        let mut line = json!(named(&one.object));
+        line["op"] = one.op().into();
+        line["file"] = json!(one.path);
+        line["version"] = json!(one.now.as_ref().map(|held| held.version));
+        let [now, then] = one.values();
+        line["changes"] = differ::pointers(now.as_ref(), then.as_ref()).into();
+        let by_hand = one.by_hand.iter();
+        let by_hand = by_hand.map(|by| json!({"fields": by.fields, "change": by.change}));
+        line["by_hand"] = by_hand.collect();
+        line["warnings"] = json!(self.warnings(one));
+        line.into()
     }
+}
+
+/// A value with the import record that the cluster has.
+fn with_record(value: &Compact, held: &Held) -> Compact {
+    let mut value = value.value();
+    keep_record(&mut value, &held.value.value());
+    value.into()
 }
 
 impl Difference {
@@ -329,6 +337,12 @@ impl Difference {
         }
     }
 
+    /// Now and then.
+    fn values(&self) -> [Option<Value>; 2] {
+        let now = self.now.as_ref().map(|held| &held.value);
+        [now, self.then.as_ref()].map(|side| side.map(Compact::value))
+    }
+
     fn is_some(&self) -> bool {
         self.now.as_ref().map(|held| &held.value) != self.then.as_ref()
     }
@@ -337,15 +351,15 @@ impl Difference {
         Write {
             object: &self.object,
             version: self.now.as_ref().map_or(0, |held| held.version),
-            before: self.now.as_ref().map(|held| &held.value),
-            after: self.then.as_ref(),
+            before: self.now.as_ref().map(|held| held.value.clone()),
+            after: self.then.clone(),
         }
     }
 
-    async fn done_by_hand(&self, asking: &Asking) -> Result<Vec<ByHand>, Failure> {
+    async fn find_by_hand(&mut self, asking: &Asking) -> Result<(), Failure> {
         let version = self.now.as_ref().map(|held| held.version);
         if version == Some(self.since) {
-            return Ok(Vec::new());
+            return Ok(());
         }
         let past = Past::of(asking, &self.object, self.since).await?;
         let newest = past.changes.first().map(|(one, _)| one.version.get());
@@ -354,8 +368,10 @@ impl Difference {
             Some(_) if version != newest => Past::default(),
             _ => past,
         };
-        let now = self.now.as_ref().map(|held| &held.value);
-        Ok(by_hand(now, self.then.as_ref(), &past))
+        let [now, then] = self.values();
+        self.by_hand = by_hand(now.as_ref(), then.as_ref(), &past);
+        self.keep_newer_record();
+        Ok(())
     }
 
     /// An import record that was written since the export is no manual change. It stays.
@@ -367,7 +383,7 @@ impl Difference {
             let Some(at) = by_hand.fields.iter().position(|field| field == IMPORTED) else {
                 return true;
             };
-            keep_record(then, &now.value);
+            *then = with_record(then, now);
             by_hand.fields.remove(at);
             !by_hand.fields.is_empty()
         });
@@ -378,9 +394,8 @@ impl Difference {
         if self.by_hand.is_empty() {
             return;
         }
-        let now = self.now.as_ref().map(|held| &held.value);
-        self.then = match (now, self.then.take()) {
-            (Some(Value::Object(now)), Some(Value::Object(mut then))) => {
+        self.then = match self.values() {
+            [Some(Value::Object(now)), Some(Value::Object(mut then))] => {
                 let fields = self.by_hand.iter().flat_map(|by_hand| &by_hand.fields);
                 for field in fields {
                     match now.get(field) {
@@ -388,9 +403,9 @@ impl Difference {
                         None => then.shift_remove(field),
                     };
                 }
-                Some(Value::Object(then))
+                Some(Value::Object(then).into())
             }
-            _ => now.cloned(),
+            [now, _] => now.map(Compact::from),
         };
         self.by_hand.clear();
     }
@@ -401,7 +416,7 @@ pub(super) fn by_hand(now: Option<&Value>, then: Option<&Value>, past: &Past) ->
     if now.is_none() || then.is_none() {
         // It is gone, or would be: whoever had it last.
         return match past.changes.first() {
-            Some((last, _)) if is_applied(last) => Vec::new(),
+            Some((last, _)) if is_applied(&last.origin) => Vec::new(),
             None if past.is_whole => Vec::new(),
             last => vec![ByHand {
                 fields: Vec::new(),
@@ -414,14 +429,14 @@ pub(super) fn by_hand(now: Option<&Value>, then: Option<&Value>, past: &Past) ->
     for (change, json) in &past.changes {
         let touched = match &change.before {
             // What it replaced is not kept any more, and so nobody knows what came from files.
-            Replaced::NotRetained if is_applied(change) => BTreeSet::new(),
+            Replaced::NotRetained if is_applied(&change.origin) => BTreeSet::new(),
             Replaced::NotRetained => open.clone(),
             before => differing(before.value(), change.value.as_ref()),
         };
         let (fields, rest) = open.into_iter().partition(|field| touched.contains(field));
         open = rest;
         let fields: BTreeSet<String> = fields;
-        if !fields.is_empty() && !is_applied(change) {
+        if !fields.is_empty() && !is_applied(&change.origin) {
             found.push(ByHand {
                 fields: fields.into_iter().collect(),
                 change: json.clone(),
@@ -440,12 +455,7 @@ pub(super) fn by_hand(now: Option<&Value>, then: Option<&Value>, past: &Past) ->
 /// The fields in which two values differ.
 pub(super) fn differing(one: Option<&Value>, other: Option<&Value>) -> BTreeSet<String> {
     let none = Map::new();
-    let fields = |value: Option<&Value>| value.and_then(Value::as_object).cloned();
-    let (one, other) = (fields(one), fields(other));
-    let (one, other) = (
-        one.as_ref().unwrap_or(&none),
-        other.as_ref().unwrap_or(&none),
-    );
+    let [one, other] = [one, other].map(|value| value.and_then(Value::as_object).unwrap_or(&none));
     let names = one.keys().chain(other.keys());
     let differ = names.filter(|name| one.get(*name) != other.get(*name));
     differ.cloned().collect()
@@ -565,16 +575,16 @@ mod tests {
             since: 0,
             now: Some(Held {
                 version: 3,
-                value: json!({"enabled": false, "rules": 1, "note": "x"}),
+                value: json!({"enabled": false, "rules": 1, "note": "x"}).into(),
             }),
-            then: Some(json!({"enabled": true, "rules": 2, "targets": 1})),
+            then: Some(json!({"enabled": true, "rules": 2, "targets": 1}).into()),
             by_hand: vec![ByHand {
                 fields: vec!["enabled".into(), "targets".into()],
                 change: Value::Null,
             }],
         };
         one.keep();
-        assert_eq!(one.then, Some(json!({"enabled": false, "rules": 2})));
+        assert_eq!(one.then, Some(json!({"enabled": false, "rules": 2}).into()));
         assert!(one.is_some());
     }
 }

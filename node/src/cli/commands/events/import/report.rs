@@ -104,16 +104,11 @@ impl Report {
     }
 
     pub(super) fn print_warnings(&self) {
-        for Group {
-            line,
-            message,
-            rows,
-            ..
-        } in self.warnings.take().0
-        {
-            let others = match rows {
+        for group in self.warnings.take().0 {
+            let (line, message) = (group.line, group.message);
+            let others = match group.rows {
                 1 => String::new(),
-                _ => format!(" and {}", counted(rows as usize - 1, "similar row")),
+                rows => format!(" and {}", counted(rows as usize - 1, "similar row")),
             };
             self.note(&format!("warning: line {line}{others}: {message}"));
         }

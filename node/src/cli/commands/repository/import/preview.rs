@@ -1,15 +1,23 @@
 //! An import's plan in the terminal, and its exit code.
 
 use pennon_client::api::ImportReport;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::{ObjectId, ObjectKind};
 
-use crate::cli::commands::repository::SHOWN_MAX;
 use crate::cli::failure::{Exit, Failure};
-use crate::cli::output::terminal::{Cell, Paint, Terminal, counted, object_name, shown};
+use crate::cli::output::terminal::{
+    Cell, Paint, SHOWN_MAX, Terminal, counted, object_name, shown, some_of,
+};
 use crate::editing::import::{Plan, Status};
 
 /// The keys that an error lists. The table and the JSON have all.
 const NAMED_MAX: usize = 10;
+
+fn name(object: &ObjectId) -> String {
+    match object.kind() {
+        ObjectKind::Policy => object.key().to_owned(),
+        _ => format!("segment {}", object.key()),
+    }
+}
 
 pub(super) fn show(terminal: &Terminal, plan: &Plan, report: &ImportReport) -> Result<(), Failure> {
     let (flags, segments): (Vec<_>, Vec<_>) = plan
@@ -20,30 +28,21 @@ pub(super) fn show(terminal: &Terminal, plan: &Plan, report: &ImportReport) -> R
         .iter()
         .filter(|(_, verdict)| !matches!(verdict.status, Status::Exact | Status::Approximated));
     let rows = flags.iter().chain(notable).map(|(object, verdict)| {
-        let name = match object.kind() {
-            ObjectKind::Policy => object.key().to_owned(),
-            _ => format!("segment {}", object.key()),
-        };
         let paint = match verdict.status {
             Status::Exact | Status::Pruned => Paint::Good,
             Status::Approximated | Status::Held | Status::Dropped => Paint::Warn,
             Status::Refused | Status::Conflict => Paint::Bad,
         };
         vec![
-            name.into(),
+            name(object).into(),
             Cell::painted(verdict.status.as_str(), paint),
             verdict.details.join("; ").into(),
         ]
     });
     terminal.line(terminal.table(&["FLAG", "RESULT", "DETAILS"], rows))?;
     let count = |status: Status| {
-        (
-            flags
-                .iter()
-                .filter(|(_, verdict)| verdict.status == status)
-                .count(),
-            status.as_str(),
-        )
+        let found = flags.iter().filter(|(_, verdict)| verdict.status == status);
+        (found.count(), status.as_str())
     };
     let always = [Status::Exact, Status::Approximated, Status::Refused].map(count);
     let others = [
@@ -73,9 +72,7 @@ pub(super) fn show(terminal: &Terminal, plan: &Plan, report: &ImportReport) -> R
             shown(&object_name(&change.object))
         ))?;
     }
-    if named.len() > SHOWN_MAX {
-        terminal.line(format!("… and {} more", named.len() - SHOWN_MAX))?;
-    }
+    terminal.more(named.len())?;
     let deleted = match report.deleted {
         0 => String::new(),
         count => format!(", {count} to delete"),
@@ -98,27 +95,13 @@ pub(super) fn check_in_sync(plan: &Plan, is_forced: bool, prunes: bool) -> Resul
             .iter()
             .any(|(_, verdict)| verdict.status == status)
     };
-    let mut names =
-        Vec::from_iter(
-            differing
-                .iter()
-                .take(NAMED_MAX)
-                .map(|(object, _)| match object.kind() {
-                    ObjectKind::Policy => object.key().to_owned(),
-                    _ => format!("segment {}", object.key()),
-                }),
-        );
-    if differing.len() > NAMED_MAX {
-        names.push(format!("and {} more", differing.len() - NAMED_MAX));
-    }
+    let names = Vec::from_iter(differing.iter().map(|(object, _)| name(object)));
+    let names = some_of(&names, NAMED_MAX);
     let exit = match has(Status::Held) || has(Status::Conflict) {
         true => Exit::Conflict,
         false => Exit::CheckFailed,
     };
-    let mut failure = Failure::new(
-        exit,
-        format!("Pennon differs from the vendor in: {}", names.join(", ")),
-    );
+    let mut failure = Failure::new(exit, format!("Pennon differs from the vendor in: {names}"));
     if has(Status::Held) && !is_forced {
         failure =
             failure.hint("held: make the same edit at the vendor, or overwrite it with --force.");
