@@ -225,8 +225,13 @@ impl<'a> ChangeSets<'a> {
         let changes = set.iter().map(|at| {
             let write = &self.writes[*at];
             let expected = Version::new(write.version).unwrap_or(Version::MAX); // I2
-            let value = write.after.as_ref().map(Compact::value);
-            json!(Change::new(named(write.object), value, Some(expected)))
+            // The value is set afterwards, because `json!` would copy it.
+            let put = write.after.as_ref().map(|_| json!({}));
+            let mut change = json!(Change::new(named(write.object), put, Some(expected)));
+            if let Some(after) = &write.after {
+                change["value"] = after.value();
+            }
+            change
         });
         changes.collect()
     }

@@ -172,7 +172,7 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
             .line(format!("applied as version {}", written.version))?;
         warnings::report_consequences(&asking.terminal, &written.warnings, &printed);
     } else {
-        json["kept"] = plan.kept().into();
+        json["kept"] = plan.kept.clone().into();
         json.as_object_mut().map(|all| all.shift_remove("results"));
         asking.terminal.list("results", &written.results, &json)?;
     }
@@ -181,7 +181,8 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
 
 /// Reads everything that the token may see.
 pub(crate) async fn configuration(asking: &Asking) -> Result<Configuration, Failure> {
-    Ok(cluster::Cluster::read(asking).await?.configuration())
+    let cluster = cluster::Cluster::read(asking, &files::Files::default()).await?;
+    Ok(cluster.configuration())
 }
 
 /// Whether a change came from files.

@@ -14,7 +14,7 @@ use pennon_raft_store::level::{EXPERIMENTS, Features};
 use pennon_raft_store::values::Ramp;
 use serde_json::{Map, Value};
 
-use super::files::{exported_kinds, object_of};
+use super::files::{Files, exported_kinds, object_of};
 use super::is_applied;
 use super::plan::differing;
 use crate::cli::commands::backup::id_of;
@@ -57,8 +57,8 @@ pub(super) struct Past {
 }
 
 impl Cluster {
-    /// Reads it.
-    pub(super) async fn read(asking: &Asking) -> Result<Cluster, Failure> {
+    /// Reads it. What equals one of the `files` shares its memory.
+    pub(super) async fn read(asking: &Asking, files: &Files) -> Result<Cluster, Failure> {
         let status = asking.admin.cluster().await?;
         let mut cluster = Cluster {
             id: status.cluster_id,
@@ -66,7 +66,7 @@ impl Cluster {
             objects: BTreeMap::new(),
         };
         for spec in exported_kinds(false) {
-            cluster.add(asking, spec.kind, None).await?;
+            cluster.add(asking, files, spec.kind, None).await?;
         }
         let environments = cluster.objects.keys();
         let environments = environments.filter(|object| object.kind() == ObjectKind::Environment);
@@ -74,7 +74,7 @@ impl Cluster {
         let environments = environments.filter_map(|one| EnvironmentKey::try_from(one.key()).ok());
         for within in environments.collect::<Vec<_>>() {
             for spec in exported_kinds(true) {
-                cluster.add(asking, spec.kind, Some(&within)).await?;
+                cluster.add(asking, files, spec.kind, Some(&within)).await?;
             }
         }
         Ok(cluster)
@@ -93,15 +93,21 @@ impl Cluster {
     pub(super) async fn add(
         &mut self,
         asking: &Asking,
+        files: &Files,
         kind: ObjectKind,
         environment: Option<&EnvironmentKey>,
     ) -> Result<(), Failure> {
         let is_recent = Features::THIS.of_kind(kind) >= EXPERIMENTS;
         let visit = |one: Object| {
-            let (version, value) = (one.version.get(), one.value.into());
-            let object = object_of(kind, environment, &one.key);
-            self.objects
-                .extend(object.map(|object| (object, Held { version, value })));
+            let Some(object) = object_of(kind, environment, &one.key) else {
+                return;
+            };
+            let (version, value) = (one.version.get(), Compact::of(&one.value));
+            let (object, value) = match files.objects.get_key_value(&object) {
+                Some((same, file)) if *file.value == *value => (same.clone(), file.value.clone()),
+                _ => (object, value),
+            };
+            self.objects.insert(object, Held { version, value });
         };
         let within = environment.map(EnvironmentKey::as_str);
         match asking.each(kind, within, visit).await {

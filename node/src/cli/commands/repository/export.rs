@@ -33,7 +33,7 @@ enum Word {
 /// Makes a directory say what a cluster has.
 pub(super) async fn export_to(asking: &Asking, root: &Path, force: bool) -> Result<(), Failure> {
     let files = Files::before_export(root)?;
-    let cluster = Cluster::read(asking).await?;
+    let cluster = Cluster::read(asking, &files).await?;
     let known = files.exported.as_ref().map(|from| from.cluster.as_str());
     let foreign = known.is_some_and(|known| known != cluster.id);
     if foreign && !force {
@@ -56,7 +56,7 @@ pub(super) async fn export_to(asking: &Asking, root: &Path, force: bool) -> Resu
     let (mut steps, mut words) = (BTreeMap::new(), Vec::new());
     while let Some((object, (step, word))) = fates.try_next().await? {
         words.extend((word != Word::Nothing).then(|| (object.to_string(), word)));
-        steps.insert(object, step);
+        steps.extend((step != Step::Stay).then_some((object, step)));
     }
     drop(fates);
     drop(cluster.objects);

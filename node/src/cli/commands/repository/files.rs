@@ -122,7 +122,7 @@ impl Files {
         for spec in exported_kinds(false).filter(|spec| spec.kind != ObjectKind::Environment) {
             files.read_folder(root, Path::new(spec.plural), spec.kind, None)?;
         }
-        for name in names(root, Path::new(ENVIRONMENTS))?.unwrap_or_default() {
+        for name in names(root, Path::new(ENVIRONMENTS))? {
             let within = Path::new(ENVIRONMENTS).join(&name);
             let environment = key_of(&name).and_then(|key| EnvironmentKey::try_from(key).ok());
             let (Some(environment), true) = (environment, root.join(&within).is_dir()) else {
@@ -167,7 +167,7 @@ impl Files {
         within: &Path,
         environment: &EnvironmentKey,
     ) -> Result<(), Failure> {
-        for name in names(root, within)?.unwrap_or_default() {
+        for name in names(root, within)? {
             match exported_kinds(true).find(|spec| spec.plural == name) {
                 _ if stem(&name) == stem(ENVIRONMENT) => {
                     let object = ObjectId::environment_object(environment.as_str());
@@ -193,10 +193,7 @@ impl Files {
         kind: ObjectKind,
         environment: Option<&EnvironmentKey>,
     ) -> Result<(), Failure> {
-        let Some(names) = names(root, within)? else {
-            return Ok(());
-        };
-        for name in names {
+        for name in names(root, within)? {
             let path = within.join(&name);
             let key = stem(&name).and_then(key_of);
             let object = key.and_then(|key| object_of(kind, environment, &key));
@@ -224,17 +221,14 @@ impl Files {
         let version = value
             .as_object_mut()
             .and_then(|all| all.shift_remove(VERSION));
-        let version = match version.map(|version| version.as_u64()) {
-            None => 0,
-            Some(Some(version)) => version,
-            Some(None) => {
-                let text = format!(
-                    "{VERSION} in {} is not a valid version",
-                    root.join(path).display()
-                );
-                return Err(Failure::usage(text));
-            }
-        };
+        let version = version.map_or(Some(0), |version| version.as_u64());
+        let version = version.ok_or_else(|| {
+            let path = root.join(&path);
+            Failure::usage(format!(
+                "{VERSION} in {} is not a valid version",
+                path.display()
+            ))
+        })?;
         let file = File {
             path,
             value: without_envelope(value)?.into(),
@@ -252,7 +246,7 @@ pub(crate) fn write(
     steps: &BTreeMap<ObjectId, Step>,
     from: &Exported,
 ) -> Result<(), Failure> {
-    let names = Names::of(steps.keys());
+    let names = Names::of(before, steps.keys());
     let known = before.exported.as_ref();
     if known.is_none_or(|known| known.cluster != from.cluster) {
         let begun = Exported {
@@ -293,8 +287,7 @@ pub(super) fn edit(
     before: &Files,
     objects: &BTreeMap<&ObjectId, Option<&Value>>,
 ) -> Result<(), Failure> {
-    let all = BTreeSet::from_iter(before.objects.keys().chain(objects.keys().copied()));
-    let names = Names::of(all.iter().copied());
+    let names = Names::of(before, objects.keys().copied());
     for (object, value) in objects {
         let file = before.objects.get(*object);
         let path = root.join(file.map_or_else(|| names.path(object), |file| file.path.clone()));
@@ -317,7 +310,9 @@ struct Names(BTreeMap<Name, usize>);
 type Name = (ObjectKind, Option<EnvironmentKey>, String);
 
 impl Names {
-    fn of<'a>(objects: impl Iterator<Item = &'a ObjectId> + Clone) -> Names {
+    fn of<'a>(files: &'a Files, more: impl Iterator<Item = &'a ObjectId> + Clone) -> Names {
+        let new = more.filter(|object| !files.objects.contains_key(object));
+        let objects = files.objects.keys().chain(new);
         let name =
             |object: &ObjectId| Names::plain(object.kind(), object.environment(), object.key());
         // Of two keys that differ by capitals alone, one has capitals.
@@ -337,13 +332,15 @@ impl Names {
 
     /// Whether no other key, of the object or of its environment, differs by capitals alone.
     fn is_alone(&self, object: &ObjectId) -> bool {
-        let alone = |kind, environment, key: &str| {
-            let times = self.0.get(&Names::plain(kind, environment, key));
-            times.is_none_or(|times| *times < 2)
-        };
         let environment = object.environment();
-        alone(object.kind(), environment, object.key())
-            && environment.is_none_or(|of| alone(ObjectKind::Environment, None, of.as_str()))
+        self.is_unique(object.kind(), environment, object.key())
+            && environment
+                .is_none_or(|of| self.is_unique(ObjectKind::Environment, None, of.as_str()))
+    }
+
+    fn is_unique(&self, kind: ObjectKind, environment: Option<&EnvironmentKey>, key: &str) -> bool {
+        let times = self.0.get(&Names::plain(kind, environment, key));
+        times.is_none_or(|times| *times < 2)
     }
 
     fn path(&self, object: &ObjectId) -> PathBuf {
@@ -370,8 +367,7 @@ impl Names {
     }
 
     fn name(&self, kind: ObjectKind, environment: Option<&EnvironmentKey>, key: &str) -> String {
-        let times = self.0.get(&Names::plain(kind, environment, key));
-        let alone = times.is_none_or(|times| *times < 2);
+        let alone = self.is_unique(kind, environment, key);
         let mut name = String::with_capacity(key.len());
         for (n, byte) in key.bytes().enumerate() {
             let plain = match byte {
@@ -433,14 +429,14 @@ pub(crate) fn object_of(
     ObjectId::deserialize(&json!({"kind": kind, "environment": environment, "key": key})).ok()
 }
 
-/// What is in a folder, sorted, but for what is there for people and their editors. `None`: there is no such folder.
-fn names(root: &Path, within: &Path) -> Result<Option<Vec<String>>, Failure> {
+/// What is in a folder, sorted, but for what is there for people and their editors. A missing folder is empty.
+fn names(root: &Path, within: &Path) -> Result<Vec<String>, Failure> {
     let folder = root.join(within);
     let unreadable =
         |why: io::Error| Failure::usage(format!("{} cannot be read: {why}", folder.display()));
     let entries = match std::fs::read_dir(&folder) {
         Ok(entries) => entries,
-        Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(why) => return Err(unreadable(why)),
     };
     let mut names = Vec::new();
@@ -462,14 +458,14 @@ fn names(root: &Path, within: &Path) -> Result<Option<Vec<String>>, Failure> {
             ));
         }
         if is_folder && name.ends_with(CONTINUED) {
-            let rests = self::names(root, &within.join(&name))?.unwrap_or_default();
+            let rests = self::names(root, &within.join(&name))?;
             names.extend(rests.iter().map(|rest| format!("{name}/{rest}")));
         } else {
             names.push(name);
         }
     }
     names.sort_unstable();
-    Ok(Some(names))
+    Ok(names)
 }
 
 fn stranger(root: &Path, path: &Path, wanted: &str) -> Failure {

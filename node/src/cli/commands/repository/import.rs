@@ -252,15 +252,13 @@ fn change_sets(writes: &[Write]) -> ChangeSets<'_> {
 }
 
 async fn in_cluster(asking: &Asking, import: &Import) -> Result<Existing, Failure> {
-    let mut cluster = Cluster::read(asking).await?;
+    let no_files = Files::default();
+    let mut cluster = Cluster::read(asking, &no_files).await?;
     let environment = import.environment();
-    if cluster
-        .objects
-        .contains_key(&ObjectId::environment_object(environment.shared()))
-    {
-        cluster
-            .add(asking, ObjectKind::Experiment, Some(environment))
-            .await?;
+    let settings = ObjectId::environment_object(environment.shared());
+    if cluster.objects.contains_key(&settings) {
+        let experiments = cluster.add(asking, &no_files, ObjectKind::Experiment, Some(environment));
+        experiments.await?;
     }
     let mut existing = Existing {
         level: cluster.feature_level,

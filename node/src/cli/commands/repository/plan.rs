@@ -44,7 +44,7 @@ pub(super) struct Plan {
     /// Objects without a file that stay.
     only_there: usize,
     /// What was changed by hand and stays.
-    kept: Vec<String>,
+    pub(super) kept: Vec<String>,
     /// The cluster once the plan is applied.
     after: Configuration,
     /// The rollouts that manage changed policies.
@@ -80,7 +80,7 @@ impl Plan {
             let make = format!("To create them: pennon export -f {}", root.display());
             return Err(Failure::usage(text).hint(make));
         }
-        let mut cluster = Cluster::read(asking).await?;
+        let mut cluster = Cluster::read(asking, &files).await?;
         let exported = files.exported.take();
         let is_ours = |from: &Exported| from.cluster == cluster.id;
         // Versions of another cluster say nothing about this one.
@@ -216,11 +216,6 @@ impl Plan {
             "Use --keep to keep these changes and apply the rest, or --force to overwrite them.",
         );
         Some(failure.hint("To merge them into the files: pennon export."))
-    }
-
-    /// What was changed by hand and stays.
-    pub(super) fn kept(&self) -> &[String] {
-        &self.kept
     }
 
     pub(super) fn change_sets(&self) -> ChangeSets<'_> {

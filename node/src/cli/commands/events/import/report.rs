@@ -125,14 +125,9 @@ impl Report {
         self.clear_progress();
         self.print_warnings();
         let groups = self.rejections.take().0;
-        for Group {
-            line,
-            message,
-            rows,
-            ..
-        } in &groups
-        {
-            if *rows > REJECTIONS_SHOWN && !self.shows_all {
+        for group in &groups {
+            let (line, message, rows) = (group.line, &group.message, group.rows);
+            if rows > REJECTIONS_SHOWN && !self.shows_all {
                 self.note(&format!(
                     "{rows} rows in all were rejected like line {line} \
                      (--all-rejections lists them): {message}"
