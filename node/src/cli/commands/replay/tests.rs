@@ -3,7 +3,7 @@ use std::io::{Cursor, Write};
 use pennon_evaluator::{
     ConfigSnapshot, Extended, FlagConfig, Limits, NoReferences, TargetingPolicy, Version,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::summary::{Example, MISSING_FLAGS_MAX};
 use super::*;
