@@ -71,10 +71,16 @@ pub(crate) fn variant_flag_key(flag: &str) -> String {
 }
 
 /// The policy of `FLAG/variant` beside a flag's policy, if it has the flag as a prerequisite.
+///
+/// Any project can use that key. Its flag is then only a dependent, which must not hold up the owner of `FLAG`.
 pub(crate) fn variant_policy(view: &Machine, policy: &ObjectId) -> Option<ObjectId> {
     let key = variant_flag_key(policy.key());
     let object = ObjectId::policy(policy.environment()?.clone(), key.as_str());
     let prerequisites = document::<Policy>(view, &object)?.prerequisites;
+    let project = view.project_of(&object);
+    if project.is_some() && project != view.project_of(policy) {
+        return None;
+    }
     let mut required = prerequisites.iter().map(|one| one.flag.as_str());
     required.any(|flag| flag == policy.key()).then_some(object)
 }

@@ -81,6 +81,17 @@ pub(crate) fn effects(
                 == Some(true)
         };
         effect.lines = words::effect(&effect, !views.into_iter().any(is_on));
+        for subject in &editor.subjects {
+            if let [Some((variant, old)), Some((same, new))] = results(subject.clone())
+                && variant == same
+                && old != new
+            {
+                let key = words::name(subject.key());
+                effect
+                    .lines
+                    .push(format!("{key} keeps {variant}, whose value changes"));
+            }
+        }
         effect
     });
     effects.collect()

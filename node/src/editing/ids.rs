@@ -126,6 +126,12 @@ fn read(text: &str, column: Option<&str>, notes: &mut Vec<Warning>) -> Result<Ve
                     .is_none()
                     .then(|| note(format!("the ids are from the column {:?}", header[at]))),
             );
+            let lacks_id = |row: &&Vec<String>| row.get(at).is_none_or(String::is_empty);
+            match body.iter().filter(lacks_id).count() {
+                0 => {}
+                1 => notes.push(note("skipped 1 row without an id")),
+                rows => notes.push(note(format!("skipped {rows} rows without an id"))),
+            }
             body.iter().filter_map(|row| row.get(at)).collect()
         }
         [] if column.is_none() && (body.is_empty() || rows.iter().all(|row| width(row) == 1)) => {
