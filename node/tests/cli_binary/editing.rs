@@ -526,3 +526,35 @@ fn a_new_flag_lacks_the_lapsed_rollout_of_a_deleted_one() {
     let list = node.run("flag list -e e -o json").json();
     assert_eq!(list["items"][0]["activity"], serde_json::json!([]));
 }
+
+#[test]
+fn a_list_says_what_a_flag_serves_only_while_it_is_on() {
+    let node = crate::import::node();
+    node.run("env create e").exits(0);
+    node.run("flag create f").exits(0);
+    for (change, shown) in [
+        ("flag rollout f on=100 -e e", "when on: on"),
+        ("flag archive f", "the default in the code"),
+    ] {
+        node.run(change).exits(0);
+        node.run("flag list -e e").prints(shown);
+    }
+}
+
+#[test]
+fn a_review_names_skipped_rows_and_changed_values() {
+    let node = crate::import::node();
+    node.run("env create e").exits(0);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "name,id\nAda,1\n\nBob,\nEve\n").unwrap();
+    node.run_with(
+        "segment add s -e e --from-file",
+        &[file.path().to_str().unwrap()],
+    )
+    .complains("skipped 2 rows without an id");
+    node.run("flag create f --type string --variant a=x")
+        .exits(0);
+    node.run("flag enable f -e e").exits(0);
+    node.run("flag edit f --variant a=y --subject u --dry-run")
+        .prints("u keeps a, whose value changes");
+}

@@ -152,7 +152,7 @@ fn off_arrives_while_the_rest_waits_for_an_approval() {
         "--from flagd --yes --request-approval -o json",
         &flags("F g", "b"),
     )
-    .exits(7)
+    .exits(0)
     .json();
     assert!(
         report["pending"].is_string() && report["flags"][1]["differs"] == true,

@@ -53,7 +53,7 @@ fn an_earlier_import_that_still_waits_is_named() {
     let mut file = flagd("ENABLED", "x");
     import(&node, "--from flagd -e prod", &file).exits(0);
     file["flags"]["f"]["defaultVariant"] = json!("b");
-    import(&node, &format!("--from flagd -e prod {LATER}"), &file).exits(7);
+    import(&node, &format!("--from flagd -e prod {LATER}"), &file).exits(0);
     import(&node, "--from flagd -e prod", &flagd("ENABLED", "x"))
         .exits(7)
         .prints("an earlier import waits");
@@ -64,7 +64,7 @@ fn a_scheduled_import_keeps_its_values_from_another_environment() {
     let (node, first) = (node(), flagd("ENABLED", "prod"));
     node.run("env create prod").exits(0);
     import(&node, "--from flagd -e dev", &first).exits(0);
-    import(&node, &format!("--from flagd -e prod {LATER}"), &first).exits(7);
+    import(&node, &format!("--from flagd -e prod {LATER}"), &first).exits(0);
     import(&node, "--from flagd -e dev", &flagd("ENABLED", "dev")).exits(0);
     let flag = node.run("flag get f -o json").json();
     assert_eq!(flag["value"]["variants"]["a"], "prod");

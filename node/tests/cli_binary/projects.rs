@@ -92,7 +92,14 @@ fn a_refusal_names_its_remedy() {
     let text = refused.complains("add --project").err;
     assert!(!text.contains("--token"), "{text}");
     let promote = "flag promote rank --from prod --to test --yes";
+    let refused = teams.run(&search, &format!("{promote} --segments keep"));
+    let text = refused.complains("test has no segment buyers yet").err;
+    assert!(!text.contains("--segments keep"), "{text}");
+    as_admin("segment add buyers u9 -e test --project checkout");
     teams.run(&search, promote).complains("--segments keep");
+    teams
+        .run(&search, &format!("{promote} --segments keep"))
+        .exits(0);
 }
 
 #[test]
@@ -144,6 +151,7 @@ fn lists_show_and_filter_the_lifecycle() {
         "flag list --project checkout",
         "flag list --owner ada -e prod",
         "flag list --project checkout -e prod --long",
+        "flag list --project checkout --long",
         "flag list --search CAR",
         "flag list --tag web --tag pay",
         "flag list --state unconfigured -e prod",
@@ -203,4 +211,50 @@ fn a_token_is_revoked_by_a_name_that_only_it_has() {
     teams.token("--name twin");
     teams.token("--name twin");
     as_admin("token revoke twin").exits(2).complains("2 tokens");
+}
+
+#[test]
+fn a_deferred_edit_of_members_sets_the_project_that_its_review_shows() {
+    let teams = Teams::start();
+    let editor = teams.token("--project checkout");
+    for (author, id, project) in [(&editor, "a", "checkout"), (&teams.admin, "b", "search")] {
+        let add =
+            format!("segment add vip {id} -e prod --project {project} --request-approval -o json");
+        let pending = teams.run(author, &add).exits(0).json()["pending"].take();
+        let approve = format!("pending approve {} --yes", pending.as_str().unwrap());
+        teams
+            .run(&teams.token("--role approver"), &approve)
+            .exits(0);
+        let stored = teams.run(&editor, "segment get vip -e prod -o json").json();
+        assert_eq!(stored["value"]["project"], project);
+        assert!(
+            stored["value"]["included"]
+                .as_array()
+                .unwrap()
+                .contains(&id.into())
+        );
+    }
+    let said = teams.run(&editor, "segment add buyers u2 -e prod --request-approval");
+    assert_eq!(said.exits(0).err.matches("[other-project]").count(), 1);
+}
+
+#[test]
+fn another_project_cannot_hold_up_a_flag_by_naming_its_variant_flag() {
+    let teams = Teams::start();
+    teams.run(&teams.admin, "env create test").exits(0);
+    let [checkout, search] =
+        ["checkout", "search"].map(|name| teams.token(&format!("--env test --project {name}")));
+    teams.run(&checkout, "flag enable cart -e prod").exits(0);
+    teams
+        .run(&search, "flag create cart/variant --project search")
+        .exits(0);
+    teams
+        .run(&search, "flag require cart/variant cart -e prod")
+        .exits(0);
+    let promote = "flag promote cart --from prod --to test --yes";
+    teams.run(&checkout, promote).exits(0);
+    teams
+        .run(&checkout, "flag compare cart --from prod --to test")
+        .prints("no differences");
+    teams.run(&checkout, "flag archive cart --dry-run").exits(0);
 }

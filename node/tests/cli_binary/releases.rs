@@ -272,6 +272,11 @@ fn a_restore_names_the_rule_of_a_rollout_that_it_brings_back() {
     node.run_with("backup", &[backup.to_str().unwrap()])
         .exits(0);
     node.run("rollout abort g -e e").exits(0);
+    // A receipt that is stored during the restore would be a conflict.
+    crate::support::eventually("the receipt of the cancellation", || {
+        let rollout = node.run("rollout get g -e e -o json").exits(0).json();
+        rollout["value"]["receipt"].is_object().then_some(())
+    });
     node.run_with("restore --yes", &[backup.to_str().unwrap()])
         .exits(0)
         .complains("no guard will roll it back");

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use pennon_client::api::{Change, ChangesWritten, PendingWritten, ops};
 use pennon_evaluator::document::{Document, Policy};
-use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{DEPTH_MAX, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::plan::WRITES_MAX;
@@ -192,14 +191,14 @@ impl<'a> ChangeSets<'a> {
         asking: &Asking,
         why: &WriteArgs,
         is_agreed: bool,
-    ) -> Result<Vec<Warning>, Failure> {
+    ) -> Result<(), Failure> {
         let mut all = Vec::new();
         let session = asking.call(ops::GetSession::new()).await;
         let is_limited = session
             .as_ref()
             .is_ok_and(|one| one.limited_roles.is_some());
         if is_agreed && !why.is_dry_run() && session.is_ok() && !is_limited {
-            return Ok(all);
+            return Ok(());
         }
         for set in self.sets.iter().filter(|set| !set.is_empty()) {
             let check = ops::CheckChanges::new(&self.body(set));
@@ -218,7 +217,7 @@ impl<'a> ChangeSets<'a> {
             all.retain(|one| !matches!(&*one.code, "approval-required" | "pending-change"));
         }
         warnings::report(&asking.terminal, &all);
-        Ok(all)
+        Ok(())
     }
 
     fn body(&self, set: &[usize]) -> Value {

@@ -120,14 +120,8 @@ fn nodes(delivery: &Delivery) -> String {
     let applied = names(|node| node.applied);
     let behind = names(|node| node.answers && !node.applied);
     let silent = names(|node| !node.answers);
-    let mut text = format!(
-        "applied on {}",
-        if applied.is_empty() {
-            "no node"
-        } else {
-            &applied
-        }
-    );
+    let applied = Some(applied).filter(|names| !names.is_empty());
+    let mut text = format!("applied on {}", applied.as_deref().unwrap_or("no node"));
     for (what, which) in [("pending on", behind), ("no response from", silent)] {
         if !which.is_empty() {
             text += &format!("; {what} {which}");

@@ -155,10 +155,8 @@ impl Made {
                  directory for a new cluster.",
             ));
         }
-        let (first, second) = (
-            asked.port.min(asked.peer_port),
-            asked.port.max(asked.peer_port),
-        );
+        let first = asked.port.min(asked.peer_port);
+        let second = asked.port.max(asked.peer_port);
         let fits = first > 0 && second.checked_add(asked.nodes).is_some();
         if !fits || second - first < asked.nodes {
             return Err(Failure::usage(format!(
@@ -229,14 +227,11 @@ fn configure(additional: &Additional, nodes: u16) -> Result<(Vec<Extensions>, Lo
 async fn listen(made: Made) -> Result<Vec<(TcpListener, TcpListener)>, Failure> {
     let mut listeners = Vec::new();
     for n in 0..made.nodes {
-        let api = serve::listen("--port", &format!("127.0.0.1:{}", made.port + n), false).await?;
-        let peer = serve::listen(
-            "--peer-port",
-            &format!("127.0.0.1:{}", made.peer_port + n),
-            false,
-        )
-        .await?;
-        listeners.push((api, peer));
+        let on = async |option, first: u16| {
+            serve::listen(option, &format!("127.0.0.1:{}", first + n), false).await
+        };
+        let api = on("--port", made.port).await?;
+        listeners.push((api, on("--peer-port", made.peer_port).await?));
     }
     Ok(listeners)
 }

@@ -103,7 +103,7 @@ impl ReviewArgs {
             (body["version"], body["delivery"]) = (json!(written.version), json!(written.delivery));
             terminal.result(&body, format!("saved as version {}", written.version))?;
             if terminal.is_table() {
-                warnings::report_consequences(terminal, &written.warnings, &preview.warnings);
+                warnings::report_consequences(terminal, &written.warnings);
             }
             return delivery::report(asking, written.delivery);
         }
@@ -115,8 +115,11 @@ impl ReviewArgs {
         preview
             .warnings
             .retain(|warning| warning.code != "pending-change");
-        // Members are added or removed whatever the segment has by then.
-        if let Some(members) = &request.members {
+        // Members are added or removed whatever the segment has by then. Only a put can set a project.
+        let is_put = preview.changes.iter().any(|change| change["op"] == "put");
+        if let Some(members) = &request.members
+            && !(is_put && members.project.is_some())
+        {
             let edit = read_edit(members, &mut Vec::new())
                 .map_err(|why| Failure::usage(why.to_string()))?;
             let segment = ObjectName::new(
@@ -351,7 +354,7 @@ pub(super) fn print_review(terminal: &Terminal, preview: &Preview) -> Result<(),
         print_diff(terminal, &object_name(&diff.object), &diff.lines)?;
     }
     for effect in &preview.effects {
-        terminal.line(shown(&effect.lines.join("\n  ")))?;
+        terminal.line(terminal.wrap(&shown(&effect.lines.join("\n  "))))?;
         for one in &effect.subjects {
             let [before, after] = [&one.before, &one.after]
                 .map(|variant| variant.as_deref().unwrap_or("default in code"));

@@ -128,13 +128,8 @@ async fn callback(listener: TcpListener, state: String) -> Option<BTreeMap<Strin
             ),
         }
     };
-    tokio::spawn(
-        axum::serve(
-            listener,
-            axum::Router::new().route("/callback", axum::routing::get(handler)),
-        )
-        .into_future(),
-    );
+    let router = axum::Router::new().route("/callback", axum::routing::get(handler));
+    tokio::spawn(axum::serve(listener, router).into_future());
     tokio::time::timeout(BROWSER_WAIT_MAX, receiver.recv())
         .await
         .ok()?

@@ -173,16 +173,9 @@ impl PolicyArgs {
                     .iter()
                     .any(|write| write.key == *flag && write.environment.as_ref() == Some(env))
         };
-        let latest = find(asking, is_it)
-            .await?
-            .pop()
-            .map(|(object, _)| object.key);
-        latest.ok_or_else(|| {
-            Failure::new(
-                Exit::NotFound,
-                format!("flag {flag} has no rollout in {env}"),
-            )
-        })
+        let latest = find(asking, is_it).await?.pop();
+        let missing = format!("flag {flag} has no rollout in {env}");
+        Ok(latest.ok_or(Failure::new(Exit::NotFound, missing))?.0.key)
     }
 }
 

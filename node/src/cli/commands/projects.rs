@@ -5,11 +5,13 @@ use std::time::Duration;
 use clap::Args;
 use pennon_client::api::{FlagConfig, Object, ops};
 use pennon_evaluator::document::Flag;
+use pennon_raft_store::command::ObjectKind;
 use serde_json::json;
 
 use super::objects::lists::Cells::Described;
 use super::objects::lists::{
-    self, Column, DESCRIPTION, FLAG, Listing, OWNER, PROJECT, SERVES, STATE, TYPE, VERSION, moment,
+    self, ACTIVITY, Column, DESCRIPTION, FLAG, Listing, OWNER, PROJECT, SERVES, STATE, TYPE,
+    VERSION, moment,
 };
 use super::usage::StaleArgs;
 use crate::cli::failure::Failure;
@@ -71,7 +73,7 @@ pub(crate) struct ListCommand {
     #[arg(long, requires = "env", value_parser = ["on", "off", "unconfigured", "archived"])]
     state: Option<String>,
     /// Show each flag's project, owner, creation and removal date
-    #[arg(long, requires = "env")]
+    #[arg(long)]
     long: bool,
     #[command(flatten)]
     stale: StaleArgs,
@@ -93,10 +95,17 @@ impl ListCommand {
         let list = ops::ListFlags::new()
             .project(self.filter.project.as_deref())
             .owner(self.filter.owner.as_deref());
-        let columns: &[Column<'_>] = match (&self.env, self.long) {
-            (None, _) => &[FLAG, PROJECT, OWNER, TYPE, VERSION, DESCRIPTION],
-            (_, false) => &[FLAG, PROJECT, OWNER, STATE, TYPE, VERSION, SERVES],
-            (_, true) => &[FLAG, STATE, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
+        let mut env = self.env.clone();
+        if env.is_none() && self.long && asking.terminal.is_table() {
+            // The creation of a flag is the same in any environment.
+            let all = asking.list(ObjectKind::Environment, None).await?;
+            env = all.items.first().map(|one| one.key.clone());
+        }
+        let columns: &[Column<'_>] = match (&env, &self.env, self.long) {
+            (None, ..) => &[FLAG, PROJECT, OWNER, TYPE, VERSION, DESCRIPTION],
+            (_, None, _) => &[FLAG, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
+            (.., true) => &[FLAG, STATE, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
+            (.., false) => &[FLAG, PROJECT, OWNER, STATE, TYPE, SERVES, ACTIVITY],
         };
         let mut listing = Listing::default();
         let mut pages = asking.admin.call_pages(list);
@@ -104,7 +113,7 @@ impl ListCommand {
             let mut found = Vec::from_iter(page.items.iter().enumerate());
             found.retain(|(_, item)| self.matches(item));
             let wanted = found.iter().map(|(_, item)| *item);
-            let flags = lists::describe(asking, self.env.as_deref(), wanted).await?;
+            let flags = lists::describe(asking, env.as_deref(), wanted).await?;
             let sent = (!asking.terminal.is_table()).then(|| listing.open(&page));
             for (at, item) in found {
                 let flag = flags.get(&item.key);
@@ -112,9 +121,7 @@ impl ListCommand {
                     _ if self.state.is_some()
                         && self.state.as_ref() != flag.map(|one| &one.state) => {}
                     (None, _) => listing.rows.extend(lists::row(columns, item, flag)),
-                    (Some(_), _) if self.long => {
-                        listing.items.extend(flag.map(|one| json!(one).into()))
-                    }
+                    (Some(_), Some(flag)) if self.long => listing.items.push(json!(flag).into()),
                     (Some(sent), None) => listing.items.push(sent[at].clone()),
                     (Some(sent), Some(flag)) => {
                         let mut json = sent[at].value();

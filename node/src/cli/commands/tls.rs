@@ -132,12 +132,7 @@ pub(crate) fn make(dir: &Path, hosts: &[String], days: u16) -> Result<Made, Fail
 
 fn create(command: &CreateCommand, terminal: Terminal) -> Result<(), Failure> {
     let made = make(&command.dir, &command.hosts, command.days)?;
-    let (
-        Files {
-            certificate, key, ..
-        },
-        until,
-    ) = (&made.files, made.until);
+    let (certificate, key, until) = (&made.files.certificate, &made.files.key, made.until);
     if !terminal.is_table() {
         return terminal.value(&json!({
             "certificate": certificate, "key": key, "ca": made.ca, "new_ca_key": made.ca_key,

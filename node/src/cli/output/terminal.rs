@@ -244,6 +244,11 @@ impl Terminal {
         }
     }
 
+    /// Breaks the lines that are wider than the terminal, at spaces.
+    pub(crate) fn wrap(&self, text: &str) -> String {
+        wrapped(text, self.width.unwrap_or(usize::MAX))
+    }
+
     /// Colours a text if colours are wanted.
     pub(crate) fn paint(&self, text: impl AsRef<str>, paint: Paint) -> String {
         let text = text.as_ref();
@@ -297,7 +302,7 @@ impl Terminal {
                 "\n"
             };
             if !rest.is_empty() {
-                table += &format!("\n{}", wrapped(&rest.join(separator), full));
+                table += &format!("\n{}", self.wrap(&rest.join(separator)));
             }
         }
         table

@@ -1,6 +1,7 @@
 //! Shows the warnings of a write, and finds them in a configuration that was read whole.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, FlagKey, SegmentKey};
@@ -11,29 +12,21 @@ use crate::cli::output::terminal::{Terminal, shown};
 use crate::lint::{self, Objects};
 use crate::managed::Owner;
 
-/// Prints the warnings of a write response to stderr.
-pub(crate) fn report(terminal: &Terminal, warnings: &[Warning]) {
-    for warning in warnings {
-        terminal.note(format!("warning: {}", describe(warning)));
+/// Prints warnings to stderr, each once: the response to a write repeats those of its review.
+pub(crate) fn report<'a>(terminal: &Terminal, warnings: impl IntoIterator<Item = &'a Warning>) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let all = warnings.into_iter().map(describe);
+    for text in all.filter(|text| printed.insert(text.clone())) {
+        terminal.note(terminal.wrap(&format!("warning: {text}")));
     }
 }
 
-/// Prints only what a write did to pending changes, other flags and events, for a command that has printed its own review.
-pub(crate) fn report_consequences(terminal: &Terminal, warnings: &[Warning], printed: &[Warning]) {
-    let is_new = |one: &&Warning| {
-        matches!(
-            &*one.code,
-            "pending-change"
-                | "negated-prerequisite"
-                | "deletes-events"
-                | "other-project"
-                | "leaves-project"
-        ) && !printed.contains(one)
-    };
-    report(
-        terminal,
-        &Vec::from_iter(warnings.iter().filter(is_new).cloned()),
-    );
+/// Prints only what a write did to pending changes, projects, other flags and events, for a command that has printed its own review.
+pub(crate) fn report_consequences(terminal: &Terminal, warnings: &[Warning]) {
+    let codes = "pending-change negated-prerequisite deletes-events other-project leaves-project";
+    let is_wanted = |one: &&Warning| codes.split(' ').any(|code| code == one.code);
+    report(terminal, warnings.iter().filter(is_wanted));
 }
 
 /// One line, safe for a terminal.

@@ -9,7 +9,7 @@ use std::path::Path;
 use pennon_client::api::Object;
 use pennon_raft_store::command::ObjectKind;
 
-use crate::cli::commands::objects::lists::{describe, state, summary};
+use crate::cli::commands::objects::lists::{describe, serves, state};
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, counted, cut, shown};
 use crate::cli::remote::connection::{Asking, URL_DEFAULT};
@@ -111,7 +111,7 @@ async fn table(
         let mut row: Vec<Cell> = vec![cut(&flag.key, KEY_CHARS_MAX).into()];
         let described = policies.iter().map(|all| all.get(&flag.key));
         row.extend(described.clone().map(|one| one.map_or("-".into(), state)));
-        row.extend(described.take(1).flatten().map(|one| summary(one).into()));
+        row.extend(described.take(1).flatten().map(serves));
         row
     });
     let header = Vec::from_iter(header.iter().map(String::as_str));

@@ -16,20 +16,14 @@ pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Fin
 async fn findings(asking: &Asking, environment: Option<&str>) -> Checked {
     let (mut found, mut retained, mut evicted) = (Vec::new(), 0, 0);
     let all = asking.list(ObjectKind::Environment, None).await?;
-    for key in all
-        .items
-        .iter()
-        .map(|one| one.key.as_str())
-        .filter(|key| environment.is_none_or(|wanted| wanted == *key))
-    {
+    let keys = all.items.iter().map(|one| one.key.as_str());
+    for key in keys.filter(|key| environment.is_none_or(|wanted| wanted == *key)) {
         let status = asking.call(ops::GetEventStatus::new(key)).await?;
         (retained, evicted) = (retained + status.retained, evicted + status.evicted);
-        found.extend(
-            status
-                .warnings
-                .iter()
-                .map(|text| Finding::new(State::Warning, CHECK, format!("{key}: {text}"))),
-        );
+        for text in &status.warnings {
+            let text = format!("{key}: {text}");
+            found.push(Finding::new(State::Warning, CHECK, text));
+        }
     }
     let good = format!("events: {retained} stored, {evicted} expired");
     Ok((found, Some(good)))

@@ -14,6 +14,7 @@ use crate::cli::output::differ::print_diff;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
 use crate::editing::targeting::Edit;
+use crate::present::diff::has_changes;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EditVerb {
@@ -194,29 +195,24 @@ impl EditVerb {
             }
             Self::Compare(between) => between.compare(asking).await,
             Self::Promote {
-                between: Between { flag, from, to },
+                between,
                 keep_state,
                 segments,
                 review,
             } => {
-                let summary = format!("promote from {from}");
                 let promote = Some(build!(PromoteEdit {
-                    flag,
-                    from,
-                    to,
+                    flag: between.flag.clone(),
+                    from: between.from.clone(),
+                    to: between.to.clone(),
                     keep_state: Some(keep_state),
                     segments
                 }));
                 let request = build!(PreviewRequest { promote });
-                let saved = review.save(asking, request, &summary, &[]).await;
-                saved.map_err(|failure| match failure.text() {
-                    text if text.contains("keep or overwrite") => {
-                        failure.hint("Use --segments keep or --segments overwrite.")
-                    }
-                    text if text.contains("but changing the segment") => failure
-                        .hint("Use --segments keep, or ask its editors to promote the segment."),
-                    _ => failure,
-                })
+                let summary = format!("promote from {}", between.from);
+                match review.save(asking, request, &summary, &[]).await {
+                    Err(failure) => Err(between.with_remedy(asking, failure).await),
+                    saved => saved,
+                }
             }
             Self::Archive { restore, flag } => {
                 let archive = |one: &mut Flag| {
@@ -258,6 +254,26 @@ impl Definition {
 }
 
 impl Between {
+    /// Adds what to do about a segment that stops a promotion.
+    async fn with_remedy(&self, asking: &Asking, failure: Failure) -> Failure {
+        let (text, Self { from, to, .. }) = (failure.text(), self);
+        if text.contains("keep or overwrite") {
+            return failure.hint("Use --segments keep or --segments overwrite.");
+        }
+        let refused = text.split("but changing the segment ").nth(1);
+        let Some(key) = refused.and_then(|rest| rest.split(' ').next()) else {
+            return failure;
+        };
+        let segment = ObjectName::new(ObjectKind::Segment.as_str(), Some(to), key);
+        let remedy = match asking.find(&segment).await {
+            Ok(None) => format!("{to} has no segment {key} yet. Ask its editors to copy it:"),
+            _ => "Use --segments keep, or ask the segment's editors to copy it:".into(),
+        };
+        let copy =
+            format!("pennon segment get {key} -e {from} | pennon segment put {key} -e {to} -f -");
+        failure.hint(remedy).hint(copy)
+    }
+
     async fn compare(self, asking: &Asking) -> Result<(), Failure> {
         let Self { flag, from, to } = self;
         asking
@@ -270,6 +286,9 @@ impl Between {
         let described = describe::request(asking, &from, &request).await?.pop();
         let diffs = described.unwrap_or_default().differences;
         if asking.terminal.is_table() {
+            if !diffs.iter().any(|diff| has_changes(&diff.lines)) {
+                return asking.terminal.line("no differences");
+            }
             return diffs.iter().try_for_each(|diff| {
                 let name = format!("{} {}", diff.object.kind, diff.object.key);
                 let title = format!("{name}: - only in {to}, + only in {from}");

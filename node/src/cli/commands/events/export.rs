@@ -3,7 +3,7 @@
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use pennon_client::api::ops;
 
 use super::FileFormat;
@@ -91,16 +91,9 @@ impl Export {
         asking: &Asking,
         out: impl Write + IsTerminal,
     ) -> Result<Written, Failure> {
-        let is_csv = self
-            .file
-            .as_ref()
-            .and_then(|file| file.extension())
-            .is_some_and(|end| end.eq_ignore_ascii_case("csv"));
-        let format = self.format.unwrap_or(if is_csv {
-            FileFormat::Csv
-        } else {
-            FileFormat::Ndjson
-        });
+        let ending = self.file.as_ref().and_then(|file| file.extension());
+        let named = ending.and_then(|ending| FileFormat::from_str(ending.to_str()?, true).ok());
+        let format = self.format.or(named).unwrap_or(FileFormat::Ndjson);
         let is_terminal = out.is_terminal();
         let mut writer = EventWriter::new(BufWriter::new(out), format, is_terminal)?;
         let mut after = self.after.clone();

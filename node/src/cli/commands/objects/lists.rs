@@ -41,7 +41,8 @@ pub(crate) const PROJECT: Column<'_> = ("PROJECT", Stored(|item| label(item, "pr
 pub(crate) const OWNER: Column<'_> = ("OWNER", Stored(|item| label(item, "owner")));
 pub(crate) const TYPE: Column<'_> = ("TYPE", Stored(flag_type));
 pub(crate) const STATE: Column<'_> = ("STATE", Described(state));
-pub(crate) const SERVES: Column<'_> = ("SERVES", Described(|flag| summary(flag).into()));
+pub(crate) const SERVES: Column<'_> = ("SERVES", Described(serves));
+pub(crate) const ACTIVITY: Column<'_> = ("ACTIVITY", Described(activity));
 pub(crate) const VERSION: Column<'_> = ("VERSION", Stored(|item| item.version.to_string().into()));
 const UPDATED: Column<'_> = ("UPDATED", Stored(updated));
 pub(crate) const DESCRIPTION: Column<'_> = (
@@ -83,7 +84,7 @@ impl Listing {
         self.items.extend(items);
     }
 
-    /// Leaves out the columns for projects and owners if no row has one.
+    /// Leaves out the columns for projects, owners and activity if no row has one.
     pub(crate) fn print<'a>(
         mut self,
         asking: &Asking,
@@ -93,9 +94,12 @@ impl Listing {
             return asking.terminal.list("items", &self.items, &self.rest);
         }
         let mut header = Vec::from_iter(header);
-        for label in [PROJECT.0, OWNER.0] {
+        for label in [PROJECT.0, OWNER.0, ACTIVITY.0] {
             if let Some(n) = header.iter().skip(1).position(|name| *name == label)
-                && self.rows.iter().all(|row| row[n + 1].text == "-")
+                && self
+                    .rows
+                    .iter()
+                    .all(|row| matches!(&*row[n + 1].text, "-" | ""))
             {
                 header.remove(n + 1);
                 self.rows.iter_mut().for_each(|row| drop(row.remove(n + 1)));
@@ -161,7 +165,7 @@ pub(crate) async fn run(
             VERSION,
             UPDATED,
         ],
-        ObjectKind::Policy => &[STATE, VERSION, UPDATED, SERVES],
+        ObjectKind::Policy => &[STATE, VERSION, UPDATED, SERVES, ACTIVITY],
         _ => &[VERSION, UPDATED, ("VALUE", Stored(stored_value))],
     };
     let described_in = env.filter(|_| kind == ObjectKind::Policy && asking.terminal.is_table());
@@ -375,8 +379,15 @@ pub(crate) fn state(flag: &FlagDescription) -> Cell {
     }
 }
 
-/// What a flag serves, and what is happening to it.
-pub(crate) fn summary(flag: &FlagDescription) -> String {
-    let activity = flag.activity.iter().map(|one| format!(" [{}]", one.text));
-    flag.summary.clone() + &activity.collect::<String>()
+pub(crate) fn serves(flag: &FlagDescription) -> Cell {
+    match flag.state.as_str() {
+        "off" => format!("when on: {}", flag.summary).into(),
+        "archived" => "the default in the code".into(),
+        _ => flag.summary.as_str().into(),
+    }
+}
+
+fn activity(flag: &FlagDescription) -> Cell {
+    let all = flag.activity.iter().map(|one| one.text.as_str());
+    Vec::from_iter(all).join("; ").into()
 }

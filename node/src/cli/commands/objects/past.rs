@@ -120,22 +120,15 @@ impl RevertCommand {
         let value = then.value.unwrap_or_default();
         let why = self.why.or(format!("revert to version {}", self.to));
         let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);
-        write::put(asking, place, &value, Some(precondition), &why)
-            .await
-            .map_err(|failure| match failure.exit() {
-                Exit::Conflict => conflict(failure, &retry),
-                _ => failure,
-            })
-    }
-}
-
-fn conflict(failure: Failure, retry: &str) -> Failure {
-    let failure = failure.hint("The object was modified concurrently; nothing was written.");
-    match failure.current_version() {
-        None => failure,
-        Some(version) => failure.hint(format!(
-            "To replace that change:  {retry} --if-version {version}"
-        )),
+        let put = write::put(asking, place, &value, Some(precondition), &why).await;
+        put.map_err(|failure| match failure.current_version() {
+            None => failure,
+            Some(version) => failure
+                .hint("The object was modified concurrently; nothing was written.")
+                .hint(format!(
+                    "To replace that change:  {retry} --if-version {version}"
+                )),
+        })
     }
 }
 

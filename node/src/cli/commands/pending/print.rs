@@ -154,15 +154,8 @@ pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> 
     warnings::report(terminal, &review.warnings);
     terminal.line("")?;
     let rows = change.timeline.iter().map(|event| {
-        Vec::from(
-            [
-                time(event.at_ms),
-                event.event.replace('_', " "),
-                event.by.clone(),
-                event.detail.clone(),
-            ]
-            .map(Cell::from),
-        )
+        let (at, what) = (time(event.at_ms), event.event.replace('_', " "));
+        Vec::from([&*at, &what, &event.by, &event.detail].map(Cell::from))
     });
     print_rows(asking, &["TIME", "EVENT", "BY", "DETAIL"], rows).map(|()| object.version)
 }
@@ -196,7 +189,7 @@ pub(crate) async fn report(
     warnings::report(terminal, &written.warnings);
     match (change.state, change.obstacle(now_ms())) {
         (PendingState::AwaitingApproval, _) => terminal.note(format!(
-            "Nothing is applied until another person runs: pennon pending approve {id}"
+            "Nothing is applied until another person runs:\n  pennon pending approve {id}"
         )),
         (_, Some((_, why))) => terminal.note(shown(why)),
         _ => {}

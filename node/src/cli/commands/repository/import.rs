@@ -40,7 +40,7 @@ use crate::import::{ReadError, Sdk, Vendor};
 Each flag is exact, approximated or refused. Importing again merges the vendor's changes by field and
 keeps edits made in Pennon; this project's flags that are off at the vendor are always disabled. Whatever
 still differs is named. The exit code is then 4 for local edits and conflicts, and 7 for flags that
-are dropped, no longer translate or wait in a pending change.")]
+are dropped, no longer translate or wait in the pending change of an earlier import.")]
 pub(crate) struct ImportCommand {
     /// The vendor
     #[arg(long, value_enum, value_name = "VENDOR")]
@@ -112,6 +112,8 @@ impl ImportCommand {
                 .check(asking, &self.why, self.yes)
                 .await?;
         }
+        // Before the writes may become a pending change, which is what was asked for.
+        let in_sync = preview::check_in_sync(&plan, self.force, self.prune);
         let mut deferred = None;
         let done = match &self.out {
             _ if report.changes.is_empty() => "nothing to change".into(),
@@ -137,8 +139,7 @@ impl ImportCommand {
                 terminal.value(&body)?;
             }
         }
-        let delivered = delivery::report(asking, report.delivery);
-        preview::check_in_sync(&plan, self.force, self.prune).and(delivered)
+        in_sync.and(delivery::report(asking, report.delivery))
     }
 
     fn read(&self) -> Result<Import, Failure> {
