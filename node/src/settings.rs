@@ -136,6 +136,7 @@ pub struct Given {
     /// Reject writes when free disk space is below this size; reads, evaluations and streams continue.
     /// Bytes, or a number with KiB, MiB or GiB; 0 disables the check [default: 128MiB]
     #[arg(long, env = "PENNON_MIN_FREE", value_name = "SIZE")]
+    #[serde(default, deserialize_with = "size_or_bytes")]
     pub min_free: Option<String>,
 
     /// Log entries between snapshots. Twice as many are retained before the latest snapshot, so that a
@@ -156,6 +157,14 @@ pub struct Given {
     /// Log level: error, warn, info, debug, trace, or a tracing filter [default: info]
     #[arg(long, env = "PENNON_LOG", value_name = "LEVEL")]
     pub log: Option<String>,
+}
+
+/// Reads a size with its unit, or a number.
+fn size_or_bytes<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    Ok(Some(match serde_json::Value::deserialize(from)? {
+        serde_json::Value::String(size) => size,
+        other => other.to_string(),
+    }))
 }
 
 /// Further settings. [`Given`] cannot gain fields, because programs may construct it.
@@ -795,6 +804,7 @@ mod tests {
                 "{why}"
             );
         }
+        assert_eq!(resolved("min-free = 0").unwrap().min_free, 0);
         assert_eq!(resolved("").unwrap().min_free, MIN_FREE_DEFAULT);
     }
 
