@@ -90,6 +90,10 @@ impl<'a> Write<'a> {
     /// Replacing a definition with one that lacks `server_only` publishes the flag, so every path says so.
     fn of_visibility(&self, after: &dyn Objects) -> Vec<Warning> {
         let key = self.object.key();
+        let may_be_hidden = |text: &str| text.contains("server_only") || text.contains("\\u");
+        if !may_be_hidden(self.value) && !self.previous.is_some_and(may_be_hidden) {
+            return Vec::new();
+        }
         let is_hidden = |text: &str| Some(Flag::parse(text).ok()?.server_only);
         let now = is_hidden(self.value);
         let mut found = Vec::new();
