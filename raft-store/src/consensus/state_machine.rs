@@ -683,7 +683,12 @@ mod tests {
                 log_id: raft_log_id(LogId { term: 1, index }),
                 payload: EntryPayload::Blank,
             };
-            machine.apply_entry(&entry).unwrap();
+            apply_to(
+                &mut machine.machine,
+                machine.shared.history.as_ref(),
+                &entry,
+            )
+            .unwrap();
         }
         machine
     }
