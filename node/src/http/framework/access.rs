@@ -266,9 +266,15 @@ fn described_token(token: &Token) -> String {
         .iter()
         .map(|key| key.as_str())
         .collect();
-    match names.is_empty() {
+    let described = match names.is_empty() {
         true => format!("token {id} is a {kind} token for all environments"),
         false => format!("token {id} is a {kind} token for {}", names.join(", ")),
+    };
+    let mut scopes = names.iter().copied().chain(names.is_empty().then_some("*"));
+    let is_viewer = scopes.all(|scope| token.role(scope) == Some(TokenRole::Viewer));
+    match is_viewer {
+        true => format!("{described} with the viewer role"),
+        false => described,
     }
 }
 
