@@ -19,7 +19,7 @@ use pennon_evaluator::{SecretHash, Token, TokenId, TokenKind, TokenRole};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
-use pennon_raft_store::values::PendingScope;
+use pennon_raft_store::values::{PendingChange, PendingScope, StoredValue};
 use tokio::time::Instant;
 
 use crate::clock::Clock;
@@ -211,7 +211,25 @@ impl Caller {
         known.then(|| RequestedWrite::new(ObjectId::token(id), Operation::Rely, expected))
     }
 
-    /// Whether they may see an object of ground state.
+    /// Whether they may see an object with this value. A pending change in several environments needs each of them.
+    pub(crate) fn may_see_value(&self, object: &ObjectId, value: Option<&str>) -> bool {
+        if self.may_see(object) {
+            return true;
+        }
+        let is_several = object.kind() == ObjectKind::Pending
+            && PendingScope::of(object.key()) == PendingScope::Several;
+        let change = value.filter(|_| is_several && self.may_see_flags());
+        let change = change.and_then(|text| PendingChange::parse(text).ok());
+        change.is_some_and(|change| change.objects().all(|one| self.may_see(&one))) // I12
+    }
+
+    /// [`Self::may_see_value`] for a stored pending change.
+    pub(crate) fn may_see_pending(&self, view: &Machine, key: &str) -> bool {
+        let object = ObjectId::pending(key);
+        self.may_see_value(&object, view.object(&object).map(|found| &*found.value))
+    }
+
+    /// Whether they may see an object whatever its value is.
     pub(crate) fn may_see(&self, object: &ObjectId) -> bool {
         let Self::Holder(token) = self else {
             return true;

@@ -54,7 +54,7 @@ pub(crate) fn describe(
     let mut seen = BTreeSet::new();
     let activity = pending
         .into_iter()
-        .filter(|(key, _)| seen.insert(*key) && caller.may_see(&ObjectId::pending(&***key))) // I12
+        .filter(|(key, _)| seen.insert(*key) && caller.may_see_pending(view, key)) // I12
         .map(|(key, change)| {
             build!(FlagActivity {
                 text: progress(change),

@@ -154,7 +154,7 @@ impl Filter {
                 .iter()
                 .any(|text| text.to_lowercase().contains(wanted))
         };
-        self.caller.may_see(object) // I12
+        self.caller.may_see_value(object, change.value.as_deref()) // I12
             && self.actor.as_ref().is_none_or(by)
             && self.kind.is_none_or(|kind| kind == object.kind())
             && self.environment.as_ref().is_none_or(within)

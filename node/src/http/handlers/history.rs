@@ -30,7 +30,7 @@ pub(super) const CHUNK: usize = 128;
 
 /// The history of one object, from newest; `?at=V` reads it as of version V instead.
 pub(crate) async fn of(call: Call) -> Result<Answer, Problem> {
-    let object = requested(&call)?;
+    let object = requested(&call).await?;
     let (at, before, limit) = (call.version("at")?, call.version("before")?, call.limit()?);
     let read = read::global_at(&call, Consistency::Linearizable, at).await?;
     let core = call.core()?;

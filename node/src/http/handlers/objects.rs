@@ -45,20 +45,22 @@ fn kind_of(call: &Call) -> Result<&'static KindSpec, Problem> {
 }
 
 /// The object in the request path.
-pub(crate) fn requested(call: &Call) -> Result<ObjectId, Problem> {
+pub(crate) async fn requested(call: &Call) -> Result<ObjectId, Problem> {
     let spec = kind_of(call)?;
     let environment = spec.kind.is_scoped().then(|| call.environment());
     let key = call.segment(spec.key_parameter).unwrap_or_default();
     let object = id_of(spec.kind, environment.transpose()?, key.to_owned())
         .ok_or_else(|| Problem::internal("the route has no environment"))?;
     if spec.kind == ObjectKind::Pending
-        && object
-            .as_ref()
-            .is_ok_and(|object| !call.caller.may_see(object))
+        && let Ok(object) = &object
+        && !call.caller.may_see(object)
     {
-        return Err(Problem::forbidden(
-            "this pending change is in an environment that the token does not cover".into(),
-        )); // I12
+        let read = read::global(call, Consistency::Linearizable).await?;
+        if !call.caller.may_see_pending(&read.view, object.key()) {
+            return Err(Problem::forbidden(
+                "this pending change is in an environment that the token does not cover, or does not exist".into(),
+            )); // I12
+        }
     }
     object.map_err(|why| match spec.kind {
         // Settings have fixed names.
@@ -68,8 +70,8 @@ pub(crate) fn requested(call: &Call) -> Result<ObjectId, Problem> {
 }
 
 /// The same, if the caller may write it. The route's permission cannot depend on the key.
-fn writable(call: &Call) -> Result<ObjectId, Problem> {
-    let object = requested(call)?;
+async fn writable(call: &Call) -> Result<ObjectId, Problem> {
+    let object = requested(call).await?;
     if !call.caller.may_write(&object) {
         let needs = if kind_of(call)?.write_requires_admin(object.key()) {
             "an admin token"
@@ -106,7 +108,11 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
                 !filter.is_set() || document(&view, id).is_some_and(|flag| filter.matches(&flag))
             });
             // Of all environments, say.
-            page(&view, objects.filter(|(id, _)| caller.may_see(id)), limit) // I12
+            page(
+                &view,
+                objects.filter(|(id, found)| caller.may_see_value(id, Some(&found.value))),
+                limit,
+            ) // I12
         })
         .await;
     Ok(Answer::json(
@@ -155,7 +161,7 @@ fn page<'a>(
 
 /// Reads one object. For scoped kinds the environment is in the path.
 pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
-    let object = requested(&call)?;
+    let object = requested(&call).await?;
     let (view, decided) = match object.kind().is_scoped() {
         true => {
             let read = read::environment(&call, Consistency::Linearizable, None).await?;
@@ -181,7 +187,7 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
 
 /// Creates or replaces one object.
 pub(crate) async fn put(call: Call) -> Result<Answer, Problem> {
-    let object = writable(&call)?;
+    let object = writable(&call).await?;
     let expected = write::required(&call)?;
     let value =
         super::changes::read_body(&call, |text| Ok(std::sync::Arc::<str>::from(text))).await?;
@@ -190,7 +196,7 @@ pub(crate) async fn put(call: Call) -> Result<Answer, Problem> {
 
 /// Deletes one object.
 pub(crate) async fn delete(call: Call) -> Result<Answer, Problem> {
-    let object = writable(&call)?;
+    let object = writable(&call).await?;
     let expected = write::required(&call)?;
     write::one(&call, object, Operation::Delete, expected).await
 }

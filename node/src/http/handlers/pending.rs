@@ -322,7 +322,7 @@ pub(super) async fn find<T: StoredValue>(
     call: &Call,
 ) -> Result<(Read, ObjectId, Version, T), Problem> {
     let (object, read) = (
-        objects::requested(call)?,
+        objects::requested(call).await?,
         read::global(call, Consistency::Linearizable).await?,
     );
     let found = read
