@@ -1,6 +1,7 @@
 //! The warnings about what a write does to projects. The leader enforces their rights.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
@@ -36,22 +37,29 @@ pub(crate) fn dependents<'a>(
     caller: &Caller,
     written: impl IntoIterator<Item = &'a ObjectId>,
 ) -> Vec<Warning> {
-    let mut by_project = BTreeMap::<Option<String>, BTreeMap<ObjectId, &ObjectId>>::new();
+    let mut by_project = BTreeMap::<Option<String>, BTreeMap<ObjectId, Use<'_>>>::new();
     for object in written {
         let mut users = Vec::new();
         for environment in view.served_by(object) {
             users.extend(users_of(view, &environment, object));
         }
-        users.retain(|policy| caller.may_see(policy)); // I12
+        users.retain(|(policy, _)| caller.may_see(policy)); // I12
         if users.is_empty() {
             continue;
         }
         let own = view.project_of(object);
-        for policy in users {
+        for (policy, pending) in users {
             let project = view.project_of(&policy);
             if project != own {
                 let flags = by_project.entry(project).or_default();
-                flags.entry(policy).or_insert(object);
+                let pending = pending.map(|key| match caller.may_see_pending(view, &key) {
+                    true => format!("pending change {key}"),
+                    false => "a pending change".into(), // I12
+                });
+                flags.entry(policy).or_insert(Use {
+                    used: object,
+                    pending,
+                });
             }
         }
     }
@@ -69,39 +77,67 @@ pub(crate) fn dependents<'a>(
     warnings.collect()
 }
 
-fn use_in_words((policy, used): (&ObjectId, &&ObjectId)) -> String {
+/// What a policy depends on, and the pending change that will make it so.
+struct Use<'a> {
+    used: &'a ObjectId,
+    pending: Option<String>,
+}
+
+fn use_in_words((policy, Use { used, pending }): (&ObjectId, &Use<'_>)) -> String {
     let kind = match used.kind() {
         ObjectKind::Segment => "segment",
         _ => "prerequisite",
     };
     let environment = policy.environment().map_or("", |key| key.as_str());
-    format!(
-        "{} uses the {kind} {} in {environment}",
-        policy.key(),
-        used.key()
-    )
+    let (flag, used) = (policy.key(), used.key());
+    match pending {
+        None => format!("{flag} uses the {kind} {used} in {environment}"),
+        Some(pending) => {
+            format!("{flag} will use the {kind} {used} in {environment} after {pending}")
+        }
+    }
 }
 
-/// The policies in an environment that depend on a flag, a policy or a segment.
-fn users_of(view: &Machine, environment: &EnvironmentKey, object: &ObjectId) -> Vec<ObjectId> {
-    let kind = match object.kind() {
-        ObjectKind::Flag | ObjectKind::Policy => StateKind::Flag,
-        ObjectKind::Segment => StateKind::Segment,
-        _ => return Vec::new(),
+/// The policies in an environment that depend on a flag, a policy or a segment, directly or not. Those that do so only
+/// after a pending change have its key.
+pub(crate) fn users_of(
+    view: &Machine,
+    environment: &EnvironmentKey,
+    object: &ObjectId,
+) -> BTreeMap<ObjectId, Option<Arc<str>>> {
+    let of_state = |state: &StateKey| match state.kind() {
+        StateKind::Flag => ObjectId::policy(environment.clone(), state.shared()),
+        _ => ObjectId::segment(environment.clone(), state.shared()),
     };
-    let Ok(used) = StateKey::new(kind, object.key()) else {
-        return Vec::new();
+    let used = match object.kind() {
+        ObjectKind::Flag => ObjectId::policy(environment.clone(), object.key_arc()),
+        ObjectKind::Policy | ObjectKind::Segment => object.clone(),
+        _ => return BTreeMap::new(),
     };
-    let mut users = BTreeSet::new();
-    let mut unvisited = vec![&used];
-    while let Some(next) = unvisited.pop() {
-        let found = view.users_of(environment, next);
-        unvisited.extend(found.filter(|user| users.insert(*user)));
+    let mut users = BTreeMap::new();
+    // Stored dependencies go to the front, so that all of them are found before any that is only pending.
+    let mut unvisited = VecDeque::from([(used, None)]);
+    while let Some((used, pending)) = unvisited.pop_front() {
+        if users.contains_key(&used) {
+            continue;
+        }
+        let kind = match used.kind() {
+            ObjectKind::Policy => StateKind::Flag,
+            _ => StateKind::Segment,
+        };
+        if let Ok(state) = StateKey::new(kind, used.key()) {
+            for user in view.users_of(environment, &state) {
+                unvisited.push_front((of_state(user), pending.clone()));
+            }
+        }
+        let future = view.future_users_of(&used);
+        unvisited.extend(future.map(|(user, key)| (user.clone(), Some(key.clone()))));
+        users.insert(used, pending);
     }
-    let flags = users.into_iter().filter_map(StateKey::as_flag);
-    flags
-        .map(|flag| ObjectId::policy(environment.clone(), flag.shared()))
-        .collect()
+    let is_start =
+        |user: &ObjectId| object.kind() != ObjectKind::Segment && user.key() == object.key();
+    users.retain(|user, _| user.kind() == ObjectKind::Policy && !is_start(user));
+    users
 }
 
 /// A value without the field `project` takes its object out of the project, which a replacement can do by mistake.

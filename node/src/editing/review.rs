@@ -393,6 +393,8 @@ impl Editor {
         let writes = Vec::from_iter(writes);
         let left = writes.iter().filter_map(|one| projects::left(before, one));
         preview.warnings.extend(left);
+        let foreseen = consequences::foreseen(before, &self.caller, &writes);
+        preview.warnings.extend(foreseen);
         let planned = self.plan(writes)?;
         for (object, value) in values {
             let found = before.object(&object);

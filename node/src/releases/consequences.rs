@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::auth::Caller;
 use crate::lint;
+use crate::projects;
 use crate::stored::document;
 
 const WARNINGS_MAX: usize = 100;
@@ -31,7 +32,7 @@ pub(crate) fn interrupted<'a>(
 ) -> Vec<Warning> {
     let visible = objects
         .into_iter()
-        .filter(|id| id.kind() == ObjectKind::Pending && caller.may_see(id)); // I12
+        .filter(|id| id.kind() == ObjectKind::Pending && caller.may_see_pending(after, id.key())); // I12
     let warnings = BTreeSet::from_iter(visible).into_iter().filter_map(|id| {
         if after.version() < version && after.object(id)?.version < version {
             return Some(format!(
@@ -99,7 +100,7 @@ fn enables<'a>(
     let open = view.pending_on(policy).filter(move |(key, change)| {
         let mut writes = change.writes.iter();
         change.step == 0
-            && caller.may_see(&ObjectId::pending(&***key)) // I12
+            && caller.may_see_pending(view, key) // I12
             && writes.any(|write| write.key == policy.key() && write.enables())
     });
     open.map(|(key, _)| key)
@@ -107,38 +108,55 @@ fn enables<'a>(
 
 /// The pending enables whose audience depends on a segment or a prerequisite. Their approval covers only their own policy.
 pub(super) fn widened(view: &Machine, caller: &Caller, object: &ObjectId) -> Vec<Warning> {
-    let kind = match object.kind() {
-        _ if view.unfinished().next().is_none() => return Vec::new(),
-        ObjectKind::Policy => StateKind::Flag,
-        ObjectKind::Segment => StateKind::Segment,
-        _ => return Vec::new(),
-    };
-    let (Some(environment), Ok(used)) = (object.environment(), StateKey::new(kind, object.key()))
-    else {
+    let has_pending = view.unfinished().next().is_some();
+    let Some(environment) = object.environment().filter(|_| has_pending) else {
         return Vec::new();
     };
-    let (mut users, mut unvisited) = (BTreeSet::new(), vec![&used]);
-    while let Some(next) = unvisited.pop() {
-        unvisited.extend(
-            view.users_of(environment, next)
-                .filter(|user| users.insert(*user)),
-        );
-    }
     let mut found = Vec::new();
-    for flag in users
-        .iter()
-        .filter(|user| user.kind() == StateKind::Flag)
-        .map(|user| user.key())
-    {
-        let policy = ObjectId::policy(environment.clone(), flag);
-        found.extend(enables(view, caller, &policy).map(|key| {
+    for policy in projects::users_of(view, environment, object).keys() {
+        found.extend(enables(view, caller, policy).map(|key| {
             warning(format!(
-                "pending change {key} will enable {flag}, which depends on the {object}; \
-                 this changes who gets it then"
+                "pending change {key} will enable {}, which depends on the {object}; \
+                 this changes who gets it then",
+                policy.key()
             ))
         }));
     }
     found
+}
+
+/// The pending changes of the segments and prerequisites that a new value of a policy begins to use.
+pub(super) fn inherited(
+    view: &Machine,
+    caller: &Caller,
+    object: &ObjectId,
+    text: &str,
+) -> Vec<Warning> {
+    let is_relevant = object.kind() == ObjectKind::Policy && view.unfinished().next().is_some();
+    let Some(environment) = object.environment().filter(|_| is_relevant) else {
+        return Vec::new();
+    };
+    let dependencies = |policy: Option<Policy>| {
+        let mut found = BTreeSet::new();
+        if let Some(policy) = policy {
+            let flags = policy.prerequisites.iter().map(|one| one.flag.as_str());
+            found.extend(flags.map(|key| ObjectId::policy(environment.clone(), key)));
+            let segments = policy.segments();
+            found.extend(segments.map(|key| ObjectId::segment(environment.clone(), key)));
+        }
+        found
+    };
+    let old = dependencies(document(view, object));
+    let new = dependencies(Policy::parse(text).ok());
+    let pending = new.difference(&old).flat_map(|used| view.pending_on(used));
+    let visible = pending.filter(|(key, _)| caller.may_see_pending(view, key)); // I12
+    let warnings = visible.map(|(key, change)| {
+        let (flag, summary) = (object.key(), change.summary());
+        warning(format!(
+            "pending change {key} ({summary}) will then also affect {flag}"
+        ))
+    });
+    warnings.take(WARNINGS_MAX).collect()
 }
 
 /// The rules of ended rollouts that a restore brings back.
@@ -194,9 +212,12 @@ pub(crate) fn foreseen(
                 .and_then(|found| is_enabled(&found.value))
                 == Some(true)
         };
-        let is_visible = |key: &str| caller.may_see(&ObjectId::pending(key)); // I12
+        let is_visible = |key: &str| caller.may_see_pending(before, key); // I12
         if *operation != Operation::Enable(false) {
             found.extend(widened(before, caller, object));
+        }
+        if let Operation::Put(text) = operation {
+            found.extend(inherited(before, caller, object, text));
         }
         if matches!(operation, Operation::Put(text) if object.kind() == ObjectKind::Policy && is_enabled(text) == Some(false))
         {
@@ -286,7 +307,7 @@ pub(crate) fn broken(after: &Machine, caller: &Caller, objects: &[ObjectId]) -> 
     let draft = Draft::on(after);
     let candidates = after
         .unfinished()
-        .filter(|(key, _)| caller.may_see(&ObjectId::pending(&***key)) && names_one(key)); // I12
+        .filter(|(key, _)| caller.may_see_pending(after, key) && names_one(key)); // I12
     let warnings = candidates.take(WARNINGS_MAX).filter_map(|(key, change)| {
         let why = draft.why_inapplicable(key)?;
         Some(format!(

@@ -106,6 +106,18 @@ impl Review<'_> {
                 .filter_map(PendingWrite::object)
                 .flat_map(|id| consequences::widened(view, self.caller, &id)),
         );
+        for (write, object) in change.writes.iter().zip(change.objects()) {
+            if write.op == PendingOp::Put && object.kind() == ObjectKind::Policy {
+                let others =
+                    consequences::inherited(view, self.caller, &object, &write.value.to_string());
+                let own = format!("pending change {} ", self.key);
+                found.extend(
+                    others
+                        .into_iter()
+                        .filter(|one| !one.message.starts_with(&own)),
+                );
+            }
+        }
         if let Some(ramp) = &change.rollout {
             found.extend(wording::warnings(
                 ramp,
@@ -184,8 +196,7 @@ impl Review<'_> {
     /// How it interferes with the other open changes of its objects.
     fn conflicts(&self) -> impl Iterator<Item = Warning> {
         let clashes = clashes(self.view, self.key).into_iter();
-        let visible =
-            clashes.filter(|(key, _)| self.caller.may_see(&ObjectId::pending(key.clone()))); // I12
+        let visible = clashes.filter(|(key, _)| self.caller.may_see_pending(self.view, key)); // I12
         visible.filter_map(|(key, clash)| {
             let other = format!(
                 "pending change {key} ({})",

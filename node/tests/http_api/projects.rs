@@ -618,3 +618,100 @@ async fn a_dry_run_has_the_rights_and_the_warnings_of_its_write() {
     assert_eq!(admin.get("/v1/audit").await.json["items"], before);
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_change_in_two_environments_is_visible_to_tokens_that_cover_both() {
+    let (node, api) = furnished().await;
+    let (admin, editor) = teams(&api).await;
+    let approver = holder(&admin, json!({"*": ["approver:checkout"]})).await;
+    let outsider = issue(&admin, NewToken::writer(["prod"]), json!({})).await;
+    let changes = ["prod", "test"].map(|environment| {
+        json!({"op": "put", "kind": "policy", "environment": environment, "key": "cart", "value": serving("off")})
+    });
+    let path = format!("/v1/changes?approval=request&{LATER}");
+    let asked = editor.post(&path, json!(changes)).await;
+    let key = asked.json["pending"].as_str().expect(&asked.text);
+    for path in ["/v1/pending-changes", "/v1/audit"] {
+        assert!(editor.get(path).await.ok().text.contains(key), "{path}");
+        assert!(!outsider.get(path).await.ok().text.contains(key), "{path}");
+    }
+    for suffix in ["", "/review"] {
+        let path = format!("/v1/pending-changes/{key}{suffix}");
+        approver.get(&path).await.ok();
+        forbidden(outsider.get(&path).await, "does not cover");
+    }
+    forbidden(act(&outsider, &asked, "cancel").await, "does not cover");
+    act(&approver, &asked, "approve").await.ok();
+    act(&editor, &asked, "cancel").await.ok();
+    assert_eq!(state_of(&editor, &asked).await, "cancelled");
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_dependency_that_is_only_scheduled_names_the_other_project() {
+    let (node, api) = furnished().await;
+    let (admin, editor) = teams(&api).await;
+    let mut uses = targeting("buyers");
+    uses["prerequisites"] = json!([{"flag": "cart", "variants": ["on"]}]);
+    let scheduled = replace(&admin, &format!("{}?{LATER}", policy("rank")), uses).await;
+    let key = scheduled.json["pending"].as_str().expect(&scheduled.text);
+    let members =
+        json!({"environment": "prod", "segment": "buyers", "action": "add", "ids": ["u"]});
+    let preview = editor.post(PREVIEW, json!({"members": members})).await.ok();
+    let disabled = switch(&editor, "cart:disable").await.ok();
+    for (reply, used) in [(preview, "segment buyers"), (disabled, "prerequisite cart")] {
+        assert_eq!(
+            warning(&reply, "other-project"),
+            format!(
+                "this affects project search: rank will use the {used} in prod after pending change {key}"
+            )
+        );
+    }
+    act(&admin, &scheduled, "cancel").await.ok();
+    let enabled = switch(&editor, "cart:enable").await.ok();
+    assert_eq!(warning(&enabled, "other-project"), "");
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_new_dependency_names_the_changes_that_await_it() {
+    let (node, api) = furnished().await;
+    let (admin, editor) = teams(&api).await;
+    let scheduled = switch(&editor, &format!("cart:disable?{LATER}")).await;
+    let key = scheduled.json["pending"].as_str().expect(&scheduled.text);
+    let mut uses = serving("on");
+    uses["prerequisites"] = json!([{"flag": "cart", "variants": ["on"]}]);
+    let later = replace(
+        &admin,
+        &format!("{}?{LATER}&dry_run=true", policy("rank")),
+        uses.clone(),
+    )
+    .await;
+    let now = replace(&admin, &policy("rank"), uses).await;
+    for reply in [later, now] {
+        let message = warning(&reply, "pending-change");
+        assert!(
+            message.contains(key) && message.ends_with("also affect rank"),
+            "{}",
+            reply.text
+        );
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_preview_names_the_pending_enables_that_it_widens() {
+    let (node, api) = furnished().await;
+    let (admin, editor) = teams(&api).await;
+    replace(&admin, &policy("rank"), targeting("buyers"))
+        .await
+        .ok();
+    switch(&admin, "rank:disable").await.ok();
+    switch(&admin, &format!("rank:enable?{LATER}")).await;
+    let members =
+        json!({"environment": "prod", "segment": "buyers", "action": "add", "ids": ["u"]});
+    let preview = editor.post(PREVIEW, json!({"members": members})).await.ok();
+    let message = warning(&preview, "pending-change");
+    assert!(message.contains("will enable rank"), "{}", preview.text);
+    node.shutdown().await;
+}

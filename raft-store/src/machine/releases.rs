@@ -18,6 +18,8 @@ pub(super) struct Releases {
     unfinished: OrdMap<Arc<str>, Arc<PendingChange>>,
     lapsed: OrdMap<Arc<str>, Arc<PendingChange>>,
     by_object: OrdSet<(ObjectId, Arc<str>)>,
+    /// By segment or prerequisite policy, the objects that will use it, each with its pending change.
+    future_users: OrdMap<ObjectId, OrdSet<(ObjectId, Arc<str>)>>,
     /// The length of their values.
     bytes: usize,
 }
@@ -36,6 +38,14 @@ impl Releases {
             for object in was.objects() {
                 self.by_object.remove(&(object, id.key_arc()));
             }
+            for (used, user) in dependencies(&was) {
+                if let Some(users) = self.future_users.get_mut(&used) {
+                    users.remove(&(user, id.key_arc()));
+                    if users.is_empty() {
+                        self.future_users.remove(&used);
+                    }
+                }
+            }
         }
         self.lapsed.remove(id.key());
         let Some(change) = now.and_then(|text| PendingChange::parse(text).ok()) else {
@@ -47,9 +57,22 @@ impl Releases {
             self.bytes += now.map_or(0, str::len);
             self.by_object
                 .extend(change.objects().map(|object| (object, id.key_arc())));
+            for (used, user) in dependencies(&change) {
+                let users = self.future_users.entry(used).or_default();
+                users.insert((user, id.key_arc()));
+            }
             self.unfinished.insert(id.key_arc(), Arc::new(change));
         }
     }
+}
+
+/// What the writes of an open change use, each with the written object.
+fn dependencies(change: &PendingChange) -> impl Iterator<Item = (ObjectId, ObjectId)> {
+    let writes = change.writes.iter().filter(|_| change.state.is_open());
+    writes.flat_map(|write| {
+        let used = write.dependencies().into_iter();
+        used.filter_map(|used| Some((used, write.object()?)))
+    })
 }
 
 impl Machine {
@@ -114,6 +137,14 @@ impl Machine {
 
     pub(crate) fn pending_bytes(&self) -> usize {
         self.releases.bytes
+    }
+
+    /// The policies and segments that use a segment or a policy in an open pending change, each with that change's key.
+    pub fn future_users_of(
+        &self,
+        used: &ObjectId,
+    ) -> impl Iterator<Item = &(ObjectId, Arc<str>)> + use<'_> {
+        self.releases.future_users.get(used).into_iter().flatten()
     }
 
     /// The open pending changes that write an object.

@@ -1,6 +1,6 @@
 //! One write of a pending change.
 
-use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::document::{Document, Policy, Segment};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -93,6 +93,25 @@ impl PendingWrite {
     pub fn object(&self) -> Option<ObjectId> {
         let environment = self.environment.as_deref().and_then(|key| key.parse().ok());
         ObjectId::new(self.kind.parse().ok()?, environment, &self.key).ok()
+    }
+
+    /// The segments and prerequisite policies that its value names.
+    pub(crate) fn dependencies(&self) -> Vec<ObjectId> {
+        let object = self.object().filter(|_| self.op == PendingOp::Put);
+        let Some(environment) = object.as_ref().and_then(ObjectId::environment) else {
+            return Vec::new();
+        };
+        let segment = |key: &str| ObjectId::segment(environment.clone(), key);
+        if self.kind == ObjectKind::Segment.as_str() {
+            let value = Segment::from_json(&self.value).unwrap_or_default();
+            return Vec::from_iter(value.segments().map(segment));
+        }
+        let (true, Ok(policy)) = (self.is_of_policy(), Policy::from_json(&self.value)) else {
+            return Vec::new();
+        };
+        let flags = policy.prerequisites.iter();
+        let flags = flags.map(|one| ObjectId::policy(environment.clone(), one.flag.as_str()));
+        Vec::from_iter(flags.chain(policy.segments().map(segment)))
     }
 
     /// Whether it depends on the value that it was made against.
