@@ -128,6 +128,13 @@ test('a project\'s editor creates and selects only the flags of that project', a
   await ui.fill('Owner', 'Zoë');
   await ui.fill('Remove by', '2999-01-31');
   await ui.choose('Type', 'string');
+  await ui.fill('Name', 'large');
+  await ui.fill('Value', '50');
+  await ui.choose('Type', 'number');
+  await expect(ui.field('Name')).toHaveValue('large');
+  await expect(ui.field('Value')).toHaveValue('50');
+  await expect(page.locator('textarea:invalid')).toHaveValue('a');
+  await ui.choose('Type', 'string');
   await ui.save();
   await ui.open('flags/pay/variants');
   await ui.fill('Description', 'Payments');

@@ -23,7 +23,16 @@ test('a variant is renamed, and a flag deleted, together with the policies', asy
   await ui.sees('The variant on cannot be removed: the targeting of checkout in');
   await ui.click('Discard');
   await expect(page.getByRole('alert')).toHaveCount(0);
-  await page.getByLabel('Name', { exact: true }).first().fill('enabled');
+  // Two names can be swapped.
+  const names = page.getByLabel('Name', { exact: true });
+  await names.first().fill('off');
+  await names.last().fill('on');
+  await expect(page.locator('main input:invalid')).toHaveCount(0);
+  await ui.click('Discard');
+  await page.locator('.tabs').getByRole('link', { name: 'Targeting' }).click();
+  await ui.fill('Subject keys', 'ada\neve');
+  await page.locator('.tabs').getByRole('link', { name: 'Variants' }).click();
+  await names.first().fill('enabled');
   await ui.click('Review and save');
   await ui.sees('This renames on to enabled, with 3 policy edits.');
   await ui.inspect('rename');
@@ -31,6 +40,13 @@ test('a variant is renamed, and a flag deleted, together with the policies', asy
   await ui.confirm();
   expect(await cluster.variant('u', {}, 'checkout', 'production')).toBe('enabled');
   expect(await values()).toEqual(before);
+  await page.locator('.tabs').getByRole('link', { name: 'Targeting' }).click();
+  await expect(ui.field('Subject keys')).toHaveValue('ada\neve');
+  await expect(ui.field('Variant')).toHaveValue('enabled');
+  await ui.click('Review and save');
+  await expect(dialog.locator('ins')).toHaveText([/eve/]);
+  await ui.click('Cancel');
+  await ui.click('Discard');
 
   await ui.click('Delete flag');
   await expect(page.locator('main .problem')).toContainText('wallet');
@@ -78,11 +94,19 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   await leaveAndReturn('Test', 'Targeting');
   await expect(page.locator('textarea:invalid')).toHaveValue('{"enabled": tr');
   await ui.sees('Unsaved changes');
+  await ui.fill('JSON', JSON.stringify({ enabled: true, rules: [{ when: [], serve: { variant: 'gone' } }], default: { variant: 'gone' } }));
+  await ui.click('Review and save');
+  await expect(page.locator('.problem :is(p, li)')).toHaveText([/^Rule 1: .*"gone".* \(and 1 more\)$/, /^Default rule: /]);
   await ui.click('Discard');
   await expect(ui.field('JSON')).toHaveValue(/"enabled": true/);
 
   await ui.open('flags/limits/variants');
   await ui.fill('Value', '{"seats": ');
+  await ui.click('Add variant');
+  await page.getByLabel('Remove variant').last().click();
+  await expect(ui.field('Value')).toHaveValue('{"seats": ');
+  await ui.field('Edit as JSON').click();
+  await expect(ui.field('Edit as JSON')).not.toBeChecked();
   await leaveAndReturn('Test', 'Variants');
   await expect(page.locator('textarea:invalid')).toHaveValue('{"seats": ');
   expect(await ui.refusal('Value')).toContain('Enter a JSON object');
@@ -90,8 +114,17 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   // A variant's name and value change in one save.
   await ui.fill('Value', '{"seats": 3}');
   await ui.fill('Name', 'small');
-  await ui.save();
+  await ui.click('Review and save');
+  await ui.click('Test');
+  await expect(page.locator('dialog td')).toHaveText(['', 'limits in staging', 'none {}', 'small {"seats":3}']);
+  await ui.confirm();
   expect(await cluster.evaluate('u', {}, 'limits')).toMatchObject({ variant: 'small', value: { seats: 3 } });
+
+  // The policy cannot go back to a name that its flag no longer has.
+  await ui.open('history?key=limits');
+  await page.locator('.changes summary').first().click();
+  await page.getByRole('row', { name: /policy limits in staging/ }).getByRole('button', { name: 'Undo' }).click();
+  await expect(page.locator('dialog h3').filter({ hasText: 'limits' })).toHaveText(['policy limits in staging', 'flag limits']);
 });
 
 test('a link to something that does not exist says so', async ({ page, ui, cluster }) => {

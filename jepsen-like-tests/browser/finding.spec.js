@@ -25,6 +25,7 @@ test('the flag list keeps its filters, order and page in the address', async ({ 
   await ui.open('flags');
   await expect(page.locator('[data-label=Ownership]').first())
     .toHaveText(`shopOwner: ${OWNER}Overdue since 2020-01-31`);
+  await expect(page.getByText('2020-01-31')).toHaveCSS('white-space', 'nowrap');
   await ui.inspect('flag-filters');
   for (const [query, keys] of [
     ['owner=(none)', ['rank']],
@@ -173,7 +174,7 @@ test('the history is searched by text, actor, key and time, and says how far', a
   await ui.fill('Text', 'ticket');
   await ui.click('Search');
   await expect(entries).toHaveText([/and 1 more.*ada.*Ticket-7/]);
-  await ui.sees('2 matching changes in all the history');
+  await ui.sees('1 matching change in all the history');
   await ui.inspect('history-search');
   await ui.fill('Text', '');
   await ui.fill('Key', 'pay');
@@ -196,7 +197,7 @@ test('the history is searched by text, actor, key and time, and says how far', a
 
   await write('eve', 'import', ...Array.from({ length: 50 }, (_, n) => put('flag', `pay-${n}`, BOOLEAN)));
   await ui.open('history?search=pay');
-  await ui.sees(/50 matching changes so far. The history before version \d+ has not been searched/);
+  await ui.sees(/1 matching change so far. The history before version \d+ has not been searched/);
   await ui.click('Search older changes');
-  await ui.sees('52 matching changes in all the history');
+  await ui.sees('3 matching changes in all the history');
 });

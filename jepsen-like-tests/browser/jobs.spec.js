@@ -45,7 +45,13 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   const ada = () => cluster.variant('ada', { email: 'ada@example.com', os: '22.04' });
   await ui.open('flags/checkout');
   await ui.choose('Serve', 'A percentage rollout');
-  await ui.fill('on %', '10');
+  await ui.field('on %').clear();
+  await ui.field('on %').pressSequentially('1,5');
+  await ui.click('Add rule');
+  await page.getByLabel('Remove rule').click();
+  await expect(ui.field('on %')).toHaveValue('1,5');
+  expect(await ui.refusal('on %')).toBe('Enter a number, such as 2.5.');
+  await ui.fill('off %', '90');
   for (const [attribute, op, values] of [['email', 'ends_with', '@example.com'], ['os', 'semver_lt', '24.04']]) {
     await ui.click('Add rule');
     await ui.fill('Attribute', attribute);
@@ -61,7 +67,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'email=ada@example.com');
   await ui.click('Test');
-  await expect(page.locator('dialog td')).toHaveText(['ada', 'checkout in staging', 'off', 'on']);
+  await expect(page.locator('dialog td')).toHaveText(['ada', 'checkout in staging', 'off false', 'on true']);
   await ui.inspect('review');
   expect(await ada()).toBe('off');
   await ui.confirm();

@@ -152,6 +152,8 @@ test('schedule a change, run a rollout and add a webhook', async ({ page, ui, cl
   await ui.sees('root@example.com');
   await ui.open('flags/checkout/releases');
   await ui.inspect('start-rollout');
+  await ui.fill('Steps (%)', '10 50 100');
+  expect(await ui.refusal('Steps (%)')).toContain('with commas');
   await ui.fill('Steps (%)', '10, 50, 100');
   await ui.leaveAndReturn();
   await expect(ui.field('Steps (%)')).toHaveValue('10, 50, 100');

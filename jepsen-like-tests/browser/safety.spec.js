@@ -13,8 +13,10 @@ test('a draft survives a conflict, navigation and a lost quorum, and keeps a kil
   await ui.click('Review and save');
   await ui.sees('0.025% move');
   await cluster.write(put('policy', 'checkout', { enabled: false, default: { variant: 'on' } }));
+  await ui.fill('Reason', 'canary');
   await ui.click('Save');
   await ui.sees('saved a conflicting change');
+  await ui.fill('Apply later', '2999-01-05T09:00');
   await ui.click('Cancel');
   await ui.open('segments');
   await cluster.kill(1, 2);
@@ -26,6 +28,9 @@ test('a draft survives a conflict, navigation and a lost quorum, and keeps a kil
   await cluster.start(1, 2);
   await ui.click('Review and save');
   await ui.click('Review overwriting their change');
+  await expect(ui.field('Reason')).toHaveValue('canary');
+  await expect(ui.field('Apply later')).toHaveValue('2999-01-05T09:00');
+  await ui.fill('Apply later', '');
   await ui.confirm();
   const weights = [{ variant: 'on', weight: 1 }, { variant: 'off', weight: 3999 }];
   expect((await cluster.call('environments/staging/policies/checkout')).value).toEqual({ enabled: false, default: { rollout: { weights } } });

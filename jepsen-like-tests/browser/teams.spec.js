@@ -24,9 +24,9 @@ test('two teams edit their own flags, and are refused on each other\'s', async (
     await signIn(own, cluster, `${project}-dev`);
     await person.sees(`editor of ${project} in`);
     await person.open('flags/+');
-    for (const [label, text] of [['Key', flag], ['Owner', `${project} team`], ['Remove by', REMOVAL]]) await person.fill(label, text);
+    for (const [label, text] of [['Key', flag], ['Owner', `${project} team`], ['Tags', 'web'], ['Remove by', REMOVAL]]) await person.fill(label, text);
     await person.save();
-    await expect(own.locator('.facts dd')).toHaveText([project, `${project} team`, new RegExp(`by ${project}-dev@example.com`), REMOVAL]);
+    await expect(own.locator('.facts dd')).toHaveText([project, `${project} team`, 'web', new RegExp(`by ${project}-dev@example.com`), REMOVAL]);
     await own.getByRole('switch').click();
     await person.confirm('Turn on');
     expect(await cluster.variant('u', {}, flag)).toBe('on');
@@ -107,7 +107,9 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await expect(page.locator('dialog .notice')).toContainText([/project shop/]);
   await ui.click('Cancel');
 
-  // The next user gets neither the selection nor the draft.
+  // The next user gets neither the selection, the draft nor the subject.
+  await ui.open('subject');
+  await ui.fill('Attributes', 'email=ada@example.com');
   await ui.open('flags');
   await ui.field('Select checkout').check();
   await ui.click('Sign out');
@@ -115,6 +117,8 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await expect(ui.field('Select checkout')).not.toBeChecked();
   await ui.open('segments/beta/project');
   await expect(ui.field('Project')).toHaveValue('shop');
+  await ui.open('subject');
+  await expect(ui.field('Attributes')).toHaveValue('');
 
   await ui.click('Sign out');
   await enter(secrets.viewer);

@@ -7,15 +7,21 @@
 import * as api from './api.js';
 import { fill, h, keeper, zonedTime } from './dom.js';
 import { followAll } from './receipts.js';
-import { mayOverride } from './session.js';
+import { mayOverride, personalMap } from './session.js';
 
 /** Between two questions whether a write happened. */
 const AGAIN_MS = 1000;
 
+/** The reason and time of the last dialog, if it was cancelled. The next one gets them if it is about the same change. */
+const cancelled = personalMap();
+
+export const forgetCancelled = () => cancelled.clear();
+
 /**
  * Asks a person, writes, and shows who has it. `plan`: title, about (what it means), label (of the button), after (shown
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
- * request (see `api.write`), environments (whose applications are waited for). Returns what was written, or null.
+ * request (see `api.write`), environments (whose applications are waited for), objects (where the address of the request
+ * does not name them). Returns what was written, or null.
  */
 export function change(plan) {
   return new Promise((done) => {
@@ -23,20 +29,27 @@ export function change(plan) {
     const { request, guarded = [] } = plan;
     let written = null;
     const giveBack = keeper(document.body);
+    const id = JSON.stringify([plan.title, request.where, plan.objects]);
+    const earlier = cancelled.get(id);
     const close = () => {
+      forgetCancelled();
+      // A kill switch must never be delayed by a time from an earlier dialog.
+      if (!written) cancelled.set(id, { reason: reason.value, later: plan.urgent ? '' : later.value });
       ended.abort();
       dialog.remove();
       giveBack();
       done(written);
     };
-    const reason = h('input', { name: 'reason', maxlength: 300, required: guarded.length > 0 && !plan.urgent, pattern: '.*\\S.*', autocomplete: 'off' });
+    const reason = h('input', { name: 'reason', value: earlier?.reason, maxlength: 300, required: guarded.length > 0 && !plan.urgent, pattern: '.*\\S.*', autocomplete: 'off' });
     reason.addEventListener('input', () => reason.setCustomValidity(reason.validity.patternMismatch ? 'A reason cannot be only spaces.' : ''));
     const who = h('input', { name: 'who', maxlength: 100, value: api.name.get(), autocomplete: 'name' });
-    const later = h('input', { type: 'datetime-local', 'aria-label': 'Apply later' });
+    const later = h('input', { type: 'datetime-local', value: earlier?.later, 'aria-label': 'Apply later' });
     const canWait = !plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where);
     const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel');
     const go = h('button', { type: 'submit', class: plan.danger ? 'danger' : 'primary' }, plan.label);
-    later.addEventListener('input', () => fill(go, later.value ? 'Schedule change' : plan.label));
+    const label = () => fill(go, later.value ? 'Schedule change' : plan.label);
+    later.addEventListener('input', label);
+    label();
     const outcome = h('div', { class: 'outcome', role: 'status' });
     const actions = h('div', { class: 'actions' }, cancel, go);
     const offerApproval = () => fill(
@@ -51,7 +64,7 @@ export function change(plan) {
     };
     if (plan.needsApproval) offerApproval();
     const title = h('h2', null, plan.title);
-    const about = h('div', null, plan.about);
+    const about = h('div', null, later.value && canWait ? h('p', { class: 'notice' }, '"Apply later" is still set from the review that you cancelled.') : null, plan.about);
     const fields = h(
       'fieldset', null,
       plan.needsApproval && h('p', { class: 'notice' }, 'This change needs another person\'s approval.'),
@@ -134,8 +147,38 @@ async function insist(request, conditions, outcome, signal) {
   }
 }
 
+/** The parts of a JSON Pointer that the forms name differently. Those without a name say nothing to their user. */
+const PLACES = new Map(Object.entries({
+  rules: 'rule', when: 'condition', targets: 'individual target', prerequisites: 'prerequisite', default: 'default rule', variants: 'variant',
+  steps: 'step', guards: 'guard', weights: 'weight', values: 'value', serve: '', rollout: '', variant: '',
+}));
+
+/** `/rules/0/when/1` becomes `Rule 1, condition 2`. Pointers into other documents, such as an imported file, stay. */
+function placeOf(pointer) {
+  const [, ...parts] = pointer.split('/').map((part) => part.replaceAll('~1', '/').replaceAll('~0', '~'));
+  if (!PLACES.get(parts[0]) && !/^\/[a-z_]+$/.test(pointer)) return pointer;
+  const names = [];
+  while (parts.length > 0) {
+    const part = parts.shift();
+    const name = PLACES.get(part);
+    if (part === 'variants' && names.length === 0 && parts.length > 0) names.push(`variant ${parts.shift()}`);
+    else if (name && /^\d+$/.test(parts[0])) names.push(`${name} ${Number(parts.shift()) + 1}`);
+    else if (part === 'default') names.push(name);
+    else if (name !== '' || names.length === 0) names.push(part.replaceAll('_', ' '));
+  }
+  return names.join(', ').replace(/^./, (letter) => letter.toUpperCase());
+}
+
+const faultText = ({ pointer, message }) => (pointer ? `${placeOf(pointer)}: ${message}` : message);
+
+/** A message of the node, without the terms of its API. */
+const plain = (message) => message
+  .replace(/(?<=^|: )\/[^\s:]+(?=: )/, placeOf)
+  .replace('; see faults)', ')')
+  .replace(', or in the same change set (POST /v1/changes)', '');
+
 /** The node's warnings about a change. */
-export const warningList = (warnings) => (warnings ?? []).map(({ pointer, message }) => h('p', { class: pointer ? 'notice pointed' : 'notice' }, pointer && `${pointer}: `, message));
+export const warningList = (warnings) => (warnings ?? []).map((one) => h('p', { class: one.pointer ? 'notice pointed' : 'notice' }, faultText(one)));
 
 /** Why something was refused, with what the node said about it. */
 export function problem(why) {
@@ -144,9 +187,9 @@ export function problem(why) {
   const race = `${current?.updated_by ?? 'Someone'} saved a conflicting change. Nothing was saved; cancel and review again.`;
   return h(
     'div', { class: 'problem', role: 'alert' },
-    h('p', { class: why.message.startsWith('/') ? 'no pointed' : 'no' }, isRace ? race : why.message.replace(', or in the same change set (POST /v1/changes)', '')),
-    // One alone is the message.
-    faults.length > 1 && h('ul', null, faults.map(({ pointer, message }) => h('li', null, pointer && h('code', null, pointer), ' ', message))),
+    h('p', { class: why.message.startsWith('/') ? 'no pointed' : 'no' }, isRace ? race : plain(why.message)),
+    // The first is the message.
+    faults.length > 1 && h('ul', null, faults.slice(1).map((one) => h('li', null, faultText(one)))),
     users.some((user) => !why.message.includes(user)) && h('p', null, `Used by ${users.join(', ')}.`),
   );
 }

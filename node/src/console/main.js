@@ -24,7 +24,6 @@ import { webhookPage, webhooksPage } from './pages/webhooks.js';
 import { endSession, finishSignIn, isAdmin, loadSession, ownRoles, session } from './session.js';
 import { Store, sorted } from './store.js';
 import { button, select } from './ui/controls.js';
-import { keepDraftsOf } from './ui/draft.js';
 import { banner, showHealth, statusLine } from './ui/health.js';
 import { badge, heading, hint, live, refill } from './ui/layout.js';
 import { paletteButton } from './ui/palette.js';
@@ -119,7 +118,6 @@ async function route(signal) {
   const environments = await store.list('environment');
   await loadSession();
   if (signal.aborted) return;
-  keepDraftsOf(session.is_sign_in ? session.name : session.id);
   const env = [wanted, sessionStorage.getItem('pennon-place') ?? '', ...environments.keys()].find((key) => environments.has(key)) ?? '';
   const section = name ? Object.keys(SECTIONS).find((one) => one.toLowerCase() === name) : 'Flags';
   const isUnknown = Boolean(wanted) && env !== wanted;

@@ -12,8 +12,24 @@ const RANKS = ['viewer', 'editor', 'approver', 'admin'];
 /** @type {import('./openapi.js').Session} */
 export let session = { name: '', id: '', is_sign_in: false, roles: {} };
 
+/** @type {Map<string, unknown>[]} */
+const personalMaps = [];
+
+/** A map for what a user has typed. It is emptied when someone else signs in. @type {<T>() => Map<string, T>} */
+export const personalMap = () => {
+  const map = new Map();
+  personalMaps.push(map);
+  return map;
+};
+
+/** A person whose sign-in expired is the same user afterwards. */
+const userId = () => (session.is_sign_in ? session.name : session.id);
+
 export async function loadSession() {
-  session = await api.ask(api.path('session'));
+  const loaded = await api.ask(api.path('session'));
+  const previous = userId();
+  session = loaded;
+  if (userId() !== previous) for (const map of personalMaps) map.clear();
 }
 
 /** The roles that are limited to projects or to disabling. For `*`, those of any environment. @param {string} env */

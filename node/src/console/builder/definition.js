@@ -1,11 +1,12 @@
 // @ts-check
 // The form for a flag definition.
 
+import { h } from '../dom.js';
 import { parse } from '../json.js';
-import { button, checkbox, field, input, option, select, tagsField } from '../ui/controls.js';
+import { button, checkbox, field, input, option, select, setFault, tagsField } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
 import { labelsIn } from '../ui/filters.js';
-import { firstNamesOf, variantRenames } from '../ui/followers.js';
+import { recordRenames, variantRenames } from '../ui/followers.js';
 import { card, hint, row } from '../ui/layout.js';
 import { suggesting } from '../ui/picker.js';
 import { firstProject, projectField } from '../ui/rights.js';
@@ -42,41 +43,93 @@ function valueOf(type, text) {
   return parse(text);
 }
 
+/**
+ * @typedef {object} Row A variant in the form. What is typed reaches the draft only when it is valid.
+ * @property {string} name
+ * @property {string} typedName
+ * @property {string} [firstName]
+ * @property {unknown} value
+ * @property {string} text The value as it is typed.
+ * @property {string} fault Why the text is not a value.
+ */
+
+/** @type {WeakMap<object, Row[]>} */
+const rowsByDraft = new WeakMap();
+
+/** @type {(type: string, name: string, value: unknown) => Row} */
+const newRow = (type, name, value) => ({ name, typedName: name, value, text: type === 'string' ? String(value ?? '') : JSON.stringify(value), fault: '' });
+
+/** @param {Json} flag */
+function rowsOf(flag) {
+  const rows = rowsByDraft.get(flag) ?? Object.entries(flag.variants).map(([name, value]) => ({ ...newRow(flag.type, name, value), firstName: name }));
+  rowsByDraft.set(flag, rows);
+  return rows;
+}
+
+/** @param {Row} one @param {string} type @param {string} text */
+function setText(one, type, text) {
+  Object.assign(one, { text, fault: '' });
+  try {
+    one.value = valueOf(type, text);
+  } catch (why) {
+    one.fault = why.message;
+  }
+}
+
+/** Writes the rows to the draft. Names change together, once they all differ, so that two can be swapped. @param {Json} flag */
+function storeRows(flag) {
+  const rows = rowsOf(flag);
+  if (new Set(rows.map(({ typedName }) => typedName)).size === rows.length) {
+    flag.off_variant = rows.find(({ name }) => name === flag.off_variant)?.typedName ?? flag.off_variant;
+    for (const one of rows) one.name = one.typedName;
+  }
+  flag.variants = Object.fromEntries(rows.map(({ name, value }) => [name, value]));
+  recordRenames(flag, rows.flatMap(({ name, firstName }) => (firstName === undefined ? [] : [[name, firstName]])));
+}
+
+/** Edited variants stay, and a value that does not fit the type is marked. @param {Json} flag @param {string} type */
+function setType(flag, type) {
+  const rows = rowsOf(flag);
+  const typed = (/** @type {Row[]} */ some) => JSON.stringify(some.map(({ typedName, text }) => [typedName, text]));
+  if (typed(rows) === typed(rowsOf(start(flag.type)))) {
+    Object.assign(flag, start(type));
+    rowsByDraft.delete(flag);
+    return;
+  }
+  flag.type = type;
+  for (const one of rows) setText(one, type, one.text);
+  storeRows(flag);
+}
+
 /** @param {Json} flag @param {() => void} redraw */
 function variantFields(flag, redraw) {
-  const entries = Object.entries(flag.variants);
-  const firstNames = firstNamesOf(flag);
-  const origins = new Map(entries.map((entry) => [entry, firstNames.get(entry[0])]));
-  const store = () => {
-    flag.variants = Object.fromEntries(entries);
-    firstNames.clear();
-    for (const entry of entries) {
-      const origin = origins.get(entry);
-      if (origin !== undefined) firstNames.set(entry[0], origin);
-    }
-  };
+  const rows = rowsOf(flag);
   const restructure = () => {
-    store();
+    storeRows(flag);
     redraw();
   };
-  const isTaken = (/** @type {string} */ name) => entries.some(([other]) => other === name);
-  return [entries.map((entry, at) => row(
-    input('Name', entry[0], (name) => {
-      if (name !== entry[0] && isTaken(name)) throw new Error('Another variant has this name');
-      if (flag.off_variant === entry[0]) flag.off_variant = name;
-      entry[0] = name;
-      store();
-    }, { required: true }),
-    input('Value', flag.type === 'string' ? entry[1] : JSON.stringify(entry[1]), (text) => {
-      entry[1] = valueOf(flag.type, text);
-      store();
-    }, { rows: 1 }),
-    checkbox('Serve when off', flag.off_variant === entry[0], () => { [flag.off_variant] = entry; }, { type: 'radio', name: 'off', required: true }),
-    removeButton('Remove variant', entries, at, restructure),
-  )), button('Add variant', () => {
-    let number = entries.length + 1;
-    while (isTaken(`variant-${number}`)) number += 1;
-    entries.push([`variant-${number}`, Object.values(STARTS[flag.type])[0]]);
+  const lines = rows.map((one, at) => row(
+    input('Name', one.typedName, (name) => { one.typedName = name; }, { required: true }),
+    input('Value', one.text, (text) => setText(one, flag.type, text), { rows: 1 }),
+    checkbox('Serve when off', flag.off_variant === one.name, () => { flag.off_variant = one.name; }, { type: 'radio', name: 'off', required: true }),
+    removeButton('Remove variant', rows, at, restructure),
+  ));
+  const mark = () => rows.forEach((one, at) => {
+    const [name, value] = lines[at].querySelectorAll('input, textarea');
+    const clashes = rows.some((other) => other !== one && other.typedName === one.typedName);
+    setFault(/** @type {HTMLInputElement} */ (name), clashes ? 'Another variant has this name' : '');
+    setFault(/** @type {HTMLInputElement} */ (value), one.fault);
+  });
+  const oninput = () => {
+    storeRows(flag);
+    mark();
+  };
+  mark();
+  return [h('div', { oninput }, lines), button('Add variant', () => {
+    const taken = new Set(rows.flatMap(({ name, typedName }) => [name, typedName]));
+    let number = rows.length + 1;
+    while (taken.has(`variant-${number}`)) number += 1;
+    rows.push(newRow(flag.type, `variant-${number}`, Object.values(STARTS[flag.type])[0]));
     restructure();
   })];
 }
@@ -108,7 +161,7 @@ export const definition = async (page, key) => {
       ),
     );
     const variants = card('Variants', key === '+' ? row(select('Type', flag.type, Object.keys(STARTS), (type) => {
-      Object.assign(flag, start(type));
+      setType(flag, type);
       redraw();
     })) : hint('Shared by all environments. If you rename a variant, the policies that use it follow.'), variantFields(flag, redraw));
     return key === '+' ? [details, variants] : [variants, details];

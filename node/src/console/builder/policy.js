@@ -3,7 +3,7 @@
 
 import { fill, h } from '../dom.js';
 import { sorted } from '../store.js';
-import { choices, field, input, option, select } from '../ui/controls.js';
+import { choices, field, input, numberInput, option, select } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
 import { card, hint, notice, row } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
@@ -37,17 +37,20 @@ function splitFields(serve, variants) {
   const total = () => rounded(shares.reduce((sum, share) => sum + share, 0));
   if (!serve.percentages) shares[shares.indexOf(Math.max(...shares))] = rounded(Math.max(...shares) + 100 - total());
   const picture = h('div');
+  let isMirroring = false;
   const draw = () => fill(picture, splitBar(shares), total() !== 100 && notice(`The total is ${total()}%. It must be 100%.`));
-  const controls = variants.map((name, at) => input(`${name} %`, shares[at], (text) => {
-    shares[at] = Number(text);
+  const controls = variants.map((name, at) => numberInput(`${name} %`, shares[at], (share) => {
     const other = variants.length === 2 && controls[1 - at].querySelector('input');
-    if (other) {
-      shares[1 - at] = rounded(100 - shares[at]);
-      other.value = String(shares[1 - at]);
+    shares[at] = share;
+    if (other && !isMirroring) {
+      isMirroring = true;
+      other.value = String(rounded(100 - share));
+      other.dispatchEvent(new Event('input'));
+      isMirroring = false;
     }
     serve.percentages = Object.fromEntries(variants.map((variant, n) => [variant, shares[n]]));
     draw();
-  }, { type: 'number', min: 0, max: 100, step: 0.001, required: true, class: `share series-${at % 6}` }));
+  }, { owner: serve, min: 0, max: 100, step: 0.001, required: true, class: `share series-${at % 6}` }));
   const by = input('Split by', [serve.rollout?.bucket_by ?? []].flat().join(', '), (text) => {
     const names = text.split(',').map((name) => name.trim()).filter(Boolean);
     (serve.rollout ??= {}).bucket_by = names.length > 1 ? names : names[0];
@@ -76,7 +79,7 @@ const prerequisiteFields = (needed, flags, remove) => {
   return row(picker('Required flag', needed.flag, sorted(flags).map(({ key }) => key), (flag) => {
     Object.assign(needed, { flag, variants: [suggested(flags.get(flag)?.value)] });
     fill(variants, draw());
-  }), variants, option('Require the opposite', needed, 'negate'), remove);
+  }, { owner: needed }), variants, option('Require the opposite', needed, 'negate'), remove);
 };
 
 /** @type {(target: Json, variants: string[], remove: HTMLElement) => HTMLElement} */

@@ -87,7 +87,7 @@ const clauseFields = (clause, segments, redraw, remove, known) => {
   const placeholder = { before: '2030-01-31', after: '2030-01-31', in_cidr: '10.0.0.0/8', matches: 'One per line' }[String(op)];
   const isChoice = op === 'in_segment' && Array.isArray(clause.values) && clause.values.length <= 1;
   const values = isChoice
-    ? picker('Segment', clause.values[0] ?? '', segments, (key) => { clause.values = [key]; })
+    ? picker('Segment', clause.values[0] ?? '', segments, (key) => { clause.values = [key]; }, { owner: clause })
     : input('Values', valuesText(clause), (text) => { clause.values = text; }, { rows: 1, placeholder: placeholder ?? 'Separate with commas' });
   const attribute = field('Attribute', clause, 'attribute', {
     required: true, placeholder: 'email, subject_key or $now',

@@ -12,6 +12,7 @@ import { badge, card, createLink, environmentBadge, heading, hint, linkTo, notic
 import { picker } from '../ui/picker.js';
 import { act, proceed } from '../ui/review.js';
 import { lackNotice, lackedCreator, lackedEditor, lackedRole } from '../ui/rights.js';
+import { dependentNotices } from '../ui/switch.js';
 import { figures, outlook } from './results.js';
 /** @import { ExperimentConfig, ExperimentResults, FlagConfig } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
@@ -59,7 +60,18 @@ function variantsCard(page, values, flags, keys) {
     const flag = flags.get(key)?.value;
     return flag && (flag.archived ? `${key} is archived.` : `An experiment on ${key} needs ${lackedEditor(page.env, flag.project)}.`);
   };
-  return card('Variants', row(picker('Flag', values.flag, keys, choose, { whyNot })), choose(values.flag));
+  return card('Variants', row(picker('Flag', values.flag, keys, choose, { whyNot, owner: values })), choose(values.flag));
+}
+
+/** What else starting or shipping does. It enables a flag without targeting, but not a disabled one. @param {Page} page @param {string} flag */
+async function consequences(page, flag) {
+  await page.refresh();
+  const policy = (await page.store.list('policy', page.env)).get(flag)?.value;
+  return [
+    !policy && notice(`This turns the flag on: ${flag} has no targeting in ${page.env} yet.`),
+    policy && !policy.enabled && notice(`The flag ${flag} stays off. All subjects get its off variant until you turn it on.`),
+    await dependentNotices(page, page.env, flag), unsavedNotice(page.env, flag),
+  ];
 }
 
 /** @param {Page} page */
@@ -88,7 +100,7 @@ function creationForm(page, { values, reset }, variants, metrics, segments) {
     const split = [...weights].map((one) => `${one.variant} ${one.weight}`).join(', ');
     const about = [
       `Of the subjects that no earlier rule of ${body.flag} matches, ${body.traffic ?? 100}% take part. Weights: ${split}.`,
-      unsavedNotice(page.env, body.flag),
+      await consequences(page, body.flag),
     ];
     const where = `${path('environments', page.env, 'experiments', key)}:start`;
     const written = await act(page, page.env, where, { title: `Start ${key} in ${page.env}?`, about, label: 'Start', body });
@@ -104,7 +116,7 @@ function creationForm(page, { values, reset }, variants, metrics, segments) {
     ),
     card('Audience', row(
       numberField('Traffic %', values, 'traffic', { min: 0, max: 100, placeholder: 100 }), field('Layer', values, 'layer', { placeholder: 'Optional' }),
-      picker('Holdout', values.holdout ?? '', segments, (key) => { values.holdout = key || undefined; }, { required: false }),
+      picker('Holdout', values.holdout ?? '', segments, (key) => { values.holdout = key || undefined; }, { required: false, owner: values }),
     )),
     card('Analysis', row(
       field('Bucket by', values, 'bucket_by', { placeholder: 'The subject key' }), field('Breakdowns', values, 'attributes', { placeholder: 'country, platform' }),
@@ -119,8 +131,9 @@ function decision(page, where, { state, verdict, control, variants, flag }) {
   const body = { variant: verdict.winner ?? control };
   return ['running', 'stopped'].includes(state) && row(
     select('Variant to ship', body.variant, [...variants].map((one) => one.variant), (name) => { body.variant = name; }),
-    button('Ship', () => act(page, page.env, `${where}:ship`, {
-      title: `Ship ${body.variant} in ${page.env}?`, about: `The experiment ends, and ${flag} serves ${body.variant} to its audience.`, label: 'Ship', body,
+    button('Ship', async () => act(page, page.env, `${where}:ship`, {
+      title: `Ship ${body.variant} in ${page.env}?`, label: 'Ship', body,
+      about: [`The experiment ends, and ${flag} serves ${body.variant} to its audience.`, await consequences(page, flag)],
     }), { class: 'primary' }),
     state === 'running' && button('Stop', () => act(page, page.env, `${where}:stop`, {
       title: `Stop the experiment in ${page.env}?`, danger: true,

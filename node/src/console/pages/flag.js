@@ -72,7 +72,7 @@ const idleText = (env, off, { state, default: first }) => ({
 })[String(state)];
 
 /** Whose a flag is, and how old. @type {(page: Page, flag: FlagConfig, description?: FlagDescription, action?: unknown) => HTMLElement} */
-const facts = (page, { project, owner, remove_by: removeBy }, description, action) => {
+const facts = (page, { project, owner, tags = [], remove_by: removeBy }, description, action) => {
   const { created_at: at, created_by: by } = description ?? {};
   /** @type {(name: string, value?: string) => unknown} */
   const filterLink = (name, value) => (value ? h('a', { href: `${page.link('flags')}?${new URLSearchParams({ [name]: value })}` }, value) : 'None');
@@ -80,6 +80,7 @@ const facts = (page, { project, owner, remove_by: removeBy }, description, actio
   const rows = {
     Project: filterLink('project', project),
     Owner: filterLink('owner', owner),
+    ...tags.length > 0 && { Tags: tags.map((tag, at) => [at > 0 && ', ', filterLink('tag', tag)]) },
     Created: at ? [moment(at), by && h('span', { title: by }, ` by ${by.match(/^token\/\S+ \((.+)\)$/s)?.[1] ?? by}`)] : 'Unknown',
     'Remove by': [removeBy ?? 'No date', ' ', isOverdue && badge('overdue', 'no')],
   };

@@ -55,7 +55,7 @@ export function ownership({ project, owner, remove_by: date }) {
   const isOverdue = date < new Date().toISOString().slice(0, 10);
   return [
     project ?? hint('No project'), owner && hint(`Owner: ${owner}`),
-    date && h('p', { class: isOverdue ? 'warn' : 'about' }, `${isOverdue ? 'Overdue since' : 'Remove by'} ${date}`),
+    date && h('p', { class: isOverdue ? 'warn' : 'about' }, isOverdue ? 'Overdue since ' : 'Remove by ', h('span', { class: 'date' }, date)),
   ];
 }
 

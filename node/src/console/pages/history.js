@@ -53,6 +53,10 @@ const wholeSet = async (line) => {
   return items.filter((other) => changeSetOf(other) === changeSetOf(line));
 };
 
+/** Whether a change deleted a flag, or renamed or removed one of its variants. @param {Json} line */
+const takesVariants = ({ kind, op, before, after }) => kind === 'flag'
+  && (op === 'delete' || (before && after && Object.keys(before.variants).some((name) => !Object.hasOwn(after.variants, name))));
+
 /** The opened entry. @param {Page} page @param {Json[]} lines Those that are shown. @param {Json[]} all */
 async function entryBody(page, lines, all) {
   const [{ version }] = lines;
@@ -60,11 +64,11 @@ async function entryBody(page, lines, all) {
   // If the rights cannot be read, the node still checks them.
   const judge = (/** @type {Json[]} */ some) => Promise.all(some.map((line) => isUndoable(line) && mayUndo(page, line).catch(() => true)));
   const [allowed, allowedOfAll] = await Promise.all([judge(lines), judge(all.filter(isUndoable))]);
-  const deletedFlags = new Set(all.filter(({ kind, op }) => kind === 'flag' && op === 'delete').map(({ key }) => key));
+  const reducedFlags = new Set(all.filter(takesVariants).map(({ key }) => key));
   /** @param {{line: Json, isAllowed: boolean}} change */
   const cells = ({ line: { key, environment, kind, values_omitted: isLarge }, isAllowed }) => {
-    // A policy cannot come back without its flag. With no environment, an undo covers the flag and all its policies.
-    const scope = kind === 'policy' && deletedFlags.has(key) ? undefined : environment;
+    // A policy cannot come back without its flag and variants. With no environment, an undo covers the flag and all its policies.
+    const scope = kind === 'policy' && reducedFlags.has(key) ? undefined : environment;
     return [
       [h('b', null, `${kind} ${key}`, environment && ` in ${environment}`), diffOf({ kind, key, environment }, version, isLarge)],
       isAllowed && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment: scope } })),
@@ -72,6 +76,9 @@ async function entryBody(page, lines, all) {
   };
   return [
     all.length > lines.length && hint(`This change also wrote ${counted(all.length - lines.length, 'other object')}.`),
+    reducedFlags.size > 0 && all.some(({ kind }) => kind === 'policy') && hint(
+      'A policy needs the variants that it names, so its Undo also reverts its flag and that flag\'s other policies. If another flag requires this one, use Undo all.',
+    ),
     allowedOfAll.length > 1 && allowedOfAll.every(Boolean) && reviewButton(page, 'Undo all', () => ({ undo: { version } })),
     pagedTable(['Change', 'Action'], lines.map((line, at) => ({ line, isAllowed: allowed[at] })), cells),
   ];
@@ -134,7 +141,7 @@ function changes(page, query, fits, isSearch) {
       const lines = [...items].filter(fits);
       const sets = Map.groupBy(lines, changeSetOf);
       const areWhole = !wanted.key && !wanted.search;
-      matches = (before ? matches : 0) + lines.length;
+      matches = (before ? matches : 0) + sets.size;
       refill(list, [before && [...list.children], [...sets.values()].map((set) => entry(page, set, areWhole))]);
       refill(footer, ending(isSearch(), matches, next, () => load(next)));
     } catch (why) {

@@ -6,14 +6,17 @@ import { suggested } from '../builder/policy.js';
 import { h } from '../dom.js';
 import { button, field, form, iconButton, numberField, select, submit } from '../ui/controls.js';
 import { keptForm, unsavedNotice } from '../ui/draft.js';
-import { card, hint, refill, row } from '../ui/layout.js';
+import { card, hint, notice, refill, row } from '../ui/layout.js';
 import { act } from '../ui/review.js';
+import { dependentNotices } from '../ui/switch.js';
 /** @import { FlagConfig, Metric, RolloutGuard } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
 /** @import { Kept } from '../ui/draft.js' */
 
 /** @typedef {RolloutGuard & {loss?: number, unit?: string}} Guard As the form holds it. */
 /** @typedef {Map<string, Item<Metric>>} Metrics */
+
+const STEP = String.raw`\s*\d*\.?\d+\s*%?\s*`;
 
 const UNITS = [['percent', '% of the metric'], ['points', 'percentage points'], ['amount', 'per subject']];
 
@@ -70,7 +73,10 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
     const isOn = (await page.store.list('policy', page.env)).get(key)?.value.enabled;
     const written = await act(page, page.env, `${path('environments', page.env, 'flags', key)}:rollout`, {
       title: `Roll out ${typed.variant} of ${key} in ${page.env}?`, label: 'Start', body,
-      about: [hint(`${isOn ? '' : 'This turns the flag on. '}Steps: ${steps} percent.`), rules, unsavedNotice(page.env, key)],
+      about: [
+        !isOn && notice('This turns the flag on.'), await dependentNotices(page, page.env, key),
+        hint(`Steps: ${body.steps.join('%, ')}%.`), rules, unsavedNotice(page.env, key),
+      ],
     });
     if (written) reset();
   };
@@ -79,7 +85,7 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
     start,
     row(
       select('Variant', typed.variant, variants, (name) => { typed.variant = name; }),
-      field('Steps (%)', typed, 'steps', { required: true, pattern: '[0-9.,% ]+', title: 'Enter percentages with commas, such as 5, 25, 100.' }),
+      field('Steps (%)', typed, 'steps', { required: true, pattern: `${STEP}(,${STEP})*`, title: 'Enter percentages with commas, such as 5, 25, 100.' }),
       numberField('Minutes between steps', typed, 'minutes', { required: true }),
     ),
     hint('Each guard must allow a step, and rolls back on a regression. A flag that already has a split continues from there.'),

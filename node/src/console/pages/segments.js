@@ -4,7 +4,7 @@
 import { rulesCard } from '../builder/rules.js';
 import { ruleSuggestions } from '../builder/suggestions.js';
 import { h, moment } from '../dom.js';
-import { KEY, button, field, form, input, select, submit } from '../ui/controls.js';
+import { KEY, button, field, form, input, numberInput, select, submit } from '../ui/controls.js';
 import { deleteButton, editor, keptForm } from '../ui/draft.js';
 import { card, createLink, environmentBadge, heading, hint, linkTo, live, objectTable, pagedTable, refill, row, tabs } from '../ui/layout.js';
 import { proceed, review } from '../ui/review.js';
@@ -105,9 +105,9 @@ function shareField(rule, key) {
   const rollout = rule.rollout ?? { share: 100_000, of: 100_000, salt: `segment#${key.slice(0, 240)}#` };
   // Another total keeps the assignment, except with Unleash's bucketing.
   const of = rollout.algorithm?.startsWith('unleash') ? rollout.of : 100_000;
-  return row(input('Percentage included', (rollout.share * 100) / rollout.of, (text) => {
-    rule.rollout = { ...rollout, share: Math.round((Number(text) * of) / 100), of };
-  }, { type: 'number', min: 0, max: 100, step: 'any', required: true }));
+  return row(numberInput('Percentage included', (rollout.share * 100) / rollout.of, (percent) => {
+    rule.rollout = { ...rollout, share: Math.round((percent * of) / 100), of };
+  }, { owner: rule, min: 0, max: 100, step: 100 / of, required: true }));
 }
 
 /** @param {Page} page @param {string} key @param {string} [tab] */

@@ -3,10 +3,9 @@
 
 import { evaluate, path } from '../api.js';
 import { counted, fill, h } from '../dom.js';
-import { pretty, short } from '../json.js';
 import { form, input, select, submit } from '../ui/controls.js';
 import { badge, heading, hint, notice, pagedTable, refill, row } from '../ui/layout.js';
-import { numberNotices, subjectFields, testSubject } from '../ui/subject.js';
+import { numberNotices, subjectFields, testSubject, variantView } from '../ui/subject.js';
 /** @import { Evaluation, EvaluationList, FlagConfig } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
 
@@ -35,12 +34,6 @@ const withUnserved = (env, items, flags) => {
   return [...items, ...others].sort((a, b) => (a.flag < b.flag ? -1 : 1));
 };
 
-/** A long value opens to its full text. @param {unknown} value */
-const valueView = (value) => {
-  const line = h('code', null, short(value));
-  return short(value) === JSON.stringify(value) ? line : h('details', null, h('summary', null, line), h('pre', null, pretty(value)));
-};
-
 /** @param {Page} page @param {Evaluation[]} items */
 function results(page, items) {
   const state = { at: 0, text: '', reason: '' };
@@ -48,7 +41,7 @@ function results(page, items) {
   /** @param {Evaluation} item */
   const cells = ({ flag, variant, value, reason, rule_id: rule, experiment, detail }) => [
     h('a', { href: page.link('flags', flag, 'test') }, flag),
-    variant === null ? 'The default in the code' : [h('b', null, variant), ' ', valueView(value)],
+    variant === null ? 'The default in the code' : variantView(variant, value),
     [badge(reason), rule && hint(`Rule ${rule}`), experiment && hint(`Experiment ${experiment}`), hint(detail)],
   ];
   const show = (/** @type {Json} */ changes) => {

@@ -19,7 +19,7 @@ import { reviewButton } from '../ui/review.js';
  * @property {string[]} environments Of a writer. None stands for all.
  * @property {string} environment Of a server or browser token.
  * @property {string} [projects]
- * @property {string} [days]
+ * @property {number} [days]
  * @property {string} [name]
  * @property {string} [description]
  * @property {string} [application]
@@ -72,7 +72,7 @@ async function create(values) {
   const sha256 = hex(new Uint8Array(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(secret))));
   /** @type {Token} */
   const token = {
-    ...rights, sha256, name, description, rate_limit: rateLimit, expires_at: days && new Date(Date.now() + Number(days) * 86_400_000).toISOString(),
+    ...rights, sha256, name, description, rate_limit: rateLimit, expires_at: days ? new Date(Date.now() + days * 86_400_000).toISOString() : undefined,
   };
   // The first token is needed from the moment it exists, even to retry its own creation.
   const isFirst = !api.token.get();
@@ -123,7 +123,7 @@ function creationForm(page, { values, reset }) {
     row(role, field('Name', values, 'name'), field('Description', values, 'description')),
     scope,
     row(
-      field('Expires after (days)', values, 'days', { type: 'number', min: 1, max: 36_500 }),
+      numberField('Expires after (days)', values, 'days', { min: 1, max: 36_500 }),
       numberField('Requests per second', values, 'rate_limit'), submit('Create token'), button('Discard', reset),
     ),
   );

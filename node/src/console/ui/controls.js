@@ -14,21 +14,38 @@ export const button = (text, onclick, more) => h('button', { type: 'button', 'ar
 /** @type {(symbol: string, label: string, onclick: () => unknown) => HTMLButtonElement} */
 export const iconButton = (symbol, label, onclick) => button(symbol, onclick, { class: 'icon', 'aria-label': label, title: label });
 
+/** Marks a control, and blocks its form with the message. An empty one ends that. @type {(control: HTMLInputElement, message: string) => void} */
+export const setFault = (control, message) => {
+  control.setCustomValidity(message);
+  control.ariaInvalid = message ? 'true' : null;
+};
+
+/** The first control whose text could not be read. @type {(parent: HTMLElement) => HTMLInputElement | null} */
+export const faultIn = (parent) => parent.querySelector('[aria-invalid]');
+
+/** Text that could not be read, by the edited object and the label. @type {WeakMap<object, Map<string, {text: string, message: string}>>} */
+const rejections = new WeakMap();
+
 /**
  * A text input, or a text area with `rows`. If `set` throws, its message blocks the form. So does the `title`, if
- * the text does not match the `pattern`.
+ * the text does not match the `pattern`. With an `owner`, the object that it edits, rejected text survives a redraw.
  * @type {(label: string, value: unknown, set: (text: string) => unknown, more?: Json) => HTMLElement}
  */
-export const input = (label, value, set, more = {}) => {
-  const control = h(more.rows ? 'textarea' : 'input', { 'aria-label': label, autocomplete: 'off', ...more, value });
-  const checkPattern = () => control.setCustomValidity(control.validity.patternMismatch ? control.title : '');
-  checkPattern();
+export const input = (label, value, set, { owner = {}, ...more } = {}) => {
+  const rejected = rejections.get(owner) ?? new Map();
+  rejections.set(owner, rejected);
+  const last = rejected.get(label);
+  const control = h(more.rows ? 'textarea' : 'input', { 'aria-label': label, autocomplete: 'off', ...more, value: last?.text ?? value });
+  const patternFault = () => (control.validity.patternMismatch ? control.title : '');
+  setFault(control, last?.message ?? patternFault());
   control.addEventListener('input', () => {
     try {
       set(control.value);
-      checkPattern();
+      rejected.delete(label);
+      setFault(control, patternFault());
     } catch (why) {
-      control.setCustomValidity(why.message);
+      rejected.set(label, { text: control.value, message: why.message });
+      setFault(control, why.message);
     }
   });
   return h('label', null, label, control);
@@ -37,10 +54,28 @@ export const input = (label, value, set, more = {}) => {
 /** An input for an optional text field. @type {(label: string, object: Json, name: string, more?: Json) => HTMLElement} */
 export const field = (label, object, name, more) => input(label, object[name], (text) => { object[name] = text || undefined; }, more);
 
+/** @param {string} text @param {{min?: number, max?: number, step?: number}} limits */
+function numberOf(text, { min = -Infinity, max = Infinity, step }) {
+  const number = Number(text);
+  if (!/^[-+]?[\d.]+(e[-+]?\d+)?$/i.test(text) || !Number.isFinite(number)) throw new Error(`Enter a number, such as ${step === 1 ? 2 : 2.5}.`);
+  if (number < min) throw new Error(`The minimum is ${min}.`);
+  if (number > max) throw new Error(`The maximum is ${max}.`);
+  if (step && Math.abs(number / step - Math.round(number / step)) > 1e-6) throw new Error(step === 1 ? 'Enter a whole number.' : `Enter a multiple of ${step}.`);
+  return number;
+}
+
+/**
+ * It is a text input, because a browser's number input drops keystrokes: `1,5` becomes 15.
+ * @type {(label: string, value: unknown, set: (number: number) => unknown, more: Json & {clear?: () => void}) => HTMLElement}
+ */
+export const numberInput = (label, value, set, { min, max, step, clear, ...more }) => input(label, JSON.stringify(value), (text) => (
+  clear && text.trim() === '' ? clear() : set(numberOf(text.trim(), { min, max, step }))
+), more);
+
 /** @type {(label: string, object: Json, name: string, more?: Json) => HTMLElement} */
-export const numberField = (label, object, name, more) => input(label, JSON.stringify(object[name]), (text) => {
-  object[name] = text === '' ? undefined : Number(text);
-}, { type: 'number', step: 'any', ...more });
+export const numberField = (label, object, name, more) => numberInput(label, object[name], (number) => { object[name] = number; }, {
+  ...more, owner: object, clear: more?.required ? undefined : () => { object[name] = undefined; },
+});
 
 /** @param {Json} object */
 export const tagsField = (object) => input('Tags', object.tags?.join(', '), (text) => {

@@ -4,9 +4,11 @@
 // Controls change only their own field, so whatever a form does not show is kept. A draft survives navigation, conflicts
 // and errors, until it is saved or discarded.
 
+import { forgetCancelled } from '../change.js';
 import { address, fill, h } from '../dom.js';
 import { parse, pretty } from '../json.js';
-import { KEY, button, checkbox, field, form, input, submit } from './controls.js';
+import { personalMap } from '../session.js';
+import { KEY, button, checkbox, faultIn, field, form, input, submit } from './controls.js';
 import { environmentBadge, notice, refill, row } from './layout.js';
 import { proceed, review, reviewButton } from './review.js';
 import { lackNotice, lackedRole } from './rights.js';
@@ -17,34 +19,48 @@ import { lackNotice, lackedRole } from './rights.js';
  * @typedef {(value: Json, redraw: () => void, base: Json) => unknown} Fields
  * @typedef {object} Draft
  * @property {string} key
+ * @property {Name} [name] Of the object, if it edits one.
  * @property {Json} [base]
  * @property {Json} value
  * @property {string} original
  * @property {boolean} [asJson]
  * @property {HTMLInputElement} [upload] A script cannot set a file input, so the element itself is kept.
- * @property {{at: number, label: string | null, text: string}[]} [invalid] What was typed, but could not be read into the value.
+ * @property {boolean} [hasFault] Whether something was typed that could not be read into the value.
+ * @typedef {object} Followers
+ * @property {DraftEdit[]} drafts Further edits for the same review.
+ * @property {unknown} [about]
+ * @property {(name: Name, value: Json) => unknown} [follow] Makes the same edit in another draft, after the save.
  * @typedef {object} Hooks
  * @property {(value: Json) => void} [keep] Restores in a draft what overwriting must spare.
  * @property {() => unknown} [dependsOn] The fields are drawn again when its result changes.
- * @property {(base: any, value: any) => Promise<{drafts: DraftEdit[], about?: unknown}>} [followers] Further edits for the same review.
+ * @property {(base: any, value: any) => Promise<Followers>} [followers]
  */
 
 /** @type {Map<string, Draft>} */
-const drafts = new Map();
-
-let author = '';
-
-/** Drops the drafts of anyone else. A person whose sign-in expired gets theirs back. @param {string} user */
-export function keepDraftsOf(user) {
-  if (user !== author) drafts.clear();
-  author = user;
-}
+const drafts = personalMap();
 
 /** @param {Draft} draft */
-const isDirty = (draft) => JSON.stringify(draft.value) !== draft.original || Boolean(draft.invalid?.length || draft.upload?.value);
+const isDirty = (draft) => JSON.stringify(draft.value) !== draft.original || Boolean(draft.hasFault || draft.upload?.value);
 
 /** @param {Name} name */
 const idOf = ({ kind, environment, key }) => JSON.stringify([kind, environment, key]);
+
+/** @param {NonNullable<Followers['follow']>} follow */
+function updateDrafts(follow) {
+  for (const draft of [...drafts.values()].filter(isDirty)) {
+    if (!draft.name) continue;
+    // The base is shared with the store.
+    const original = parse(draft.original);
+    try {
+      for (const value of [original, draft.value]) follow(draft.name, value);
+    } catch {
+      // Its JSON is malformed, which its own review reports.
+      continue;
+    }
+    draft.original = JSON.stringify(original);
+    draft.base &&= original;
+  }
+}
 
 /** For whatever acts on the saved flag while the user has edited it. @param {string} environment @param {string} key */
 export function unsavedNotice(environment, key) {
@@ -72,7 +88,9 @@ export const keptForm = (id, initial, draw) => {
   let draft = kept && isDirty(kept) ? kept : fresh();
   const keep = () => drafts.set(id, draft);
   const element = h('div', { oninput: keep });
+  for (const type of ['input', 'click']) element.addEventListener(type, () => { draft.hasFault = Boolean(faultIn(element)); });
   function reset() {
+    forgetCancelled();
     draft = fresh();
     show();
   }
@@ -92,7 +110,7 @@ addEventListener('beforeunload', (event) => {
 const jsonField = (draft) => input('JSON', pretty(parse(JSON.stringify(draft.value))), (text) => {
   if (!text.trim().startsWith('{')) throw new Error('Expected a JSON object');
   draft.value = parse(text);
-}, { rows: 20, spellcheck: 'false' });
+}, { owner: draft.value, rows: 20, spellcheck: 'false' });
 
 /**
  * With the key `+`, it creates an object. A user who may not write the object can only read the form.
@@ -106,7 +124,7 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn, fol
   /** @returns {Draft} */
   const fresh = () => {
     const original = JSON.stringify(stored() ?? initial);
-    return { key: isNew ? '' : name.key, base: stored(), value: parse(original), original, invalid: [] };
+    return { name, key: isNew ? '' : name.key, base: stored(), value: parse(original), original, hasFault: false };
   };
   const kept = lacked ? undefined : drafts.get(id);
   const draft = kept && (isDirty(kept) || (isNew && kept.key)) ? kept : fresh();
@@ -115,22 +133,9 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn, fol
   const [status, conflict] = [h('span', { class: 'about', role: 'status' }), h('div')];
   let drawnFor = '';
 
-  /** @returns {(HTMLInputElement | HTMLTextAreaElement)[]} */
-  const textControls = () => [...body.querySelectorAll('input, textarea')];
   function update() {
-    draft.invalid = textControls().flatMap((one, at) => (one.validity.customError ? [{ at, label: one.ariaLabel, text: one.value }] : []));
+    draft.hasFault = Boolean(faultIn(body));
     fill(status, isDirty(draft) && 'Unsaved changes', draft.base !== stored() && ' · The saved version has changed');
-  }
-  /** Draws the fields with the invalid text that they had. */
-  function resume() {
-    const { invalid = [] } = draft;
-    redraw();
-    const controls = textControls();
-    for (const { at, text } of invalid.filter((one) => controls[one.at]?.ariaLabel === one.label)) {
-      controls[at].value = text;
-      controls[at].dispatchEvent(new Event('input'));
-    }
-    update();
   }
   function redraw() {
     let content;
@@ -149,10 +154,12 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn, fol
     redraw();
   }
   function discard() {
+    forgetCancelled();
     reset();
     element.querySelector('.problem')?.remove();
   }
   function overwrite() {
+    if (!element.reportValidity()) return;
     draft.base = stored();
     keep?.(draft.value);
     // The draft must share no part with the store.
@@ -165,9 +172,10 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn, fol
     fill(conflict);
     try {
       const own = { object: { ...name, key }, base, value };
-      const { drafts: more = [], about } = base && followers ? await followers(base, value) : {};
+      const { drafts: more, about, follow: edit } = base && followers ? await followers(base, value) : { drafts: [] };
       const written = await review(page, 'Review changes', more.length > 0 ? { drafts: [own, ...more] } : { draft: own }, { about });
       if (written) reset();
+      if (written && !written.pending && edit) updateDrafts(edit);
       if (isNew) proceed(page, written, page.link(`${name.kind}s`, key));
     } catch (why) {
       if (why.slug === 'version-conflict' && !isNew) {
@@ -182,21 +190,26 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn, fol
   const element = form(save, lackNotice(lacked), body, h(
     'div', { class: 'savebar' },
     checkbox(lacked ? 'Show as JSON' : 'Edit as JSON', draft.asJson, (on) => {
-      // Invalid JSON stays in view until it is corrected or discarded.
-      draft.asJson = on || !element.reportValidity();
-      if (draft.asJson === on) redraw();
-      else /** @type {HTMLInputElement} */ (element.querySelector('.savebar input')).checked = true;
+      // Invalid text stays in view until it is corrected or discarded.
+      const fault = faultIn(body);
+      if (fault) {
+        /** @type {HTMLInputElement} */ (element.querySelector('.savebar input')).checked = !on;
+        fault.reportValidity();
+        return;
+      }
+      draft.asJson = on;
+      redraw();
     }),
     status, !lacked && [name.environment && environmentBadge(page, name.environment), button('Discard', discard), submit('Review and save')],
   ), conflict);
   for (const type of ['input', 'change']) element.addEventListener(type, update);
   function follow() {
     if (!isDirty(draft) && draft.base !== stored() && !body.querySelector(':invalid')) reset();
-    else if (!draft.asJson && drawnFor !== JSON.stringify(dependsOn?.())) resume();
+    else if (!draft.asJson && drawnFor !== JSON.stringify(dependsOn?.())) redraw();
     else update();
   }
   page.onChange(follow);
-  resume();
+  redraw();
   follow();
   return element;
 };

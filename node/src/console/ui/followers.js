@@ -5,7 +5,7 @@ import { counted } from '../dom.js';
 import { parse } from '../json.js';
 import { hint } from './layout.js';
 /** @import { DraftEdit, FlagConfig, TargetingPolicy } from '../openapi.js' */
-/** @import { Json, Page } from '../store.js' */
+/** @import { Json, Name, Page } from '../store.js' */
 
 /** Every policy that the user can see. @param {Page} page */
 async function allPolicies(page) {
@@ -23,12 +23,8 @@ export const policyDeletions = async (page, key) => (await allPolicies(page)).fi
 /** For the draft of a flag: the name that each variant had when the form first showed it, by its current name. @type {WeakMap<object, Map<string, string>>} */
 const firstNames = new WeakMap();
 
-/** The form updates this map as variants are renamed and removed. @param {Json} draft */
-export function firstNamesOf(draft) {
-  const names = firstNames.get(draft) ?? new Map(Object.keys(draft.variants).map((name) => [name, name]));
-  firstNames.set(draft, names);
-  return names;
-}
+/** @type {(draft: Json, names: [string, string][]) => unknown} */
+export const recordRenames = (draft, names) => firstNames.set(draft, new Map(names));
 
 /**
  * New names by old ones. The form records its renames. In JSON, a variant is renamed if its value goes from a name that ends to one that is new.
@@ -46,22 +42,27 @@ const renamedVariants = ({ variants: before }, draft) => {
   return names;
 };
 
-/** @type {(policy: TargetingPolicy, rename: (name: string) => string) => void} */
-const renameServed = (policy, rename) => {
-  const serves = [policy.default, ...(policy.rules ?? []).map((rule) => rule.serve)];
-  /** @type {{variant: string}[]} */
-  const named = serves.flatMap((serve) => ('rollout' in serve ? serve.rollout.weights : [serve]));
-  for (const one of [...named, ...policy.targets ?? []]) one.variant = rename(one.variant);
-  for (const serve of serves) {
-    if ('rollout' in serve && serve.rollout.if_missing) serve.rollout.if_missing = rename(serve.rollout.if_missing);
-  }
-  if (policy.off_variant) policy.off_variant = rename(policy.off_variant);
+/** @typedef {(name: string) => string} Rename */
+
+/** In a draft, a split may be `percentages`, and a rollout may lack weights. @type {(serve: Json, rename: Rename) => void} */
+const renameServe = (serve, rename) => {
+  for (const one of [serve, ...serve.rollout?.weights ?? []]) one.variant &&= rename(one.variant);
+  if (serve.rollout?.if_missing) serve.rollout.if_missing = rename(serve.rollout.if_missing);
+  serve.percentages &&= Object.fromEntries(Object.entries(serve.percentages).map(([name, share]) => [rename(name), share]));
+};
+
+/** Renames the variants of `flag` in the policy of `key`. @type {(key: string, policy: TargetingPolicy, flag: string, rename: Rename) => void} */
+const renameIn = (key, policy, flag, rename) => {
+  for (const needed of policy.prerequisites?.filter((one) => one.flag === flag) ?? []) needed.variants = needed.variants.map(rename);
+  if (key !== flag) return;
+  for (const serve of [policy.default, ...(policy.rules ?? []).map((rule) => rule.serve), ...policy.targets ?? []]) renameServe(serve, rename);
+  policy.off_variant &&= rename(policy.off_variant);
 };
 
 /**
  * The edits that carry renamed variants into the flag's policies, and into those that have it as a prerequisite.
  * Throws if one of them needs a variant that is removed.
- * @type {(page: Page, key: string, before: FlagConfig, after: FlagConfig) => Promise<{drafts: DraftEdit[], about?: unknown}>}
+ * @type {(page: Page, key: string, before: FlagConfig, after: FlagConfig) => Promise<import('./draft.js').Followers>}
  */
 export const variantRenames = async (page, key, before, after) => {
   const names = renamedVariants(before, after);
@@ -76,8 +77,7 @@ export const variantRenames = async (page, key, before, after) => {
     };
     /** @type {TargetingPolicy} */
     const value = parse(JSON.stringify(base));
-    if (object.key === key) renameServed(value, rename);
-    for (const needed of value.prerequisites?.filter(needsIt) ?? []) needed.variants = needed.variants.map(rename);
+    renameIn(object.key, value, key, rename);
     return JSON.stringify(value) === JSON.stringify(base) ? [] : [{ object, base, value }];
   });
   const pairs = [...names].map((pair) => pair.join(' to ')).join(' and ');
@@ -88,5 +88,7 @@ export const variantRenames = async (page, key, before, after) => {
   const about = drafts.length > 0 && hint(
     `This renames ${pairs}, with ${counted(drafts.length, 'policy edit')}. ${values} Code that compares variant names must change.`,
   );
-  return { drafts, about };
+  /** @type {(object: Name, value: any) => unknown} */
+  const follow = (object, value) => object.kind === 'policy' && renameIn(object.key, value, key, (name) => names.get(name) ?? name);
+  return { drafts, about, follow };
 };

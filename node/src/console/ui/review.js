@@ -6,10 +6,10 @@ import { change, warningList } from '../change.js';
 import { counted, fill, h } from '../dom.js';
 import { form } from './controls.js';
 import { row, table } from './layout.js';
-import { subjectFields, testSubject } from './subject.js';
+import { subjectFields, testSubject, variantView } from './subject.js';
 /** @import { Change, FlagEffect, ObjectDiff } from '../openapi.js' */
 /** @import { Edit } from '../routes.js' */
-/** @import { Page } from '../store.js' */
+/** @import { Json, Page } from '../store.js' */
 
 /** @typedef {{title: string, label: string, about?: unknown, body?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean}} Action */
 
@@ -39,15 +39,23 @@ const compact = (diff) => (diff.object.kind === 'flag' ? { ...diff, lines: diff.
 /** @param {FlagEffect} effect */
 const effectView = ({ lines: [first, ...details] }) => h('li', null, first, details.map((text) => h('div', null, text)));
 
-/** @param {Edit} edit */
-function beforeAndAfter(edit) {
+/** @type {(variant: string | null | undefined, flag?: Json) => unknown} */
+const resultView = (variant, flag) => (variant ? variantView(variant, flag?.variants[variant]) : 'default in code');
+
+/** @param {Page} page @param {Edit} edit */
+function beforeAndAfter(page, edit) {
   const results = h('div', { role: 'status' });
   /** @type {unknown[][]} */
   const rows = [];
   return form(async () => {
-    const { effects } = await dryRun({ ...edit, subjects: [testSubject()] });
+    const { effects, changes } = await dryRun({ ...edit, subjects: [testSubject()] });
+    await page.refresh();
+    const flags = await page.store.list('flag');
     for (const { flag, environment, subjects: [one] } of effects) {
-      rows.push([one.subject_key, `${flag} in ${environment}`, one.before ?? 'default in code', one.after ?? 'default in code']);
+      // The node names only the variants.
+      const before = flags.get(flag)?.value;
+      const after = /** @type {Json[]} */ (changes).find(({ kind, key }) => kind === 'flag' && key === flag)?.value ?? before;
+      rows.push([one.subject_key, `${flag} in ${environment}`, resultView(one.before, before), resultView(one.after, after)]);
     }
     fill(results, table(['Subject', 'Flag', 'Before', 'After'], rows));
   }, h('h3', null, 'Result for one subject, before and after'), row(subjectFields(), h('button', null, 'Test')), results);
@@ -72,12 +80,13 @@ export const review = async (page, title, edit, { about, ...action } = {}) => {
       warningList(warnings),
       total > 0 && [h('h3', null, `Effect on ${flags}`), h('ul', null, effects.map(effectView))],
       diffs.map(compact).map(diffView),
-      total > 0 && beforeAndAfter(edit),
+      total > 0 && beforeAndAfter(page, edit),
     ],
     label: 'Save',
     ...action,
     guarded,
     request,
+    objects: diffs.map((/** @type {ObjectDiff} */ { object }) => object),
     needsApproval: await needsApproval(page, request),
     environments: total > 0 ? [...new Set(scopes)] : [],
   });

@@ -4,7 +4,8 @@
 import { evaluate, path } from '../api.js';
 import { problem } from '../change.js';
 import { fill, h } from '../dom.js';
-import { parse, short } from '../json.js';
+import { parse, pretty, short } from '../json.js';
+import { personalMap } from '../session.js';
 import { field, form, submit } from './controls.js';
 import { badge, card, notice, row } from './layout.js';
 /** @import { Json, Page } from '../store.js' */
@@ -22,19 +23,33 @@ function attributes(text) {
   }));
 }
 
-const typed = { key: '', attributes: '' };
+/** @type {Map<string, {key?: string, attributes?: string}>} */
+const kept = personalMap();
+
+function typed() {
+  const subject = kept.get('subject') ?? {};
+  kept.set('subject', subject);
+  return subject;
+}
 
 export const subjectFields = () => [
-  field('Subject key', typed, 'key', { placeholder: 'user-42' }),
-  field('Attributes', typed, 'attributes', { placeholder: 'email=ada@example.com seats=3' }),
+  field('Subject key', typed(), 'key', { placeholder: 'user-42' }),
+  field('Attributes', typed(), 'attributes', { placeholder: 'email=ada@example.com seats=3' }),
 ];
 
-export const testSubject = () => ({ subject_key: typed.key ?? '', attributes: attributes(typed.attributes ?? '') });
+export const testSubject = () => ({ subject_key: typed().key ?? '', attributes: attributes(typed().attributes ?? '') });
 
 /** Warns of attributes such as `version=2.10`, which lose a digit as numbers. */
-export const numberNotices = () => [...(typed.attributes ?? '').matchAll(/([^\s=]+)=(\d+\.\d*0)(?!\S)/g)].map(
+export const numberNotices = () => [...(typed().attributes ?? '').matchAll(/([^\s=]+)=(\d+\.\d*0)(?!\S)/g)].map(
   ([, name, text]) => notice(`${name} was read as the number ${Number(text)}. For text, write ${name}="${text}".`),
 );
+
+/** A variant and its value. A long value opens to its full text. @type {(variant: string, value: unknown) => unknown} */
+export const variantView = (variant, value) => {
+  const line = h('code', null, short(value));
+  const isWhole = short(value) === JSON.stringify(value);
+  return [h('b', null, variant), ' ', isWhole ? line : h('details', null, h('summary', null, line), h('pre', null, pretty(value)))];
+};
 
 /** Nests the lines of an explanation by their depth. @param {Json[]} lines */
 function tree(lines) {
@@ -57,6 +72,6 @@ export function tester(page, key) {
     const variant = found.variant === null ? 'the default in the code' : `${found.variant} (${short(found.value)})`;
     fill(result, h('p', null, 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), numberNotices(), tree(found.lines));
   };
-  if (typed.key || typed.attributes) explain().catch((why) => fill(result, problem(why)));
+  if (typed().key || typed().attributes) explain().catch((why) => fill(result, problem(why)));
   return card('Test targeting', form(explain, row(subjectFields(), submit('Evaluate')), result));
 }

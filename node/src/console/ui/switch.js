@@ -23,6 +23,21 @@ const forecast = (page, env, key) => {
   return element;
 };
 
+/** Names the flags that require this one, also through others, and their projects. @param {Page} page @param {string} env @param {string} key */
+export async function dependentNotices(page, env, key) {
+  const [flags, policies] = await Promise.all([page.store.list('flag'), page.store.list('policy', env)]);
+  const requiring = sorted(policies).filter(({ value }) => value.prerequisites?.length);
+  const found = new Set([key]);
+  for (const needed of found) {
+    for (const other of requiring) if (other.value.prerequisites?.some(({ flag }) => flag === needed)) found.add(other.key);
+  }
+  const [, ...dependents] = found;
+  const projectOf = (/** @type {string} */ flag) => flags.get(flag)?.value.project;
+  return [...Map.groupBy(dependents, projectOf)].map(([project, keys]) => notice(
+    project && project !== projectOf(key) ? `This affects project ${project}: ${key}` : 'It', ` is a prerequisite of ${keys.join(', ')}.`,
+  ));
+}
+
 /** @type {(page: Page, env: string, flag: Item<FlagConfig>, policies: Map<string, Item<TargetingPolicy>>) => HTMLElement} */
 const control = (page, env, { key, value }, policies) => {
   const isOn = policies.get(key)?.value.enabled === true && !value.archived;
@@ -30,15 +45,14 @@ const control = (page, env, { key, value }, policies) => {
     const title = `Turning it ${isOn ? 'off' : 'on'} needs ${roleWords('editor', env, value.project)}.`;
     return h('span', { class: `fixed-state ${isOn ? 'yes' : ''}`, title }, isOn ? 'On' : 'Off');
   }
-  return button(isOn ? 'On' : 'Off', () => {
-    const dependents = sorted(policies).filter((other) => other.value.prerequisites?.some((one) => one.flag === key)).map((other) => other.key);
+  return button(isOn ? 'On' : 'Off', async () => {
     const label = isOn ? 'Turn off' : 'Turn on';
     return act(page, env, `${path('environments', env, 'flags', key)}:${isOn ? 'disable' : 'enable'}`, {
       title: `${label} ${key} in ${env}?`,
       about: [
         isOn ? h('p', null, `All subjects will get the variant "${policies.get(key)?.value.off_variant ?? value.off_variant}".`) : forecast(page, env, key),
         unsavedNotice(env, key),
-        dependents.length > 0 && notice(`It is a prerequisite of ${dependents.join(', ')}.`),
+        await dependentNotices(page, env, key),
       ],
       label,
       danger: isOn,
