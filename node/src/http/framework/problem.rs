@@ -708,9 +708,7 @@ impl Problem {
             Expected::Absent => "must not exist yet".into(),
             Expected::Present | Expected::Any => "must exist".into(),
         };
-        let detail = format!(
-            "{object} {wanted} but {is}; review `current` and retry with `current_version`"
-        );
+        let detail = format!("{object} {wanted} but {is}; review its current value and try again");
         Self::new(Slug::VersionConflict, detail).with(build!(api::VersionConflictProblem {
             current_version: found.unwrap_or(Version::ZERO), // I2
             current,
@@ -719,8 +717,8 @@ impl Problem {
     }
 
     pub(crate) fn state_moved() -> Self {
-        let detail = "the configuration changed after the dry run; nothing was restored; repeat the dry run \
-            (dry_run=true) and pass the digest it returns as onto";
+        let detail = "the configuration changed after the dry run; nothing was restored; review the \
+            differences in a new dry run, and restore again";
         Self::new(Slug::StateMoved, detail)
     }
 
