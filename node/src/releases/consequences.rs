@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::auth::Caller;
 use crate::lint;
 use crate::projects;
-use crate::stored::document;
+use crate::stored::{document, segments_named};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -125,7 +125,7 @@ pub(super) fn widened(view: &Machine, caller: &Caller, object: &ObjectId) -> Vec
     found
 }
 
-/// The pending changes of the segments and prerequisites that a new value of a policy begins to use.
+/// The pending changes of the segments and prerequisites that a new value of a policy begins to use, directly or not.
 pub(super) fn inherited(
     view: &Machine,
     caller: &Caller,
@@ -147,8 +147,24 @@ pub(super) fn inherited(
         found
     };
     let old = dependencies(document(view, object));
-    let new = dependencies(Policy::parse(text).ok());
-    let pending = new.difference(&old).flat_map(|used| view.pending_on(used));
+    let mut new = &dependencies(Policy::parse(text).ok()) - &old;
+    let mut unvisited = Vec::from_iter(new.iter().cloned());
+    while let Some(used) = unvisited.pop() {
+        let below = match used.kind() {
+            ObjectKind::Policy => dependencies(document(view, &used)),
+            _ => {
+                let named = view
+                    .object(&used)
+                    .map(|found| segments_named(used.kind(), &found.value));
+                let named = named.into_iter().flatten();
+                named
+                    .map(|key| ObjectId::segment(environment.clone(), key))
+                    .collect()
+            }
+        };
+        unvisited.extend(below.into_iter().filter(|one| new.insert(one.clone())));
+    }
+    let pending = new.iter().flat_map(|used| view.pending_on(used));
     let visible = pending.filter(|(key, _)| caller.may_see_pending(view, key)); // I12
     let warnings = visible.map(|(key, change)| {
         let (flag, summary) = (object.key(), change.summary());
@@ -193,6 +209,37 @@ pub(crate) fn unhidden(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warni
         is_shown.then(|| lint::visible_to_browsers(key))
     });
     warnings.take(WARNINGS_MAX).collect()
+}
+
+/// Names the disabled flags that a restore or a large change set enables, because its review cannot show every write.
+/// The latest edit comes first, since that may be a kill switch.
+pub(crate) fn enabled_in_bulk(before: &Machine, writes: &[RequestedWrite]) -> Option<Warning> {
+    const NAMED_MAX: usize = 5;
+    let disabled = writes.iter().filter_map(|write| {
+        let (ObjectKind::Policy, Operation::Put(text)) = (write.object.kind(), &write.operation)
+        else {
+            return None;
+        };
+        let found = before.object(&write.object)?;
+        let turns_on = is_enabled(&found.value) == Some(false) && is_enabled(text) == Some(true);
+        Some((
+            found.version,
+            write.object.environment()?,
+            write.object.key(),
+        ))
+        .filter(|_| turns_on)
+    });
+    let mut disabled = Vec::from_iter(disabled);
+    disabled.sort_by_key(|(version, ..)| std::cmp::Reverse(*version));
+    let names = disabled.iter().take(NAMED_MAX);
+    let mut names = Vec::from_iter(names.map(|(version, environment, flag)| {
+        format!("{flag} in {environment} (off at version {version})")
+    }));
+    if disabled.len() > NAMED_MAX {
+        names.push(format!("and {} more", disabled.len() - NAMED_MAX));
+    }
+    let message = format!("this turns on what is disabled: {}", names.join(", "));
+    (!names.is_empty()).then(|| Warning::new("turns-on", message))
 }
 
 /// What follows from writes, as far as the state before them tells.

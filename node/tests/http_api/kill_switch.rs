@@ -99,3 +99,25 @@ fn a_restore_does_not_undo_the_kill_switch_that_passed_it() {
         assert!(!is_enabled(api).await);
     });
 }
+
+#[tokio::test]
+async fn a_restore_and_a_large_change_set_name_the_flags_that_they_turn_on() {
+    let (node, api) = furnished().await;
+    let restore = body_of(&backup_of(&api.get("/v1/backup").await.ok().bytes));
+    let mut objects = many_flags()[..50].to_vec();
+    objects
+        .push(json!({"kind": "policy", "environment": "prod", "key": "a", "value": serving("on")}));
+    for (path, body) in [
+        ("/v1/cluster:restore?dry_run=true", restore.clone()),
+        ("/v1/cluster:restore", restore),
+        ("/v1/changes", puts(objects)),
+    ] {
+        let disable = api.post("/v1/environments/prod/flags/a:disable", json!({}));
+        let version = disable.await.ok().json["version"].take();
+        let warning = api.post(path, body).await.ok().json["warnings"][0].take();
+        let message =
+            format!("this turns on what is disabled: a in prod (off at version {version})");
+        assert_eq!(warning["message"], message, "{path}");
+    }
+    node.shutdown().await;
+}

@@ -677,7 +677,12 @@ async fn a_dependency_that_is_only_scheduled_names_the_other_project() {
 async fn a_new_dependency_names_the_changes_that_await_it() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
-    let scheduled = switch(&editor, &format!("cart:disable?{LATER}")).await;
+    // The new dependency reaches the segment through the prerequisite.
+    replace(&editor, &policy("cart"), targeting("buyers"))
+        .await
+        .ok();
+    let members = json!({"project": "checkout", "included": ["u"]});
+    let scheduled = replace(&editor, &format!("{PROD}/segments/buyers?{LATER}"), members).await;
     let key = scheduled.json["pending"].as_str().expect(&scheduled.text);
     let mut uses = serving("on");
     uses["prerequisites"] = json!([{"flag": "cart", "variants": ["on"]}]);
