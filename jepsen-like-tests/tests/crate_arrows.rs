@@ -121,6 +121,7 @@ const TIME_OF_DAY: [(&str, &str); 25] = [
         "turns --expires into a time",
     ),
     ("node/src/store/writer.rs", "stamps entries, for people"),
+    ("node/src/store/writer/large.rs", "the same"),
     (
         "node/src/streams/hub.rs",
         "a number that differs from one start to the next; the propagation metric",
