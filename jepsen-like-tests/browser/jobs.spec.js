@@ -67,7 +67,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'email=ada@example.com');
   await ui.click('Test');
-  await expect(page.locator('dialog td')).toHaveText(['ada', 'checkout in staging', 'off false', 'on true']);
+  await expect(page.locator('dialog td')).toHaveText(['ada email="ada@example.com"', 'checkout in staging', 'off false', 'on true']);
   await ui.inspect('review');
   expect(await ada()).toBe('off');
   await ui.confirm();

@@ -86,11 +86,13 @@ function limits(value, lacked) {
 
 /** @param {Page} page @param {Item<PendingChange>} item @param {Lacked} lacked */
 function actions(page, { key, value, version }, lacked) {
+  const becomesAuthor = value.state === 'suspended' && value.needs_approval
+    && notice('If you resume this, you become an author. It then needs a new approval from another person.');
   /** @type {(label: string, verb: string, more?: {class: string}) => HTMLElement} */
   const action = (label, verb, more) => button(label, async () => {
     const request = { method: 'POST', where: `${api.path('pending-changes', key)}:${verb}`, at: verb === 'approve' ? version : undefined };
     const about = h('div');
-    if (['approve', 'resume'].includes(verb)) reviewOf(key).then((review) => fill(about, review));
+    if (['approve', 'resume'].includes(verb)) reviewOf(key).then((review) => fill(about, verb === 'resume' && becomesAuthor, review));
     await change({ title: `${label}: ${summary(value)}?`, about, label, request, environments: [], danger: verb === 'cancel' });
     await page.refresh();
   }, more);

@@ -4,6 +4,7 @@
 import * as api from '../api.js';
 import { change, warningList } from '../change.js';
 import { counted, fill, h } from '../dom.js';
+import { short } from '../json.js';
 import { form } from './controls.js';
 import { row, table } from './layout.js';
 import { subjectFields, testSubject, variantView } from './subject.js';
@@ -48,14 +49,16 @@ function beforeAndAfter(page, edit) {
   /** @type {unknown[][]} */
   const rows = [];
   return form(async () => {
-    const { effects, changes } = await dryRun({ ...edit, subjects: [testSubject()] });
+    const subject = testSubject();
+    const attributes = Object.entries(subject.attributes).map(([name, value]) => ` ${name}=${short(value)}`);
+    const { effects, changes } = await dryRun({ ...edit, subjects: [subject] });
     await page.refresh();
     const flags = await page.store.list('flag');
     for (const { flag, environment, subjects: [one] } of effects) {
       // The node names only the variants.
       const before = flags.get(flag)?.value;
       const after = /** @type {Json[]} */ (changes).find(({ kind, key }) => kind === 'flag' && key === flag)?.value ?? before;
-      rows.push([one.subject_key, `${flag} in ${environment}`, resultView(one.before, before), resultView(one.after, after)]);
+      rows.push([one.subject_key + attributes.join(''), `${flag} in ${environment}`, resultView(one.before, before), resultView(one.after, after)]);
     }
     fill(results, table(['Subject', 'Flag', 'Before', 'After'], rows));
   }, h('h3', null, 'Result for one subject, before and after'), row(subjectFields(), h('button', null, 'Test')), results);
