@@ -183,7 +183,7 @@ export const warningList = (warnings) => (warnings ?? []).map((one) => h('p', { 
 /** Why something was refused, with what the node said about it. */
 export function problem(why) {
   const { faults = [], users = [], current } = why.fields ?? {};
-  const isRace = why.slug === 'version-conflict' && why.message.includes('current_version');
+  const isRace = why.slug === 'version-conflict' && why.message.includes('review its current value');
   const race = `${current?.updated_by ?? 'Someone'} saved a conflicting change. Nothing was saved; cancel and review again.`;
   return h(
     'div', { class: 'problem', role: 'alert' },

@@ -135,7 +135,11 @@ function importForm(page, { values, upload, reset, release }, flags) {
     });
     // Whether it needs approval depends on the current environments.
     await page.refresh();
-    if (edits !== started) return;
+    if (edits !== started) {
+      // The busy form has ignored any click on Preview since.
+      if (settings.checkValidity()) await preview();
+      return;
+    }
     fill(result, reportView(page, report, button('Import', async () => {
       if (await apply(page, request, report)) release();
       await page.refresh();
