@@ -9,10 +9,9 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
+from bench.scale import ENV, cluster, milliseconds
 from rig.cluster import Cluster
 from rig.documents import BOOLEAN, put
-
-from bench.scale import ENV, cluster, milliseconds
 
 # The round's number decides which of two states a load writes, so that each run changes everything.
 Load = Callable[[int], object]
