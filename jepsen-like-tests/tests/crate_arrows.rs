@@ -75,7 +75,7 @@ const OWNED: [(&str, &[&str]); 3] = [
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
 /// rest on it; above all not how old a state is (I5).
-const TIME_OF_DAY: [(&str, &str); 25] = [
+const TIME_OF_DAY: [(&str, &str); 26] = [
     ("node/src/clock/agreed.rs", "checks it against the voters"),
     (
         "node/src/cli/commands/pending/print.rs",
