@@ -8,7 +8,7 @@
 //! refusals, are still answered. A new leader's Writer begins only when an entry of its own term is applied.
 //!
 //! A kill switch goes ahead of queued writes, in a small batch, and has places of its own in the queue. It also
-//! interrupts the planning of a [large] change set.
+//! interrupts the planning of a large change set.
 //!
 //! `write_through_leader` is the way in on every node: to the local Writer, or once to the leader's.
 
