@@ -106,7 +106,7 @@ def vectors(request, tmp_path_factory):
 
 def test_bucketing(vectors, connect):
     cluster, cases = vectors
-    client = connect(cluster.urls, exposures="off")
+    client = connect(cluster.urls, exposures="off", connect_timeout=60)
     for flag, attributes, expected in cases:
         found = client.details(flag, "user", attributes)
         assert found["reason"] == "SPLIT"

@@ -626,7 +626,8 @@ async fn a_change_in_two_environments_is_visible_to_tokens_that_cover_both() {
     let approver = holder(&admin, json!({"*": ["approver:checkout"]})).await;
     let outsider = issue(&admin, NewToken::writer(["prod"]), json!({})).await;
     let changes = ["prod", "test"].map(|environment| {
-        json!({"op": "put", "kind": "policy", "environment": environment, "key": "cart", "value": serving("off")})
+        json!({"op": "put", "kind": "policy", "environment": environment, "key": "cart",
+            "value": serving("off")})
     });
     let path = format!("/v1/changes?approval=request&{LATER}");
     let asked = editor.post(&path, json!(changes)).await;

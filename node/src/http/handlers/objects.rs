@@ -57,9 +57,9 @@ pub(crate) async fn requested(call: &Call) -> Result<ObjectId, Problem> {
     {
         let read = read::global(call, Consistency::Linearizable).await?;
         if !call.caller.may_see_pending(&read.view, object.key()) {
-            return Err(Problem::forbidden(
-                "this pending change is in an environment that the token does not cover, or does not exist".into(),
-            )); // I12
+            let detail = "this pending change is in an environment that the token does not cover, \
+                or does not exist";
+            return Err(Problem::forbidden(detail.into())); // I12
         }
     }
     object.map_err(|why| match spec.kind {
