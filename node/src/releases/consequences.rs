@@ -238,7 +238,7 @@ pub(crate) fn enabled_in_bulk(before: &Machine, writes: &[RequestedWrite]) -> Op
     if disabled.len() > NAMED_MAX {
         names.push(format!("and {} more", disabled.len() - NAMED_MAX));
     }
-    let message = format!("this turns on what is disabled: {}", names.join(", "));
+    let message = format!("this enables disabled flags: {}", names.join(", "));
     (!names.is_empty()).then(|| Warning::new("turns-on", message))
 }
 

@@ -115,8 +115,7 @@ async fn a_restore_and_a_large_change_set_name_the_flags_that_they_turn_on() {
         let disable = api.post("/v1/environments/prod/flags/a:disable", json!({}));
         let version = disable.await.ok().json["version"].take();
         let warning = api.post(path, body).await.ok().json["warnings"][0].take();
-        let message =
-            format!("this turns on what is disabled: a in prod (off at version {version})");
+        let message = format!("this enables disabled flags: a in prod (off at version {version})");
         assert_eq!(warning["message"], message, "{path}");
     }
     node.shutdown().await;
