@@ -17,6 +17,7 @@ pub mod receipts;
 mod shown;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -29,8 +30,8 @@ use pennon_raft_store::machine::{Since, View};
 use pennon_raft_store::raft::{Blocking, Raft};
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
+use tokio::time::{Instant, Sleep};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 pub use self::channel::Encoding;
 use self::channel::{Channel, Encoded, encode};
@@ -194,6 +195,8 @@ impl Hub {
             shown: channel.follow(),
             cluster: hub.source.raft.cluster().to_string(),
             open: Open { hub, channel, seat },
+            drained: Box::pin(draining.clone().cancelled_owned()),
+            timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             draining,
             blocking,
             cursor: Cursor::new(subscription.since, (number % 16) as f64 / 64.0),
@@ -310,6 +313,9 @@ pub struct Streaming {
     open: Open,
     shown: watch::Receiver<Shown>,
     draining: CancellationToken,
+    /// Both are kept between waits, so that a message does not register them again.
+    drained: Pin<Box<WaitForCancellationFutureOwned>>,
+    timer: Pin<Box<Sleep>>,
     cluster: String,
     blocking: Blocking,
     cursor: Cursor,
@@ -407,10 +413,12 @@ impl Streaming {
 
     async fn wait(&mut self, within: Duration) -> Option<()> {
         self.is_caught_up = true;
+        self.timer.as_mut().reset(Instant::now() + within);
         tokio::select! {
+            biased;
             changed = self.shown.changed() => changed.ok(),
-            () = tokio::time::sleep_until(Instant::now() + within) => Some(()),
-            () = self.draining.cancelled() => Some(()),
+            () = &mut self.timer => Some(()),
+            () = &mut self.drained => Some(()),
         }
     }
 
