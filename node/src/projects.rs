@@ -98,6 +98,12 @@ fn use_in_words((policy, Use { used, pending }): (&ObjectId, &Use<'_>)) -> Strin
     }
 }
 
+/// Whether any policy depends on an object, now or after a pending change.
+pub(crate) fn is_used(view: &Machine, object: &ObjectId) -> bool {
+    let mut environments = view.served_by(object).into_iter();
+    environments.any(|environment| !users_of(view, &environment, object).is_empty())
+}
+
 /// The policies in an environment that depend on a flag, a policy or a segment, directly or not. Those that do so only
 /// after a pending change have its key.
 pub(crate) fn users_of(

@@ -126,6 +126,7 @@ impl Review {
         let retired = writes.iter().filter(|write| match &write.operation {
             Operation::Put(value) => {
                 write.object.kind() == ObjectKind::Flag
+                    && (value.contains("archived") || value.contains("\\u"))
                     && view.object(&write.object).is_some()
                     && Flag::parse(value).is_ok_and(|flag| flag.archived)
             }

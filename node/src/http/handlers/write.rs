@@ -16,6 +16,7 @@ use pennon_raft_store::command::{
     Expected, ObjectId, ObjectKind, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
 use pennon_raft_store::level::{GUARDS, RELEASES};
+use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{StoredValue, Webhook};
 use tokio::time::Instant;
@@ -180,12 +181,11 @@ pub(crate) async fn submit_noting(
         .iter()
         .filter(|write| consequences::can_break(&before, write));
     let breaking = Vec::from_iter(breaking.map(|write| write.object.clone()));
-    let inert = writes
-        .iter()
-        .filter(|one| bookkeeping::is_write(&before, one));
-    let inert =
-        inert.filter_map(|one| Some((one.object.clone(), before.object(&one.object)?.version)));
-    let inert = BTreeMap::from_iter(inert);
+    let puts = writes.iter().filter_map(|one| match &one.operation {
+        Operation::Put(text) => Some((one.object.clone(), text.clone())),
+        _ => None,
+    });
+    let puts = BTreeMap::from_iter(puts);
     let mut request = Request::new(writes, origin(call)?);
     request.onto = onto;
     request.overrides_approval = is_override(call) && core.view().level() >= RELEASES;
@@ -214,7 +214,8 @@ pub(crate) async fn submit_noting(
         None => Vec::new(),
     };
     warnings.extend(foreseen);
-    warnings.extend(other_projects(core, &inert, &call.caller, decided.version, &results).await);
+    let caller = &call.caller;
+    warnings.extend(other_projects(core, &before, &puts, caller, decided.version, &results).await);
     let implied = results.iter().map(|result| &result.object);
     let implied =
         implied.filter(|object| object.kind() == ObjectKind::Pending && !written.contains(object));
@@ -229,10 +230,10 @@ pub(crate) async fn submit_noting(
 }
 
 /// Names the other projects that depend on what was written at `version`.
-/// `inert` has the objects whose write changes no result if it replaces that version.
 async fn other_projects(
     core: &Core,
-    inert: &BTreeMap<ObjectId, Version>,
+    before: &Machine,
+    puts: &BTreeMap<ObjectId, Arc<str>>,
     caller: &Caller,
     version: Version,
     results: &[WriteResult],
@@ -244,14 +245,18 @@ async fn other_projects(
         warnings.push(Warning::new("other-project", message.into()));
     }
     let is_bookkeeping = |result: &WriteResult| {
-        let compared = inert.get(&result.object).copied();
-        compared.is_some() && compared == result.previous
+        let object = &result.object;
+        before.object(object).map(|found| found.version) == result.previous
+            && (puts.get(object)).is_some_and(|text| bookkeeping::is_put(before, object, text))
     };
+    let view = core.view();
+    // In this order, because the comparison parses both values and few objects have users.
     let written = results
         .iter()
-        .filter(|result| result.version == version && !is_bookkeeping(result));
+        .filter(|result| result.version == version && projects::is_used(&view, &result.object))
+        .filter(|result| !is_bookkeeping(result));
     let written = written.map(|result| &result.object);
-    warnings.extend(projects::dependents(&core.view(), caller, written));
+    warnings.extend(projects::dependents(&view, caller, written));
     warnings
 }
 
