@@ -9,7 +9,7 @@ use pennon_evaluator::{StateKey, StateKind, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Draft, Operation, RequestedWrite};
-use pennon_raft_store::values::{PendingChange, PendingState, Ramp, StoredValue};
+use pennon_raft_store::values::{PendingChange, PendingState, PendingWrite, Ramp, StoredValue};
 use serde_json::Value;
 
 use crate::auth::Caller;
@@ -18,6 +18,9 @@ use crate::projects;
 use crate::stored::{document, segments_named};
 
 const WARNINGS_MAX: usize = 100;
+
+/// The CLI's review shows this many writes.
+pub(crate) const REVIEWED_WRITES_MAX: usize = 50;
 
 fn warning(message: String) -> Warning {
     Warning::new("pending-change", message)
@@ -214,20 +217,33 @@ pub(crate) fn unhidden(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warni
 /// Names the disabled flags that a restore or a large change set enables, because its review cannot show every write.
 /// The latest edit comes first, since that may be a kill switch.
 pub(crate) fn enabled_in_bulk(before: &Machine, writes: &[RequestedWrite]) -> Option<Warning> {
+    let enabled = writes.iter().filter(|write| match &write.operation {
+        Operation::Put(text) if write.object.kind() == ObjectKind::Policy => {
+            before.object(&write.object).is_some() && is_enabled(text) == Some(true)
+        }
+        _ => false,
+    });
+    turns_on(before, enabled.map(|write| &write.object))
+}
+
+/// The same for a large pending change.
+pub(super) fn enabled_later(view: &Machine, change: &PendingChange) -> Option<Warning> {
+    if change.writes.len() <= REVIEWED_WRITES_MAX {
+        return None;
+    }
+    let enabled = change.writes.iter().filter(|write| write.enables());
+    turns_on(view, &Vec::from_iter(enabled.filter_map(PendingWrite::object)))
+}
+
+fn turns_on<'a>(
+    before: &Machine,
+    policies: impl IntoIterator<Item = &'a ObjectId>,
+) -> Option<Warning> {
     const NAMED_MAX: usize = 5;
-    let disabled = writes.iter().filter_map(|write| {
-        let (ObjectKind::Policy, Operation::Put(text)) = (write.object.kind(), &write.operation)
-        else {
-            return None;
-        };
-        let found = before.object(&write.object)?;
-        let turns_on = is_enabled(&found.value) == Some(false) && is_enabled(text) == Some(true);
-        Some((
-            found.version,
-            write.object.environment()?,
-            write.object.key(),
-        ))
-        .filter(|_| turns_on)
+    let disabled = policies.into_iter().filter_map(|policy| {
+        let (found, environment) = (before.object(policy)?, policy.environment()?);
+        let is_off = is_enabled(&found.value) == Some(false);
+        is_off.then_some((found.version, environment, policy.key()))
     });
     let mut disabled = Vec::from_iter(disabled);
     disabled.sort_by_key(|(version, ..)| std::cmp::Reverse(*version));

@@ -94,6 +94,7 @@ impl Review<'_> {
             return Vec::new();
         }
         let mut found = self.lints();
+        found.extend(consequences::enabled_later(view, change));
         let disabled = change.writes.iter().filter(|write| write.only_disables());
         found.extend(
             disabled

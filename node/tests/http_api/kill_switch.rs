@@ -110,6 +110,7 @@ async fn a_restore_and_a_large_change_set_name_the_flags_that_they_turn_on() {
     for (path, body) in [
         ("/v1/cluster:restore?dry_run=true", restore.clone()),
         ("/v1/cluster:restore", restore),
+        ("/v1/changes?at=2099-01-01T00:00:00Z", puts(objects.clone())),
         ("/v1/changes", puts(objects)),
     ] {
         let disable = api.post("/v1/environments/prod/flags/a:disable", json!({}));

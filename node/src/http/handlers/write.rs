@@ -46,9 +46,6 @@ pub(crate) const ACTOR_LEN_MAX: usize = 255;
 
 const WARNINGS_MAX: usize = 100;
 
-/// The CLI's review shows this many writes.
-const REVIEWED_WRITES_MAX: usize = 50;
-
 /// Who writes when nobody says so.
 const ANONYMOUS: &str = "anonymous";
 
@@ -167,7 +164,7 @@ pub(crate) async fn submit_noting(
         foreseen.extend(consequences::unguarded(&before, &writes));
         foreseen.extend(consequences::unhidden(&before, &writes));
     }
-    if onto.is_some() || writes.len() > REVIEWED_WRITES_MAX {
+    if onto.is_some() || writes.len() > consequences::REVIEWED_WRITES_MAX {
         foreseen.extend(consequences::enabled_in_bulk(&before, &writes));
     }
     let left = writes.iter().filter_map(|one| projects::left(&before, one));
