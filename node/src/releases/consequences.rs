@@ -232,7 +232,10 @@ pub(super) fn enabled_later(view: &Machine, change: &PendingChange) -> Option<Wa
         return None;
     }
     let enabled = change.writes.iter().filter(|write| write.enables());
-    turns_on(view, &Vec::from_iter(enabled.filter_map(PendingWrite::object)))
+    turns_on(
+        view,
+        &Vec::from_iter(enabled.filter_map(PendingWrite::object)),
+    )
 }
 
 fn turns_on<'a>(

@@ -103,6 +103,7 @@ fn a_restore_does_not_undo_the_kill_switch_that_passed_it() {
 #[tokio::test]
 async fn a_restore_and_a_large_change_set_name_the_flags_that_they_turn_on() {
     let (node, api) = furnished().await;
+    api.upgraded().await;
     let restore = body_of(&backup_of(&api.get("/v1/backup").await.ok().bytes));
     let mut objects = many_flags()[..50].to_vec();
     objects
@@ -115,9 +116,9 @@ async fn a_restore_and_a_large_change_set_name_the_flags_that_they_turn_on() {
     ] {
         let disable = api.post("/v1/environments/prod/flags/a:disable", json!({}));
         let version = disable.await.ok().json["version"].take();
-        let warning = api.post(path, body).await.ok().json["warnings"][0].take();
+        let Reply { json, text, .. } = api.post(path, body).await;
         let message = format!("this enables disabled flags: a in prod (off at version {version})");
-        assert_eq!(warning["message"], message, "{path}");
+        assert_eq!(json["warnings"][0]["message"], message, "{path}: {text}");
     }
     node.shutdown().await;
 }
