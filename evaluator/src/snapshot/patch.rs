@@ -88,14 +88,12 @@ impl Patch {
         if base.len() != self.base_len || len > STATE_LEN_MAX {
             return None;
         }
-        let mut result = Vec::with_capacity(len);
-        for piece in &self.pieces {
-            result.extend_from_slice(match piece {
-                Piece::Copy { from, len } => base.get(*from..)?.get(..*len)?,
-                Piece::Insert(bytes) => bytes,
-            });
-        }
-        Some(result)
+        // The result is allocated only once every range is known to exist.
+        let parts = self.pieces.iter().map(|piece| match piece {
+            Piece::Copy { from, len } => base.get(*from..)?.get(..*len),
+            Piece::Insert(bytes) => Some(&bytes[..]),
+        });
+        Some(parts.collect::<Option<Vec<_>>>()?.concat())
     }
 
     /// The patch that turns the result back into `base`. `None` if this patch does not fit `base`.
