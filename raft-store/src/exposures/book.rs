@@ -195,9 +195,11 @@ impl Book {
                 }
                 false => budget.events < before.events || budget.age < before.age,
             };
-            while is_lowered && self.partition(&environment).exceeds(budget, ran_ms) {
-                let newest = self.partition(&environment).head.newest;
-                self.rise_one(&environment, newest + 1, ran_ms);
+            while is_lowered
+                && self.partition(&environment).exceeds(budget, ran_ms)
+                && let Some(next) = self.partition(&environment).head.newest.checked_add(1)
+            {
+                self.rise_one(&environment, next, ran_ms);
             }
             // Another node may have evicted first.
             self.has_shrunk |= is_lowered;
@@ -424,10 +426,9 @@ impl Book {
             );
         }
         let budget = self.budget(environment);
-        newest
-            + u64::from(
-                len >= (budget.events / PERIODS).max(1) || lasted_ms >= Some(budget.period_ms()),
-            )
+        let is_over =
+            len >= (budget.events / PERIODS).max(1) || lasted_ms >= Some(budget.period_ms());
+        newest.saturating_add(is_over.into())
     }
 
     /// Ends the periods that have lasted long enough, so that an idle environment's events expire too.
@@ -444,7 +445,7 @@ impl Book {
                 *head.starts.entry(head.newest).or_insert(ran_ms),
             );
             if ran_ms.saturating_sub(since) >= period_ms {
-                self.rise_one(&environment, newest + 1, ran_ms);
+                self.rise_one(&environment, newest.saturating_add(1), ran_ms);
             }
         }
     }
@@ -517,7 +518,7 @@ impl Book {
             .map(|(key, tally)| {
                 (
                     counted(environment, key),
-                    tally.old + tally.held.values().sum::<u64>(),
+                    tally.old.saturating_add(tally.held.values().sum()),
                 )
             })
             .collect()
@@ -669,7 +670,7 @@ impl Book {
 
 /// The oldest period that is held by who knows of this newest one.
 pub(super) fn floor(newest: u64) -> u64 {
-    (newest + 1).saturating_sub(PERIODS)
+    newest.saturating_sub(PERIODS - 1)
 }
 
 /// The environment and id of an event, unless it is a correction.
@@ -818,6 +819,17 @@ mod tests {
         // Who has forgotten nothing yet knows them all.
         let mut young = Book::new(1 << 30, Duration::MAX);
         assert_eq!(young.enter_again(&event(1, "v"), 0, 200), Stored::New(0));
+    }
+
+    #[test]
+    fn the_largest_period_and_count_from_a_peer_do_not_wrap() {
+        let mut book = Book::new(PERIODS, Duration::MAX);
+        let last = Stored::New(u64::MAX);
+        assert_eq!(book.enter(&event(0, "v"), Some(u64::MAX), 0), last);
+        assert_eq!(book.enter(&event(1, "v"), None, 0), last);
+        let (counted, _) = book.counts("e", None).remove(0);
+        book.merge(vec![(counted, u64::MAX)]);
+        assert_eq!(book.counts("e", None)[0].1, u64::MAX);
     }
 
     #[test]

@@ -117,7 +117,8 @@ impl Exposures {
     pub fn record_loss(&self, loss: &Loss) {
         let is_extended = |earlier: &Loss| {
             (earlier.cause, &earlier.scope) == (loss.cause, &loss.scope)
-                && (earlier.since_ms..earlier.until_ms + GAP_MAX_MS).contains(&loss.since_ms)
+                && (earlier.since_ms..earlier.until_ms.saturating_add(GAP_MAX_MS))
+                    .contains(&loss.since_ms)
         };
         let earlier = self.all_losses().into_iter().find(is_extended);
         let since_ms = earlier.map_or(loss.since_ms, |earlier| earlier.since_ms);

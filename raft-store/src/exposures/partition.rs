@@ -1,6 +1,7 @@
 //! The index of one environment's events: its periods, ids, counts and chunks. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
@@ -164,7 +165,10 @@ impl Partition {
         let Some(oldest) = self.periods.keys().next() else {
             return false;
         };
-        let (load, ended_ms) = (self.load(), self.head.starts.range(oldest + 1..).next());
+        let (load, ended_ms) = (
+            self.load(),
+            self.head.starts.range((Excluded(oldest), Unbounded)).next(),
+        );
         load.servers.max(load.browsers) > budget.bytes()
             || ended_ms.is_some_and(|(_, ms)| {
                 u128::from(ran_ms.saturating_sub(*ms)) >= budget.age.as_millis()
@@ -191,7 +195,7 @@ impl Partition {
         let tally = self.tallies.entry(key.clone()).or_default();
         let more = count.saturating_sub(tally.old);
         tally.old += more;
-        self.evicted += more;
+        self.evicted = self.evicted.saturating_add(more);
         (more > 0).then_some(key)
     }
 
@@ -209,8 +213,8 @@ impl Partition {
         }
         for (key, tally) in &mut self.tallies {
             for (_, count) in tally.held.extract_if(..floor, |_, _| true) {
-                tally.old += count;
-                self.evicted += count;
+                tally.old = tally.old.saturating_add(count);
+                self.evicted = self.evicted.saturating_add(count);
                 self.folded.insert(key.clone());
             }
         }

@@ -70,7 +70,7 @@ impl<E> Chunk<E> {
 impl Chunk {
     /// The number after the last.
     pub(super) fn end(&self) -> u64 {
-        self.first + self.events.len() as u64
+        self.first.saturating_add(self.events.len() as u64)
     }
 
     pub(super) fn record(self, is_isolated: bool) -> io::Result<Change> {
@@ -244,7 +244,7 @@ pub(super) fn chunks(
     from: u64,
     f: &mut dyn FnMut(Chunk) -> io::Result<bool>,
 ) -> io::Result<()> {
-    let first = (from + 1).saturating_sub(CHUNK_LEN_MAX as u64);
+    let first = from.saturating_sub(CHUNK_LEN_MAX as u64 - 1);
     each(shelf, CHUNK, first, &mut |at, value| {
         let chunk = Chunk::decode(value)?;
         if at != key(CHUNK, chunk.first) {
