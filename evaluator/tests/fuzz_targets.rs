@@ -104,4 +104,4 @@ macro_rules! targets {
     };
 }
 
-targets! { state encoded snapshot delta frames flag policy segment environment subject json keys }
+targets! { state encoded snapshot delta frames flag policy segment environment subject json keys patch derived }

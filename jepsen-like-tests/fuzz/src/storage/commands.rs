@@ -50,18 +50,22 @@ pub(crate) fn entry(input: &[u8], seen: &mut Seen) {
                 .unwrap()
                 .to_vec();
         }
-        USING_PATTERNS.bounds(bytes.len(), || apply(&bytes, seen));
+        USING_PATTERNS.bounds(bytes.len(), || apply(machine(), &bytes, seen));
     } else {
-        apply(&bytes, seen);
+        apply(machine(), &bytes, seen);
     }
 }
 
-fn apply(bytes: &[u8], seen: &mut Seen) {
-    let (mut one, mut two) = (machine().clone(), loaded(machine()));
-    let id = LogId {
+pub(crate) fn next_id(machine: &Machine) -> LogId {
+    LogId {
         term: 1,
-        index: one.applied().map_or(1, |id| id.index + 1),
-    };
+        index: machine.applied().map_or(1, |id| id.index + 1),
+    }
+}
+
+pub(crate) fn apply(before: &Machine, bytes: &[u8], seen: &mut Seen) {
+    let (mut one, mut two) = (before.clone(), loaded(before));
+    let id = next_id(before);
     let a = one.apply(id, Entry::Command(bytes));
     let b = two.apply(id, Entry::Command(bytes));
     assert_eq!((&a.answer, a.version), (&b.answer, b.version), "I11");
@@ -79,7 +83,7 @@ fn apply(bytes: &[u8], seen: &mut Seen) {
         if let Some(config) = one.config_snapshot(environment) {
             snapshots::loaded(&config, seen);
         }
-        if let Since::Changes(delta) = one.since(environment, machine().version()) {
+        if let Since::Changes(delta) = one.since(environment, before.version()) {
             let _ = delta.to_json();
         }
     }
@@ -166,7 +170,7 @@ fn put(object: ObjectId, json: &str) -> AskedWrite {
     }
 }
 
-fn origin(key: Option<&str>) -> Origin {
+pub(crate) fn origin(key: Option<&str>) -> Origin {
     Origin {
         actor: "t".into(),
         request: key.map(|key| RequestId {
@@ -202,10 +206,7 @@ fn written(machine: &mut Machine, sets: Vec<(Vec<AskedWrite>, Option<&str>)>) ->
         items,
     });
     let bytes = codec::encode(COMMAND_FORMAT, &command).unwrap();
-    let id = LogId {
-        term: 1,
-        index: machine.applied().map_or(1, |id| id.index + 1),
-    };
+    let id = next_id(machine);
     let answer = machine.apply(id, Entry::Command(&bytes)).answer;
     assert!(matches!(answer, Answer::Outcomes(_)), "{answer:?}");
     command
@@ -246,7 +247,7 @@ fn made() -> &'static (Machine, Vec<Command>) {
     &MADE
 }
 
-fn machine() -> &'static Machine {
+pub(crate) fn machine() -> &'static Machine {
     &made().0
 }
 

@@ -1,8 +1,8 @@
 //! Fuzzes the decoders of `pennon-raft-store`: what is in its log entries, snapshot records and
 //! history, its files, and what peers send.
 //!
-//! Left out, because they have no public entry: the answers of peers, and the bodies that nodes
-//! exchange beside consensus.
+//! Left out, because they have no public entry: the answers of peers, the bodies that nodes
+//! exchange beside consensus and events, and the deletion and creation records of snapshots.
 
 #![no_main]
 
@@ -13,7 +13,9 @@ mod main_loop;
 mod targets;
 
 mod commands;
+mod events;
 mod files;
+mod large;
 mod log;
 mod peers;
 
@@ -73,6 +75,38 @@ const TARGETS: &[Target] = &[
         form: Form::Bytes(2),
         run: peers::peer,
         seeds: peers::messages,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "packed_entry",
+        form: Form::Bytes(0),
+        run: large::packed_entry,
+        seeds: large::packed_entries,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "patched_line",
+        form: Form::Bytes(0),
+        run: large::patched_line,
+        seeds: large::patched_lines,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "event_record",
+        form: Form::Bytes(0),
+        run: events::event_record,
+        seeds: events::event_records,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "offer",
+        form: Form::Bytes(0),
+        run: events::offer,
+        seeds: events::offers,
         answers: &[],
         cases: 0,
     },

@@ -4,7 +4,7 @@
 //! crcs are made right first: a change behind a crc is otherwise never seen.
 //!
 //! What must hold: the pieces do not matter; every message that comes out was encoded in exactly
-//! the bytes that it came from (I4); after an error there is only that error; a snapshot or delta
+//! the bytes that it came from (I4), unless those were compressed; after an error there is only that error; a snapshot or delta
 //! in it is answered as anywhere else; an event is made of it exactly when its states decode, and
 //! is what a reader of Server-Sent Events expects.
 
@@ -38,6 +38,7 @@ pub(crate) const ANSWERS: &[&str] = &[
     "applied",
     "event",
     "no event",
+    "deflated",
 ];
 
 /// The longest frame taken here: short enough that a changed length is beyond it.
@@ -54,7 +55,8 @@ pub(crate) fn frames(bytes: &[u8], seen: &mut Seen) {
     if mend % 2 == 1 {
         sealed(&mut stream);
     }
-    let len = stream.len();
+    let inflated = split(&stream).filter(|frame| is_deflated(frame)).count();
+    let len = stream.len() + inflated * FRAME_LEN_MAX as usize;
     let whole = |answer: &Answer| answer.1.is_none();
     let at_once = DECODING.bounds_if(whole, len, || read(&stream, len.max(1)));
     let piece = usize::from(*piece) + 1;
@@ -62,16 +64,29 @@ pub(crate) fn frames(bytes: &[u8], seen: &mut Seen) {
     assert_eq!(at_once, in_pieces, "pieces matter");
     let (messages, error) = at_once;
     note(error, seen);
-    let mut rest = &stream[..];
-    for (ages, message) in messages {
+    for ((ages, message), sent) in messages.into_iter().zip(split(&stream)) {
         let frame = SharedFrame::encode(&message).unwrap();
         assert_eq!(frame.len(), FRAME_HEADER_LEN + frame.body().len());
         let again = [&frame.header(ages)[..], frame.body()].concat();
-        assert!(rest.starts_with(&again), "I4: two forms of one frame");
-        rest = &rest[again.len()..];
+        match is_deflated(sent) {
+            true => seen.note("deflated"),
+            false => assert_eq!(sent, again, "I4: two forms of one frame"),
+        }
         let memory = memory(states(&message).iter().map(|bytes| &bytes[..]));
         memory.bounds(len, || used(message, ages, seen));
     }
+}
+
+/// The complete frames of a stream, by their length fields.
+fn split(mut stream: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let len = u32::from_le_bytes(*stream.first_chunk()?);
+        stream.split_off(..8 + len as usize)
+    })
+}
+
+fn is_deflated(frame: &[u8]) -> bool {
+    frame.get(9) == Some(&2)
 }
 
 fn read(stream: &[u8], piece: usize) -> Answer {

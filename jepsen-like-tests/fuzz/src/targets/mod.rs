@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use pennon_evaluator::{DecodeError, KeyError};
 
 mod documents;
+mod edits;
 pub(crate) mod frames;
 mod keys;
 pub(crate) mod mutate;
@@ -153,6 +154,22 @@ pub(crate) const TARGETS: &[Target] = &[
         seeds: seeds::key_texts,
         answers: keys::ANSWERS,
         cases: 10_000,
+    },
+    Target {
+        name: "patch",
+        form: Form::Bytes(0),
+        run: edits::patch,
+        seeds: edits::patches,
+        answers: edits::PATCH_ANSWERS,
+        cases: 5_000,
+    },
+    Target {
+        name: "derived",
+        form: Form::Bytes(0),
+        run: edits::derived,
+        seeds: seeds::states,
+        answers: edits::DERIVED_ANSWERS,
+        cases: 5_000,
     },
 ];
 

@@ -430,6 +430,18 @@ pub(crate) fn streams() -> Vec<Vec<u8>> {
         inputs.push([&steer[..], &stream].concat());
     }
     inputs.push([&[255, 1][..], &frame(&StreamMessage::snapshot(&base().0))].concat());
+    let reason = "why ".repeat(4 << 10);
+    let deflated = SharedFrame::encode(&StreamMessage::Reset { reason })
+        .unwrap()
+        .deflated();
+    inputs.push(
+        [
+            &[40, 1][..],
+            &deflated.header(Ages::default()),
+            deflated.body(),
+        ]
+        .concat(),
+    );
     // Kind, format and tag behind a crc that fits; then crc, and lengths out of bounds.
     let heartbeat = frame(&messages()[1]);
     for (mend, at, to) in [

@@ -1,0 +1,105 @@
+//! Log entries and history lines of format 2, whose large values are patched or compressed. An input is a body.
+
+use std::sync::LazyLock;
+
+use pennon_evaluator::{MemberAction, MemberEdit, Patch};
+use pennon_raft_store::changes::Line;
+use pennon_raft_store::codec::{self, HEADER_LEN};
+use pennon_raft_store::command::{Batch, Command, Expected, ObjectId, Verdict};
+use pennon_raft_store::level::LARGE_VALUES;
+use pennon_raft_store::machine::{Answer, Applied, COMMAND_FORMAT, Entry, Machine};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+
+use super::commands::{self, next_id, sealed};
+use crate::targets::{DECODING, Seen};
+
+const FORMAT: u8 = 2;
+
+fn wrapped(body: &[u8]) -> Vec<u8> {
+    let mut bytes = [&[FORMAT; HEADER_LEN], body].concat();
+    sealed(&mut bytes);
+    bytes
+}
+
+fn applied(machine: &mut Machine, entry: &[u8]) -> Applied {
+    machine.apply(next_id(machine), Entry::Command(entry))
+}
+
+fn members(machine: &Machine, action: MemberAction, ids: Vec<String>) -> Batch {
+    let segment = ObjectId::segment("e".parse().unwrap(), "s");
+    let edit = Operation::Members(MemberEdit { action, ids }.into());
+    let write = RequestedWrite::new(segment, edit, Expected::Any);
+    let mut draft = Draft::on(machine);
+    let request = Request::new(vec![write], commands::origin(None));
+    let Planned::Batched(item, _) = draft.plan_request(&request) else {
+        panic!("the edit is refused");
+    };
+    Batch {
+        base: draft.base(),
+        time_ms: 2_000,
+        items: vec![item],
+    }
+}
+
+fn id(number: usize) -> String {
+    format!("{number:0>200}")
+}
+
+/// A machine with a segment that is just large enough for patches.
+fn machine() -> &'static Machine {
+    static MACHINE: LazyLock<Machine> = LazyLock::new(|| {
+        let mut machine = commands::machine().clone();
+        let raise = codec::encode(COMMAND_FORMAT, &Command::Raise(LARGE_VALUES));
+        applied(&mut machine, &raise.unwrap());
+        let ids = (0..Patch::VALUE_LEN_MIN / 190).map(id).collect();
+        let entry = machine.encode_batch(members(&machine, MemberAction::Add, ids));
+        applied(&mut machine, &entry.unwrap());
+        machine
+    });
+    &MACHINE
+}
+
+pub(crate) fn packed_entry(body: &[u8], seen: &mut Seen) {
+    commands::apply(machine(), &wrapped(body), seen);
+}
+
+pub(crate) fn packed_entries() -> Vec<Vec<u8>> {
+    let edits = [
+        (MemberAction::Add, vec!["ada".into()]),
+        (MemberAction::Remove, vec![id(3), id(70)]),
+        (MemberAction::Exclude, vec![id(40)]),
+    ];
+    let mut batches = Vec::from_iter(edits.map(|(action, ids)| members(machine(), action, ids)));
+    let mut compressed = batches[0].clone();
+    if let Verdict::Commit { writes, .. } = &mut compressed.items[0].verdict {
+        writes[0].value = Some(" ".repeat(1 << 20).into());
+    }
+    batches.push(compressed);
+    let bodies = batches.into_iter().map(|batch| {
+        let entry = machine().encode_batch(batch).unwrap();
+        let answer = applied(&mut machine().clone(), &entry).answer;
+        assert!(entry[0] == FORMAT && matches!(answer, Answer::Outcomes(_)));
+        entry[HEADER_LEN..].to_vec()
+    });
+    bodies.collect()
+}
+
+pub(crate) fn patched_line(body: &[u8], seen: &mut Seen) {
+    let bytes = wrapped(body);
+    let read = || codec::decode::<Line>(FORMAT, &bytes);
+    let Ok(line) = DECODING.bounds_reading(bytes.len(), read) else {
+        return seen.note("unreadable");
+    };
+    seen.note("line");
+    let again = codec::encode(FORMAT, &line).unwrap();
+    assert_eq!(again, bytes, "I4: two forms of one line");
+}
+
+pub(crate) fn patched_lines() -> Vec<Vec<u8>> {
+    let entry = wrapped(&packed_entries()[0]);
+    let mut change = applied(&mut machine().clone(), &entry).changes.remove(0);
+    let value = change.value.replace("".into()).unwrap();
+    let undo = Patch::between(value.as_bytes(), value.replace("ada", "").as_bytes());
+    let lines = [undo, None].map(|undo| codec::encode(FORMAT, &(&change, true, undo)).unwrap());
+    lines.map(|line| line[HEADER_LEN..].to_vec()).to_vec()
+}
