@@ -172,3 +172,43 @@ fn the_dry_run_of_an_edit_warns_of_a_missing_approval() {
     review.complains("[approval-required]");
     node.run(edit).exits(6);
 }
+
+#[test]
+fn apply_and_import_fail_where_their_writes_would() {
+    let (node, directory) = (node(), tempfile::tempdir().unwrap());
+    let root = directory.path().display();
+    node.run(&format!("export -f {root}/files")).exits(0);
+    let policy = r#"{"enabled": true, "default": {"variant": "nope"}}"#;
+    let file = format!("{root}/files/environments/prod/policies/f.json");
+    std::fs::write(file, policy).unwrap();
+    let flagd = r#"{"flags": {"g": {"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"}}}"#;
+    std::fs::write(format!("{root}/flagd.json"), flagd).unwrap();
+    node.run(r#"setting put limits --value {"flags":1}"#)
+        .exits(0);
+    let apply = format!("apply --force --yes -f {root}/files");
+    let import = format!("import --from flagd -e prod --yes -f {root}/flagd.json");
+    for (line, fault) in [(apply, "policies/f.json /default"), (import, "flags")] {
+        dry(&node, &line).exits(1).complains(fault);
+        node.run(&line).exits(1).complains(fault);
+    }
+}
+
+#[test]
+fn apply_names_the_experiment_that_it_ends_and_the_flags_that_it_turns_on() {
+    let (node, directory) = (node(), tempfile::tempdir().unwrap());
+    let root = directory.path().display();
+    node.run(&format!("export -f {root}")).exits(0);
+    let flag = r#"{"type": "boolean", "variants": {"on": true}, "off_variant": "on"}"#;
+    for n in 0..50 {
+        std::fs::write(format!("{root}/flags/g{n}.json"), flag).unwrap();
+    }
+    node.run("experiment start x -e prod --flag f --control off --metric buy")
+        .exits(0);
+    node.run("flag disable f -e prod").exits(0);
+    let apply = format!("apply --force --yes -f {root}");
+    for said in [dry(&node, &apply), node.run(&apply)] {
+        said.exits(0)
+            .prints("removes the rule of experiment x")
+            .complains("enables disabled flags: f in prod");
+    }
+}

@@ -79,13 +79,26 @@ fn apply_and_restore_order_several_change_sets_by_dependency() {
             json!({"enabled": true, "prerequisites": prerequisites, "rules": rules, "default": {"variant": "off"}}),
         );
     }
-    node.run_with("apply --yes -f", &[&path("files")])
-        .exits(0)
-        .complains("10003 writes need 6 change sets")
-        .complains("change set 6 of 6");
+    // One of the first change sets turns a flag on, and the last one is refused.
+    node.run("flag create f4000").exits(0);
+    node.run("flag disable f4000 -e e").exits(0);
+    let last = "files/environments/e/policies/f1000.json";
+    let valid = std::fs::read(path(last)).unwrap();
+    let mut invalid: serde_json::Value = serde_json::from_slice(&valid).unwrap();
+    invalid["default"]["variant"] = "nope".into();
+    write(last.into(), invalid);
+    node.run_with("apply --yes --force -f", &[&path("files")])
+        .exits(1)
+        .complains("need 6 change sets")
+        .complains("5 of 6 change sets were written")
+        .complains("enables disabled flags: f4000 in e");
+    std::fs::write(path(last), valid).unwrap();
+    node.run_with("apply --yes -f", &[&path("files")]).exits(0);
     node.run_with("backup", &[&path("full")]).exits(0);
     node.run_with("restore --yes", &[&path("empty")])
         .exits(0)
+        .complains("10003 writes need 6 change sets")
+        .complains("change set 6 of 6")
         .prints("10003 deleted");
     node.run("env edit e --require-approval true").exits(0);
     node.run_with("restore --dry-run", &[&path("full")])

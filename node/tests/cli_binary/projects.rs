@@ -128,7 +128,8 @@ fn files_keep_the_fields_and_a_dry_run_of_them_checks_the_project() {
     as_admin("flag edit rank --owner eve");
     let dry_run = format!("apply -f {root} --force --dry-run");
     teams.run(&editor, &dry_run).complains("project search");
-    teams.run(&teams.token("--role viewer"), &dry_run).exits(0);
+    let viewed = teams.run(&teams.token("--role viewer"), &dry_run);
+    viewed.exits(0).complains("were not validated");
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::api::{Change, ChangesWritten, PendingWritten, ops};
+use pennon_client::api::{Change, ChangesWritten, DryRun, PendingWritten, ops};
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{DEPTH_MAX, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::write::WriteArgs;
 use crate::cli::compact::Compact;
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::Asking;
 use crate::http::named;
@@ -24,6 +24,9 @@ const SINGLE_BYTES_MAX: usize = 15 << 20;
 /// The size of one of several change sets. The leader decides nothing else meanwhile, so they are small.
 const PART_WRITES: usize = 2_000;
 const PART_BYTES: usize = 2 << 20;
+
+const RESTORE_AGAIN: &str = "Restoring again overwrites what was changed meanwhile, \
+    including kill switches. Check with --dry-run first.";
 
 /// One conditional write.
 pub(crate) struct Write<'a> {
@@ -116,19 +119,11 @@ impl<'a> ChangeSets<'a> {
         why: &WriteArgs,
         restores: bool,
     ) -> Result<Posted, Failure> {
-        if why.is_deferred() && !self.is_atomic() {
-            return Err(Failure::usage(
-                "only one change set can be scheduled or approved; split the change",
-            ));
-        }
+        self.check_deferrable(why)?;
         let mut all = ChangesWritten::default();
         let mut json = Value::Null;
         for (done, set) in self.sets.iter().enumerate() {
-            let relocated = |pointer: &str| {
-                let pointer = pointer.strip_prefix('/')?;
-                let (at, rest) = pointer.split_at(pointer.find('/').unwrap_or(pointer.len()));
-                Some(format!("/{}{rest}", set.get(at.parse::<usize>().ok()?)?))
-            };
+            let relocated = |pointer: &str| relocated(set, pointer);
             let is_last = done + 1 == self.sets.len();
             let why = if is_last {
                 why.clone()
@@ -141,9 +136,12 @@ impl<'a> ChangeSets<'a> {
                 Ok(response) => response,
                 Err(failure) if done == 0 => return Err(failure),
                 Err(failure) => {
+                    let rest = match restores {
+                        true => RESTORE_AGAIN,
+                        false => "Run the command again for the rest.",
+                    };
                     return Err(failure.hint(format!(
-                        "{done} of {} change sets were written before this one. Run the command \
-                         again for the rest.",
+                        "{done} of {} change sets were written before this one. {rest}",
                         self.sets.len()
                     )));
                 }
@@ -160,6 +158,8 @@ impl<'a> ChangeSets<'a> {
                     json,
                 });
             }
+            // Now, because the next change set may fail or the command be interrupted.
+            warnings::report_general(&asking.terminal, &written.warnings);
             all.results.extend(written.results);
             for mut warning in written.warnings {
                 warning.pointer = relocated(&warning.pointer).unwrap_or_default();
@@ -184,6 +184,7 @@ impl<'a> ChangeSets<'a> {
     }
 
     /// Names the other projects that the writes affect, and fails if a limited role does not allow them.
+    /// A dry run also fails where the first change set would.
     ///
     /// With `is_agreed`, nobody waits for these warnings. The writes return them too, so they are not sent twice.
     pub(crate) async fn check(
@@ -209,14 +210,41 @@ impl<'a> ChangeSets<'a> {
                 Err(_) => break,
             }
         }
-        if let Some(first) = self.sets.first().filter(|set| !set.is_empty()) {
-            why.check_override(asking, &self.body(first)).await?;
+        if why.is_dry_run() {
+            self.validate(asking, why).await?;
         }
         all.retain(|one| !why.is_override || one.code != "approval-required");
         if !why.is_dry_run() || why.is_deferred() {
             all.retain(|one| !matches!(&*one.code, "approval-required" | "pending-change"));
         }
         warnings::report(&asking.terminal, &all);
+        Ok(())
+    }
+
+    fn check_deferrable(&self, why: &WriteArgs) -> Result<(), Failure> {
+        if why.is_deferred() && !self.is_atomic() {
+            let text = "only one change set can be scheduled or approved; split the change";
+            return Err(Failure::usage(text));
+        }
+        Ok(())
+    }
+
+    /// Has the node plan the first change set. The others can depend on it.
+    async fn validate(&self, asking: &Asking, why: &WriteArgs) -> Result<(), Failure> {
+        self.check_deferrable(why)?;
+        let Some(first) = self.sets.first().filter(|set| !set.is_empty()) else {
+            return Ok(());
+        };
+        let post = why.on(ops::PostChanges::new(&self.body(first)));
+        let unchecked = match asking.question(DryRun::new(post)).await {
+            Ok(_) if self.is_atomic() => return Ok(()),
+            Ok(_) => "only the first change set was validated",
+            Err(failure) if failure.exit() == Exit::Denied && !why.is_override => {
+                "this token may not make these changes, so they were not validated"
+            }
+            Err(failure) => return Err(failure.with_places(|pointer| relocated(first, pointer))),
+        };
+        asking.terminal.note(format!("warning: {unchecked}"));
         Ok(())
     }
 
@@ -234,6 +262,13 @@ impl<'a> ChangeSets<'a> {
         });
         changes.collect()
     }
+}
+
+/// Turns a pointer into one change set into a pointer into all writes.
+fn relocated(set: &[usize], pointer: &str) -> Option<String> {
+    let pointer = pointer.strip_prefix('/')?;
+    let (at, rest) = pointer.split_at(pointer.find('/').unwrap_or(pointer.len()));
+    Some(format!("/{}{rest}", set.get(at.parse::<usize>().ok()?)?))
 }
 
 /// What is written together: a rank, the environment of a segment, and a key. A flag includes its policies.

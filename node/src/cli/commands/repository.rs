@@ -146,7 +146,8 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
     }
     let sets = plan.change_sets();
     sets.announce(&asking);
-    sets.check(&asking, &command.why, command.yes).await?;
+    let checked = sets.check(&asking, &command.why, command.yes).await;
+    checked.map_err(|failure| plan.explained(failure))?;
     if command.why.is_dry_run() {
         asking.terminal.note(DRY_RUN);
         return Ok(());
@@ -170,7 +171,7 @@ pub(crate) async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), F
         asking
             .terminal
             .line(format!("applied as version {}", written.version))?;
-        warnings::report_consequences(&asking.terminal, &written.warnings);
+        warnings::report_general(&asking.terminal, &written.warnings);
     } else {
         json["kept"] = plan.kept.clone().into();
         json.as_object_mut().map(|all| all.shift_remove("results"));

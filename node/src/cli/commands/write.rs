@@ -473,27 +473,30 @@ impl WriteArgs {
         Ok(())
     }
 
+    /// Adds the reason, time and approval to a write.
+    pub(crate) fn on<O: WriteOperation>(&self, operation: O) -> O {
+        let approval = match (self.request_approval, self.is_override) {
+            (true, _) => Some(Approval::Request),
+            (_, true) => Some(Approval::Override),
+            _ => None,
+        };
+        let operation = operation.reason(self.reason.as_deref());
+        operation.at(self.at.as_deref()).approval(approval)
+    }
+
     /// Sends a write with these options. The response may be a pending change.
     pub(crate) async fn send<O: WriteOperation>(
         &self,
         asking: &Asking,
         operation: O,
     ) -> Result<Response<O::Response>, Failure> {
-        let approval = match (self.request_approval, self.is_override) {
-            (true, _) => Some(Approval::Request),
-            (_, true) => Some(Approval::Override),
-            _ => None,
-        };
-        let operation = operation
-            .reason(self.reason.as_deref())
-            .at(self.at.as_deref());
         let mut asking = asking.clone();
         asking.admin = match self.ack {
             Ack::Committed => asking.admin,
             Ack::Applied => asking.admin.with_ack(admin::Ack::Applied),
             Ack::Delivered => asking.admin.with_ack(admin::Ack::Delivered),
         };
-        self.dry.call(&asking, operation.approval(approval)).await
+        self.dry.call(&asking, self.on(operation)).await
     }
 
     /// Sends a conditional put, or without a value a delete.

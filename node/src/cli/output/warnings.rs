@@ -29,6 +29,14 @@ pub(crate) fn report_consequences(terminal: &Terminal, warnings: &[Warning]) {
     report(terminal, warnings.iter().filter(is_wanted));
 }
 
+/// Prints the warnings that are not about a place in a written value.
+pub(crate) fn report_general(terminal: &Terminal, warnings: &[Warning]) {
+    report(
+        terminal,
+        warnings.iter().filter(|one| one.pointer.is_empty()),
+    );
+}
+
 /// One line, safe for a terminal.
 pub(crate) fn describe(warning: &Warning) -> String {
     let Warning {

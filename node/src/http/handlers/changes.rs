@@ -24,6 +24,7 @@ use crate::http::framework::json::{self, Size};
 use crate::http::framework::problem::{Problem, Slug, named};
 use crate::http::framework::read::{self, Consistency};
 use crate::projects;
+use crate::releases::consequences;
 use pennon_evaluator::json_kind;
 
 /// Faults named in one answer at most.
@@ -88,6 +89,8 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
 pub(crate) async fn check(call: Call) -> Result<Answer, Problem> {
     let writes = read_writable(&call).await?.writes;
     let read = read::global(&call, Consistency::Linearizable).await?;
+    let is_large = writes.len() > consequences::REVIEWED_WRITES_MAX;
+    let turned_on = is_large.then(|| consequences::enabled_in_bulk(&read.view, &writes));
     let request = Request::new(writes, write::origin(&call)?);
     let (view, caller, asked) = (read.view.clone(), call.caller.clone(), request.clone());
     let checked = call
@@ -96,6 +99,7 @@ pub(crate) async fn check(call: Call) -> Result<Answer, Problem> {
     let warnings = checked.await.map_err(|why| Problem::internal(&why))?;
     let mut warnings = warnings.map_err(|why| Problem::refusal(&why.into(), true))?;
     warnings.extend(preview::release_warnings(&call, read.view, request).await?);
+    warnings.extend(turned_on.flatten());
     let body = build!(api::ChangesChecked { warnings });
     Ok(Answer::json(read.decided, json::text(&body)))
 }

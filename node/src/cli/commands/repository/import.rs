@@ -106,11 +106,12 @@ impl ImportCommand {
         }
         if self.out.is_none() {
             change_sets(&plan.switches)
-                .check(asking, &self.why, self.yes)
+                .check(asking, &self.why.unapproved(), self.yes)
                 .await?;
             change_sets(&plan.writes)
                 .check(asking, &self.why, self.yes)
-                .await?;
+                .await
+                .map_err(|failure| failure.with_places(|pointer| plan.place(pointer)))?;
         }
         // Before the writes may become a pending change, which is what was asked for.
         let in_sync = preview::check_in_sync(&plan, self.force, self.prune);

@@ -14,7 +14,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use pennon_client::api::Replaced;
 use pennon_evaluator::document::IMPORTED;
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::command::{ObjectId, ObjectKind};
 use serde_json::{Map, Value, json};
 
 use super::cluster::{Cluster, Held, Past, deleted_by_hand, rollout_of, who};
@@ -149,6 +149,7 @@ impl Plan {
         plan.same += count - plan.differences.len();
         plan.differences.sort_by_key(|one| one.by_hand.is_empty());
         plan.project();
+        plan.add_experiments(asking, cluster).await?;
         for one in &plan.differences {
             let Some(now) = &one.now else { continue };
             let rollout = rollout_of(asking, &one.object, &now.value).await?;
@@ -156,6 +157,31 @@ impl Plan {
                 .extend(rollout.map(|owner| (one.object.clone(), owner)));
         }
         Ok(plan)
+    }
+
+    /// Experiments have no files, but the warnings must know which rules they manage.
+    async fn add_experiments(
+        &mut self,
+        asking: &Asking,
+        mut cluster: Cluster,
+    ) -> Result<(), Failure> {
+        let with_rule = self.differences.iter().filter(|one| {
+            let mut values = one.now.iter().map(|held| &held.value).chain(&one.then);
+            values.any(|value| value.contains("\"experiment\""))
+        });
+        cluster.objects.clear();
+        for within in BTreeSet::from_iter(with_rule.filter_map(|one| one.object.environment())) {
+            cluster
+                .add(
+                    asking,
+                    &Files::default(),
+                    ObjectKind::Experiment,
+                    Some(within),
+                )
+                .await?;
+        }
+        self.after.0.extend(cluster.configuration().0);
+        Ok(())
     }
 
     fn project(&mut self) {
