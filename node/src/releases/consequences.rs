@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::auth::Caller;
 use crate::lint;
+use crate::managed::{self, Owners};
 use crate::projects;
 use crate::stored::{document, segments_named};
 
@@ -178,8 +179,48 @@ pub(super) fn inherited(
     warnings.take(WARNINGS_MAX).collect()
 }
 
+/// What only a restore warns of, because its writes get no review.
+pub(crate) fn restored(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
+    let mut found = unguarded(before, writes);
+    found.extend(unhidden(before, writes));
+    let experiments = writes
+        .iter()
+        .flat_map(|one| altered_experiments(before, one));
+    found.extend(experiments.take(WARNINGS_MAX));
+    found
+}
+
+/// The running experiments whose rule a write changes or removes.
+fn altered_experiments(before: &Machine, write: &RequestedWrite) -> Vec<Warning> {
+    let object = &write.object;
+    let current = before.object(object).filter(|found| {
+        object.kind() == ObjectKind::Policy && found.value.contains("\"experiment\"")
+    });
+    let Some(Ok(current)) = current.map(|found| Policy::parse(&found.value)) else {
+        return Vec::new();
+    };
+    let after = match &write.operation {
+        Operation::Put(text) => Policy::parse(text).ok(),
+        Operation::Delete => {
+            let mut without_rules = current.clone();
+            without_rules.rules.clear();
+            Some(without_rules)
+        }
+        _ => None,
+    };
+    // A rollout lapses, which has its own warning.
+    let owners = Owners::of(before, object, &current.rules);
+    let experiments = owners.0.iter().filter(|owner| !owner.is_rollout());
+    let warnings = experiments.filter_map(|owner| {
+        let mut warning = managed::altered(owner, &current, after.as_ref()?)?;
+        warning.message = format!("{object}: {}", warning.message);
+        Some(warning)
+    });
+    warnings.collect()
+}
+
 /// The rules of ended rollouts that a restore brings back.
-pub(crate) fn unguarded(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
+fn unguarded(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
     let warnings = writes.iter().filter_map(|write| {
         let Operation::Put(text) = &write.operation else {
             return None;
@@ -201,7 +242,7 @@ pub(crate) fn unguarded(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warn
 }
 
 /// The server-only flags that a restore shows to browsers again.
-pub(crate) fn unhidden(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
+fn unhidden(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
     let warnings = writes.iter().filter_map(|write| {
         let Operation::Put(text) = &write.operation else {
             return None;

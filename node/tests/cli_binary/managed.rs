@@ -336,3 +336,37 @@ fn a_deletion_names_what_it_leaves_running() {
         .exits(0)
         .complains("will enable the flag");
 }
+
+/// Takes a backup, runs `lines`, and expects the same warning from the restore and from its dry run.
+fn restore_warns(node: &Single, lines: &[&str], warning: &str) {
+    let folder = tempfile::tempdir().unwrap();
+    let backup = folder.path().join("backup");
+    let backup = [backup.to_str().unwrap()];
+    node.run_with("backup", &backup).exits(0);
+    for line in lines {
+        node.run(line).exits(0);
+    }
+    for restore in ["restore --dry-run", "restore --yes"] {
+        node.run_with(restore, &backup).exits(0).complains(warning);
+    }
+}
+
+#[test]
+fn a_restore_warns_that_it_brings_back_an_unguarded_rule() {
+    let cancel = ["rollout cancel f -e a"];
+    restore_warns(&rolling(), &cancel, "no guard will roll it back");
+}
+
+#[test]
+fn a_restore_warns_that_it_ends_an_experiment() {
+    let enable = ["flag enable f -e a", "flag rollout f -e a on=0"];
+    let start = "experiment start x -e a --flag f --control off --metric m";
+    let warning = "policy f in a: this removes the rule of experiment x";
+    restore_warns(&node(), &[enable[0], enable[1], start], warning);
+
+    let with_policy = node();
+    for line in enable {
+        with_policy.run(line).exits(0);
+    }
+    restore_warns(&with_policy, &[start], warning);
+}

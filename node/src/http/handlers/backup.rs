@@ -135,7 +135,7 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
             let warnings = deletions.filter_map(|one| deleted_events(core, &one.object));
             let writes = Vec::from_iter(differing.iter().map(Difference::to_write));
             let mut warnings = Vec::from_iter(warnings);
-            warnings.extend(consequences::unhidden(&view, &writes));
+            warnings.extend(consequences::restored(&view, &writes));
             warnings.extend(consequences::enabled_in_bulk(&view, &writes));
             if !writes.is_empty() {
                 let mut request = Request::new(writes, write::origin(&call)?);

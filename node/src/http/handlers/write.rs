@@ -161,8 +161,7 @@ pub(crate) async fn submit_noting(
     let before = core.view();
     let mut foreseen = consequences::foreseen(&before, &call.caller, &writes);
     if onto.is_some() {
-        foreseen.extend(consequences::unguarded(&before, &writes));
-        foreseen.extend(consequences::unhidden(&before, &writes));
+        foreseen.extend(consequences::restored(&before, &writes));
     }
     if onto.is_some() || writes.len() > consequences::REVIEWED_WRITES_MAX {
         foreseen.extend(consequences::enabled_in_bulk(&before, &writes));
