@@ -325,3 +325,17 @@ fn faults_are_named_by_file() {
         .exits(2)
         .complains("pennon export -f");
 }
+
+#[test]
+fn a_prune_conflict_does_not_claim_a_change_since_the_export() {
+    let here = Repository::new();
+    here.node.run("flag create second").exits(0);
+    here.run("export").exits(0);
+    std::fs::remove_file(here.path("flags/second.json")).unwrap();
+    let refused = here.run("apply --yes --prune").exits(4);
+    let all = format!("{}{}", refused.out, refused.err);
+    assert!(!all.contains("since the export"), "{all}");
+    refused.complains("pennon flag delete");
+    here.node.run("flag delete second").exits(0);
+    here.run("apply --yes --prune").exits(0);
+}

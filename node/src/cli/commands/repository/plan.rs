@@ -229,14 +229,23 @@ impl Plan {
             1 => "1 object was".to_owned(),
             n => format!("{n} objects were"),
         };
+        // A missing file has no version, so a change before the export looks like one after it.
+        let prunes = by_hand.clone().any(|one| one.path.is_none());
+        let when = if prunes { "" } else { " since the export" };
         let text = format!(
-            "{objects} changed manually since the export, in conflict with the files; nothing was applied"
+            "{objects} changed manually{when}, in conflict with the files; nothing was applied"
         );
         let mut failure = Failure::new(Exit::Conflict, text);
         for one in by_hand.take(SHOWN_MAX) {
             for by_hand in &one.by_hand {
                 failure = failure.hint(format!("{}: {by_hand}", one.object));
             }
+        }
+        if prunes {
+            failure = failure.hint(
+                "--prune deletes only what apply wrote last. Delete other objects directly, \
+                 for example with pennon flag delete, and apply again.",
+            );
         }
         let failure = failure.hint(
             "Use --keep to keep these changes and apply the rest, or --force to overwrite them.",
@@ -289,8 +298,12 @@ impl Plan {
             };
             let object = shown(&one.object.to_string());
             terminal.line(format!("{} {object}", terminal.paint(op, paint)))?;
+            let when = match one.path {
+                Some(_) => "since the export",
+                None => "last",
+            };
             for by_hand in &one.by_hand {
-                let text = format!("  since the export {}", shown(&by_hand.to_string()));
+                let text = format!("  {when} {}", shown(&by_hand.to_string()));
                 terminal.line(terminal.paint(text, Paint::Warn))?;
             }
             if let [Some(now), Some(then)] = one.values() {
