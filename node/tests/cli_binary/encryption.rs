@@ -115,7 +115,8 @@ fn a_cluster_that_encrypts_everything_serves_whoever_trusts_it() {
     let nobody = [("PENNON_URL", urls.as_str()), ("PENNON_CA_FILE", "")];
     run(&["flag", "list"], &nobody)
         .exits(5)
-        .complains("ertificate");
+        .complains("ertificate")
+        .complains("Pass the server's CA with --ca-file");
     let missing = [("PENNON_URL", urls.as_str()), ("PENNON_CA_FILE", "nowhere")];
     run(&["flag", "list"], &missing)
         .exits(2)
@@ -154,7 +155,8 @@ fn who_expects_encryption_of_a_node_without_is_told() {
     let url = node.url.replace("http:", "https:");
     run(&["flag", "list"], &[("PENNON_URL", &url)])
         .exits(5)
-        .complains("http://");
+        .complains("http://")
+        .complains("URL's scheme");
 }
 
 #[test]

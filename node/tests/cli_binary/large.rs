@@ -91,6 +91,7 @@ fn apply_and_restore_order_several_change_sets_by_dependency() {
         .exits(1)
         .complains("need 6 change sets")
         .complains("5 of 6 change sets were written")
+        .complains("Correct the error")
         .complains("enables disabled flags: f4000 in e");
     std::fs::write(path(last), valid).unwrap();
     node.run_with("apply --yes -f", &[&path("files")]).exits(0);

@@ -138,6 +138,9 @@ impl<'a> ChangeSets<'a> {
                 Err(failure) => {
                     let rest = match restores {
                         true => RESTORE_AGAIN,
+                        false if failure.exit() == Exit::Failure => {
+                            "Correct the error, then run the command again for the rest."
+                        }
                         false => "Run the command again for the rest.",
                     };
                     return Err(failure.hint(format!(
