@@ -283,11 +283,10 @@ impl Failure {
         failure.problem = problem.map(|problem| Box::new(problem.fields().clone()));
         match (exit, problem) {
             (Exit::OutcomeUnknown, _) => failure.hint("Check the current state before retrying."),
-            (Exit::Unreachable, None) if error.to_string().contains("certificate") => {
-                failure.hint(
-                    "Pass the server's CA with --ca-file FILE, and use a host name listed in its certificate.",
-                )
-            }
+            (Exit::Unreachable, None) if error.to_string().contains("certificate") => failure.hint(
+                "Pass the server's CA with --ca-file FILE, and use a host name listed in \
+                     its certificate.",
+            ),
             (Exit::Unreachable, None) if error.to_string().contains("TLS") => {
                 failure.hint("Check that the URL's scheme, http:// or https://, matches the node.")
             }
