@@ -293,7 +293,14 @@ async fn deleting_an_environment_with_events_warns_also_in_a_restore_and_its_dry
             "pointer": "",
             "message": "deleting production also deletes its events (300 stored) and their counts; no backup restores them",
         });
-        assert_eq!(response["warnings"], json!([warning]), "{path}");
+        let (deletions, others): (Vec<_>, Vec<_>) = (response["warnings"].as_array().unwrap())
+            .iter()
+            .partition(|one| one["code"] == "deletes-events");
+        assert_eq!(deletions, [&warning], "{path}");
+        // The change set deletes the experiment explicitly, so only a restore warns that it ends.
+        let ends_experiment = path.contains("restore").then_some("managed-rule-changed");
+        let codes = Vec::from_iter(others.iter().map(|one| one["code"].as_str().unwrap()));
+        assert_eq!(codes, ends_experiment.as_slice(), "{path}");
         cluster.stop().await;
     }
 }
