@@ -339,3 +339,17 @@ fn a_prune_conflict_does_not_claim_a_change_since_the_export() {
     here.node.run("flag delete second").exits(0);
     here.run("apply --yes --prune").exits(0);
 }
+
+#[test]
+fn a_deferred_apply_names_the_invalid_file() {
+    let here = Repository::new();
+    here.write("flags/second.json", BOOLEAN);
+    here.edit(POLICY, r#""variant": "off""#, r#""variant": "nope""#);
+    for when in ["--request-approval", "--at 2099-01-05T09:00:00Z"] {
+        for mode in ["--yes", "--dry-run"] {
+            here.run(&format!("apply {mode} {when}"))
+                .exits(1)
+                .complains(&format!("{POLICY} /default/variant"));
+        }
+    }
+}

@@ -58,7 +58,7 @@ pub(super) async fn defer_edits(
     // An older leader would replace the bases with the current values.
     require_level(call, GUARDS).await?;
     write::check(call, &writes, true).await?;
-    defer(call, writes, bases).await
+    defer(call, writes, bases, true).await
 }
 
 async fn require_level(call: &Call, needs: u32) -> Result<(), Problem> {
@@ -77,27 +77,33 @@ async fn require_level(call: &Call, needs: u32) -> Result<(), Problem> {
 }
 
 /// Stores a change set as a pending change. `bases` are by the index of the write.
+/// With `in_list`, faults point to their write.
 pub(super) async fn defer(
     call: &Call,
     writes: Vec<RequestedWrite>,
     bases: BTreeMap<usize, Value>,
+    in_list: bool,
 ) -> Result<Answer, Problem> {
+    // These are refused without an index.
+    let has_operational = writes.iter().any(|one| one.object.kind().is_operational());
+    let in_list = in_list && !has_operational;
     let writes = deferred(call, writes, bases)?;
-    respond(call, writes, Vec::new(), StatusCode::ACCEPTED).await
+    respond(call, writes, in_list, Vec::new(), StatusCode::ACCEPTED).await
 }
 
 /// Commits an action on a pending change, unless this is a dry run.
 async fn respond(
     call: &Call,
     writes: Vec<RequestedWrite>,
+    in_list: bool,
     notes: Vec<Warning>,
     status: StatusCode,
 ) -> Result<Answer, Problem> {
     if call.is_dry_run() {
         let request = Request::new(writes, write::origin(call)?);
-        return preview::dry_run(call, request, false, notes).await;
+        return preview::dry_run(call, request, in_list, notes).await;
     }
-    let (decided, written) = commit(call, writes, notes).await?;
+    let (decided, written) = commit(call, writes, in_list, notes).await?;
     Ok(Answer::json(decided, json::text(&written)).with_status(status))
 }
 
@@ -107,7 +113,7 @@ pub(super) async fn store(
     writes: Vec<RequestedWrite>,
     bases: BTreeMap<usize, Value>,
 ) -> Result<(Decided, api::PendingWritten), Problem> {
-    commit(call, deferred(call, writes, bases)?, Vec::new()).await
+    commit(call, deferred(call, writes, bases)?, true, Vec::new()).await
 }
 
 fn deferred(
@@ -144,7 +150,7 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
         .expected()?
         .map(|expected| RequestedWrite::new(object, Operation::Rely, expected));
     let writes = creation(&call, change, Vec::from_iter(precondition))?;
-    respond(&call, writes, notes, StatusCode::OK).await
+    respond(&call, writes, false, notes, StatusCode::OK).await
 }
 
 /// Refuses a query that can never guard anything. After an outage of Prometheus, the first step waits instead.
@@ -241,12 +247,13 @@ fn creation(
 async fn commit(
     call: &Call,
     writes: Vec<RequestedWrite>,
+    in_list: bool,
     notes: Vec<Warning>,
 ) -> Result<(Decided, api::PendingWritten), Problem> {
     let core = call.core()?;
     let before = core.view();
     let request = Request::new(writes, write::origin(call)?);
-    let (decided, results) = write::decide(call, request, false).await?;
+    let (decided, results) = write::decide(call, request, in_list).await?;
     let object = results
         .into_iter()
         .map(|result| result.object)
@@ -397,7 +404,7 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
         }
     };
     let writes = vec![action.into_write(object.key(), expected)];
-    respond(&call, writes, Vec::new(), StatusCode::OK).await
+    respond(&call, writes, false, Vec::new(), StatusCode::OK).await
 }
 
 pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {

@@ -148,7 +148,7 @@ pub(crate) async fn submit_noting(
     check(call, &writes, in_list).await?;
     if pending::is_deferred(call) {
         return match onto {
-            None => pending::defer(call, writes, Default::default())
+            None => pending::defer(call, writes, Default::default(), in_list)
                 .await
                 .map(Submitted::Deferred),
             Some(_) => Err(Problem::parameter(
