@@ -150,6 +150,15 @@ fn flag<'a>(
         .and_then(|targeting| translator.serve(true.into(), &targeting));
     *budget = budget.saturating_sub(growth.max(translator.out.memory));
     served?;
+    if let Some(default) = flag["defaultVariant"].as_str()
+        && !default.is_empty()
+        && !variants.contains_key(default)
+    {
+        translator.out.approximations.insert(format!(
+            "its defaultVariant {default:?} is not one of its variants, which is an error in \
+             flagd; the caller's default is served instead"
+        ));
+    }
     let names = fields(&flag["metadata"]).map(|(name, _)| name.clone());
     translator
         .out

@@ -222,3 +222,18 @@ fn flattening_is_bounded_by_bytes() {
         .collect();
     one_flag(&json!({"if": [long, {"if": branches}]}), &[]).assert_refuses("f", "too large");
 }
+
+#[test]
+fn an_unknown_default_variant_is_not_exact() {
+    for (default, is_exact) in [
+        (json!("typo"), false),
+        (json!("a"), true),
+        (json!(null), true),
+    ] {
+        let mut flag = flag(&json!({}));
+        flag["defaultVariant"] = default.clone();
+        let read = read(&json!({"flags": {"f": flag}}).to_string(), None);
+        let approximations = &read.flags["f"].as_ref().unwrap().approximations;
+        assert_eq!(approximations.is_empty(), is_exact, "{default}");
+    }
+}
