@@ -166,14 +166,15 @@ fn experiment(owner: &Owner) -> Option<FlagActivity> {
 fn progress(change: &PendingChange) -> String {
     let state = change.state.words();
     if let Some(ramp) = change.started_rollout() {
+        let (variant, percent) = (name(&ramp.variant), ramp.steps[change.step - 1]);
         let hindrance = match change.state {
+            PendingState::Lapsed => return format!("Lapsed: rollout of {variant} at {percent}%"),
             _ if change.blind.is_some() => ", and its guard is blind".into(),
             PendingState::Active if change.held.is_none() => String::new(),
             PendingState::Active => ", held by its guard".into(),
             _ => format!(", {state}"),
         };
-        let percent = ramp.steps[change.step - 1];
-        return format!("Rolling out {}: {percent}%{hindrance}", name(&ramp.variant));
+        return format!("Rolling out {variant}: {percent}%{hindrance}");
     }
     let time = change
         .at_ms

@@ -370,3 +370,13 @@ fn a_restore_warns_that_it_ends_an_experiment() {
     }
     restore_warns(&with_policy, &[start], warning);
 }
+
+#[test]
+fn the_flag_list_does_not_show_a_lapsed_rollout_as_in_progress() {
+    let node = rolling();
+    let altered = policy(&node, "a").to_string().replace("8000", "9000");
+    node.run(&format!("policy put f -e a --value {altered}"))
+        .exits(0);
+    node.run("flag list -e a")
+        .prints("Lapsed: rollout of on at 40%");
+}
