@@ -293,7 +293,7 @@ fn turns_on<'a>(
     disabled.sort_by_key(|(version, ..)| std::cmp::Reverse(*version));
     let names = disabled.iter().take(NAMED_MAX);
     let mut names = Vec::from_iter(names.map(|(version, environment, flag)| {
-        format!("{flag} in {environment} (off at version {version})")
+        format!("{flag} in {environment} (last changed at version {version})")
     }));
     if disabled.len() > NAMED_MAX {
         names.push(format!("and {} more", disabled.len() - NAMED_MAX));

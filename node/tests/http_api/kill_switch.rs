@@ -117,7 +117,8 @@ async fn a_restore_and_a_large_change_set_name_the_flags_that_they_turn_on() {
         let disable = api.post("/v1/environments/prod/flags/a:disable", json!({}));
         let version = disable.await.ok().json["version"].take();
         let Reply { json, text, .. } = api.post(path, body).await;
-        let message = format!("this enables disabled flags: a in prod (off at version {version})");
+        let message =
+            format!("this enables disabled flags: a in prod (last changed at version {version})");
         assert_eq!(json["warnings"][0]["message"], message, "{path}: {text}");
     }
     node.shutdown().await;

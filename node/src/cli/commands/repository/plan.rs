@@ -314,7 +314,7 @@ impl Plan {
             for warning in self.warnings(one) {
                 let label = terminal.paint("warning:", Paint::Warn);
                 terminal.line(format!(
-                    "{label} {} {}",
+                    "{label} {}: {}",
                     shown(&one.object.to_string()),
                     describe(&warning)
                 ))?;
