@@ -149,7 +149,9 @@ impl Failure {
 
     /// Returns the text for people, several lines.
     pub(crate) fn text(&self) -> String {
-        let mut text = format!("error: {}", shown(&self.message));
+        // The faults follow below.
+        let message = self.message.replace("; see faults)", ")");
+        let mut text = format!("error: {}", shown(&message));
         for line in self.problem.iter().flat_map(|problem| details(problem)) {
             let _ = write!(text, "\n  {line}");
         }
@@ -258,7 +260,10 @@ impl Failure {
 
     fn of(error: &Error, exit: Exit, without_problem: String) -> Failure {
         let problem = error.problem();
+        // A write can fail in a read that the node makes for it, whose advice is for HTTP readers.
+        let is_failed_read = problem.is_some_and(|problem| problem.detail().contains("=stale"));
         let message = match problem {
+            Some(problem) if is_failed_read => problem.title().to_owned(),
             Some(problem) => match (problem.title(), problem.detail()) {
                 ("", "") => without_problem,
                 ("", only) | (only, "") => only.to_owned(),
@@ -277,15 +282,16 @@ impl Failure {
             _ => message,
         };
         let mut failure = Failure::new(exit, message);
-        if problem.is_some_and(|problem| problem.detail().contains("=stale")) {
-            failure = failure.hint("Use --stale to allow a stale read.");
+        if is_failed_read && exit != Exit::OutcomeUnknown {
+            failure = failure.hint("Try again, or use another node with --url.");
+            failure = failure.hint("A command that only reads can use --stale.");
         }
         failure.problem = problem.map(|problem| Box::new(problem.fields().clone()));
         match (exit, problem) {
             (Exit::OutcomeUnknown, _) => failure.hint("Check the current state before retrying."),
             (Exit::Unreachable, None) if error.to_string().contains("certificate") => failure.hint(
-                "Pass the server's CA with --ca-file FILE, and use a host name listed in \
-                     its certificate.",
+                "Check that --ca-file FILE names the server's CA, and that its certificate \
+                 lists the URL's host name.",
             ),
             (Exit::Unreachable, None) if error.to_string().contains("TLS") => {
                 failure.hint("Check that the URL's scheme, http:// or https://, matches the node.")

@@ -116,7 +116,7 @@ fn a_cluster_that_encrypts_everything_serves_whoever_trusts_it() {
     run(&["flag", "list"], &nobody)
         .exits(5)
         .complains("ertificate")
-        .complains("Pass the server's CA with --ca-file");
+        .complains("--ca-file FILE names the server's CA");
     let missing = [("PENNON_URL", urls.as_str()), ("PENNON_CA_FILE", "nowhere")];
     run(&["flag", "list"], &missing)
         .exits(2)

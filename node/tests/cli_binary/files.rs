@@ -335,6 +335,7 @@ fn a_prune_conflict_does_not_claim_a_change_since_the_export() {
     let refused = here.run("apply --yes --prune").exits(4);
     let all = format!("{}{}", refused.out, refused.err);
     assert!(!all.contains("since the export"), "{all}");
+    assert!(!all.contains("pennon export"), "{all}");
     refused.complains("pennon flag delete");
     here.node.run("flag delete second").exits(0);
     here.run("apply --yes --prune").exits(0);
@@ -351,5 +352,15 @@ fn a_deferred_apply_names_the_invalid_file() {
                 .exits(1)
                 .complains(&format!("{POLICY} /default/variant"));
         }
+    }
+}
+
+#[test]
+fn a_policy_of_a_missing_flag_is_named_by_its_file() {
+    let here = Repository::new();
+    let file = "environments/prod/policies/ghost.json";
+    here.write(file, r#"{"enabled": true, "default": {"variant": "on"}}"#);
+    for mode in ["--yes", "--dry-run", "--yes --request-approval"] {
+        here.run(&format!("apply {mode}")).exits(3).complains(file);
     }
 }

@@ -305,7 +305,7 @@ fn without_a_majority_people_hear_why_and_can_still_read() {
         .exits(5)
         .complains(waiting)
         .complains("error: no leader with a quorum could be reached")
-        .complains("--stale");
+        .complains("only reads can use --stale");
     by("flag list --env prod --stale")
         .exits(0)
         .prints("f ")

@@ -79,7 +79,8 @@ Examples:
 Replaces all configuration except tokens, autopilot, webhooks and pending changes, and deletes
 objects that are not in the backup.
 Up to 10,000 changes or 15 MiB are restored atomically; more need several change sets, which the
-preview says. The previous values remain in the history.")]
+preview says. The previous values remain in the history.
+A restore cannot be scheduled or approved, so --at and --request-approval are refused.")]
 pub(crate) struct RestoreCommand {
     /// Backup file
     file: PathBuf,

@@ -229,7 +229,9 @@ impl ConnectionArgs {
         let token = self.token()?.or_else(|| super::credentials::find(&urls));
         let mut admin = Asking::admin(&urls, token.as_deref(), self.timeout)?;
         if let Some(authority) = &authority {
-            admin = admin.with_root_certificate(authority)?;
+            admin = admin.with_root_certificate(authority).map_err(|why| {
+                Failure::from(why).hint(format!("Check the file in --ca-file or {CA_FILE}."))
+            })?;
         }
         if self.stale {
             admin = admin.with_stale_reads();

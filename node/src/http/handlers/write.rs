@@ -152,7 +152,7 @@ pub(crate) async fn submit_noting(
                 .await
                 .map(Submitted::Deferred),
             Some(_) => Err(Problem::parameter(
-                "approval",
+                call.param("at").map_or("approval", |_| "at"),
                 "a restore cannot be scheduled or approved; override the requirement instead",
             )),
         };

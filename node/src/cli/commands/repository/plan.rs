@@ -250,7 +250,11 @@ impl Plan {
         let failure = failure.hint(
             "Use --keep to keep these changes and apply the rest, or --force to overwrite them.",
         );
-        Some(failure.hint("To merge them into the files: pennon export."))
+        // An export would bring back the files that were deleted.
+        Some(match prunes {
+            true => failure,
+            false => failure.hint("To merge them into the files: pennon export."),
+        })
     }
 
     pub(super) fn change_sets(&self) -> ChangeSets<'_> {
@@ -258,7 +262,19 @@ impl Plan {
     }
 
     /// A refusal with the files in the place of numbers.
-    pub(super) fn explained(&self, failure: Failure) -> Failure {
+    pub(super) fn explained(&self, mut failure: Failure) -> Failure {
+        let missing = failure.problem()["missing"].clone();
+        let needs_it = |object: &ObjectId| match missing["kind"].as_str() {
+            Some("flag") => object.kind() == ObjectKind::Policy && missing["key"] == object.key(),
+            Some("environment") => {
+                object.environment().map(|key| key.as_str()) == missing["key"].as_str()
+            }
+            _ => false,
+        };
+        let mut dependents = self.differences.iter().filter(|one| needs_it(&one.object));
+        if let Some(path) = dependents.find_map(|one| one.path.as_ref()) {
+            failure = failure.hint(format!("{} needs it.", path.display()));
+        }
         failure.with_places(|pointer| {
             let pointer = pointer.strip_prefix('/')?;
             let (at, rest) = pointer.split_once('/').unwrap_or((pointer, ""));
