@@ -89,8 +89,8 @@ fn apply_and_restore_order_several_change_sets_by_dependency() {
     write(last.into(), invalid);
     node.run_with("apply --yes --force -f", &[&path("files")])
         .exits(1)
-        .complains("need 21 change sets")
-        .complains("20 of 21 change sets were written")
+        .complains("need 6 change sets")
+        .complains("5 of 6 change sets were written")
         .complains("Correct the error")
         .complains("enables disabled flags: f4000 in e");
     std::fs::write(path(last), valid).unwrap();
@@ -98,8 +98,8 @@ fn apply_and_restore_order_several_change_sets_by_dependency() {
     node.run_with("backup", &[&path("full")]).exits(0);
     node.run_with("restore --yes", &[&path("empty")])
         .exits(0)
-        .complains("10003 writes need 21 change sets")
-        .complains("change set 21 of 21")
+        .complains("10003 writes need 6 change sets")
+        .complains("change set 6 of 6")
         .prints("10003 deleted");
     node.run("env edit e --require-approval true").exits(0);
     node.run_with("restore --dry-run", &[&path("full")])

@@ -22,8 +22,8 @@ use crate::stored::segments_named;
 /// The most JSON bytes that are sent as the only change set.
 const SINGLE_BYTES_MAX: usize = 15 << 20;
 /// The size of one of several change sets. The leader decides nothing else meanwhile, so they are small.
-const PART_WRITES: usize = 500;
-const PART_BYTES: usize = 512 << 10;
+const PART_WRITES: usize = 2_000;
+const PART_BYTES: usize = 2 << 20;
 
 const RESTORE_AGAIN: &str = "Restoring again overwrites what was changed meanwhile, \
     including kill switches. Check with --dry-run first.";
