@@ -47,6 +47,31 @@ fn frozen<T: Serialize + DeserializeOwned + Debug>(name: &str, message: &T) {
         .collect();
     let read: T = codec::decode(FORMAT, &bytes).unwrap();
     assert_eq!(format!("{read:?}"), format!("{message:?}"), "{name}");
+    survives_corruption::<T>(name, &bytes[codec::HEADER_LEN..]);
+}
+
+/// With a correct checksum, a truncated body is refused, and one with a changed byte is refused or reads consistently.
+fn survives_corruption<T: Serialize + DeserializeOwned>(name: &str, body: &[u8]) {
+    let decode = |body: &[u8]| {
+        let length = (body.len() as u32).to_le_bytes();
+        let crc = crc32fast::hash(body).to_le_bytes();
+        codec::decode::<T>(FORMAT, &[&[FORMAT][..], &length, &crc, body].concat())
+    };
+    assert!(decode(body).is_ok(), "{name}");
+    for offset in 0..body.len() {
+        assert!(decode(&body[..offset]).is_err(), "{name}, cut at {offset}");
+        let mut changed = body.to_vec();
+        for byte in [0, 1, 2, 0x7f, 0x80, 0xff] {
+            changed[offset] = byte;
+            let Ok(message) = decode(&changed) else {
+                continue;
+            };
+            let encoded = codec::encode(FORMAT, &message).unwrap();
+            let again: T = codec::decode(FORMAT, &encoded).unwrap();
+            let again = codec::encode(FORMAT, &again).unwrap();
+            assert_eq!(again, encoded, "{name}, {byte:#x} at {offset}");
+        }
+    }
 }
 
 fn v(number: u64) -> Version {

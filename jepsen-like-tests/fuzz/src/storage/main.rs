@@ -1,8 +1,8 @@
 //! Fuzzes the decoders of `pennon-raft-store`: what is in its log entries, snapshot records and
 //! history, its files, and what peers send.
 //!
-//! Left out, because they have no public entry: the answers of peers, the bodies that nodes
-//! exchange beside consensus and events, and the deletion and creation records of snapshots.
+//! Left out, because they have no public entry: the answers of peers, and the bodies that nodes
+//! exchange beside consensus and events. `node/src/peer/vectors.rs` corrupts those bodies byte by byte.
 
 #![no_main]
 
@@ -12,6 +12,7 @@ mod main_loop;
 #[path = "../targets/mod.rs"]
 mod targets;
 
+mod backups;
 mod commands;
 mod events;
 mod files;
@@ -51,6 +52,14 @@ const TARGETS: &[Target] = &[
         form: Form::Bytes(2),
         run: files::snapshot_file,
         seeds: files::snapshot_files,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "backup",
+        form: Form::Bytes(0),
+        run: backups::backup,
+        seeds: backups::records,
         answers: &[],
         cases: 0,
     },
