@@ -630,6 +630,8 @@ impl Draft {
                 next.object(&object).ok_or(Refusal::NotFound { object })?;
                 check_value()
             }
+            // The machine has just parsed it.
+            ObjectKind::Pending if next.pending(object.key()).is_some() => Ok(()),
             _ if decided.edited.contains_key(object) => Ok(()),
             _ => check_value(),
         }

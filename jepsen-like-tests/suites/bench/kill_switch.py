@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import json
+import re
 import statistics
 import threading
 import time
@@ -118,6 +119,20 @@ def restoring(c: Cluster, flags: int) -> Load:
     return restore
 
 
+def within_schedule(c: Cluster, flags: int, count: int) -> tuple[list[float], str]:
+    """Each kill switch suspends a scheduled import that includes its flag."""
+    importing(c, flags)(0)
+    times = []
+    for number in range(count):
+        line = "import --from flagd -f 1.json -e e --yes --at 2999-01-01T00:00Z"
+        key = re.findall(r"^e-\d+", c.run(line).stdout, re.MULTILINE)[0]
+        time.sleep(1)
+        path = f"{ENV}/flags/flag-{number}:disable"
+        times.append(milliseconds(post, c, path, None, c.seeds[number % 3]))
+        c.cli(f"pending cancel {key}")
+    return times, f"{flags} flags"
+
+
 def main(settings: argparse.Namespace) -> None:
     count, flags = settings.count, settings.flags
     loads: dict[str, Callable[[Cluster], tuple[list[float], str]]] = {
@@ -126,6 +141,7 @@ def main(settings: argparse.Namespace) -> None:
         "3m-ids": lambda c: beside(c, refused_segment(c, 3_000_000), count),
         "import": lambda c: beside(c, importing(c, flags), count),
         "restore": lambda c: beside(c, restoring(c, flags), count),
+        "schedule": lambda c: within_schedule(c, flags // 10, count),
     }
     print("beside    idle ms  median ms  ratio   max ms  the load")
     for name in settings.beside:
@@ -141,7 +157,7 @@ def main(settings: argparse.Namespace) -> None:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="scripts/bench kill-switch")
-    names = ["writers", "2m-ids", "3m-ids", "import", "restore"]
+    names = ["writers", "2m-ids", "3m-ids", "import", "restore", "schedule"]
     parser.add_argument("--beside", nargs="+", choices=names, default=names)
     parser.add_argument(
         "--count", type=int, default=15, help="kill switches per load; writers get 4x"

@@ -1,7 +1,6 @@
 //! The warnings about what a write does to pending changes and to other flags. Pure.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use pennon_evaluator::document::{Document, Flag, Policy, is_enabled};
 use pennon_evaluator::lint::Warning;
@@ -44,7 +43,10 @@ pub(crate) fn interrupted<'a>(
                 id.key()
             ));
         }
-        let change = PendingChange::parse(&after.object(id)?.value).ok()?;
+        let change = match after.pending(id.key()) {
+            Some(open) => open.clone(),
+            None => PendingChange::parse(&after.object(id)?.value).ok()?.into(),
+        };
         let mut events = change
             .timeline
             .iter()
@@ -95,19 +97,25 @@ pub(crate) fn turned_on(view: &Machine, policy: &ObjectId) -> Vec<Warning> {
     warnings.collect()
 }
 
-/// The keys of the visible changes that are going to enable a policy.
+/// The visible changes that are going to enable a policy, each as the subject of a sentence.
 fn enables<'a>(
     view: &'a Machine,
     caller: &'a Caller,
     policy: &'a ObjectId,
-) -> impl Iterator<Item = &'a Arc<str>> {
+) -> impl Iterator<Item = String> {
     let open = view.pending_on(policy).filter(move |(key, change)| {
         let mut writes = change.writes.iter();
         change.step == 0
             && caller.may_see_pending(view, key) // I12
             && writes.any(|write| write.key == policy.key() && write.enables())
     });
-    open.map(|(key, _)| key)
+    open.map(|(key, change)| match change.state {
+        state @ (PendingState::Suspended | PendingState::Paused) => format!(
+            "pending change {key} is {}; if it is resumed, it",
+            state.words()
+        ),
+        _ => format!("pending change {key}"),
+    })
 }
 
 /// The pending enables whose audience depends on a segment or a prerequisite. Their approval covers only their own policy.
@@ -118,9 +126,9 @@ pub(super) fn widened(view: &Machine, caller: &Caller, object: &ObjectId) -> Vec
     };
     let mut found = Vec::new();
     for policy in projects::users_of(view, environment, object).keys() {
-        found.extend(enables(view, caller, policy).map(|key| {
+        found.extend(enables(view, caller, policy).map(|change| {
             warning(format!(
-                "pending change {key} will enable {}, which depends on the {object}; \
+                "{change} will enable {}, which depends on the {object}; \
                  this changes who gets it then",
                 policy.key()
             ))
@@ -329,9 +337,9 @@ pub(crate) fn foreseen(
         if matches!(operation, Operation::Put(text) if object.kind() == ObjectKind::Policy && is_enabled(text) == Some(false))
         {
             let enables = enables(before, caller, object);
-            found.extend(enables.map(|key| {
+            found.extend(enables.map(|change| {
                 warning(format!(
-                    "pending change {key} will enable {} with this targeting",
+                    "{change} will enable {} with this targeting",
                     object.key()
                 ))
             }));

@@ -299,7 +299,11 @@ impl Task {
                 self.turn_away();
                 continue;
             };
-            self.batch(view).await;
+            // Even a small write can suspend all open pending changes, which rewrites them.
+            match view.pending_bytes() >= LARGE_BYTES_MIN {
+                true => offload::each_poll(self.batch(view)).await,
+                false => self.batch(view).await,
+            }
         }
     }
 
@@ -613,7 +617,11 @@ fn request_bytes(view: &View, request: &Request) -> usize {
             let segment = view.object(&write.object);
             ids + segment.map_or(0, |found| found.value.len())
         }
-        Operation::Pending(action) => serde_json::to_vec(action).map_or(0, |json| json.len()),
+        Operation::Pending(action) => {
+            let asked = serde_json::to_vec(action).map_or(0, |json| json.len());
+            let stored = view.object(&write.object);
+            asked + stored.map_or(0, |found| found.value.len())
+        }
         _ => 0,
     };
     request.writes.iter().map(|write| value(write) + 256).sum()

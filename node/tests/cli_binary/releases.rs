@@ -245,6 +245,11 @@ fn a_write_names_the_pending_changes_that_it_affects() {
             "flag rollout g -e e on=100",
             "will enable g with this targeting",
         ),
+        ("flag disable g -e e", "is suspended"),
+        (
+            "flag rollout g -e e on=50,off=50",
+            "is suspended; if it is resumed, it will enable g",
+        ),
         (
             "flag target f u1 -e e --serve off",
             "can no longer be applied",

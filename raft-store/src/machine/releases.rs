@@ -135,8 +135,18 @@ impl Machine {
         self.releases.unfinished.get(key)
     }
 
-    pub(crate) fn pending_bytes(&self) -> usize {
+    /// The length of all of their values.
+    pub fn pending_bytes(&self) -> usize {
         self.releases.bytes
+    }
+
+    /// Whether one of them is so large that reading it takes milliseconds.
+    pub fn has_large_pending_change(&self) -> bool {
+        self.large.iter().any(|(id, value)| {
+            id.kind() == ObjectKind::Pending
+                && value.len() >= 128 << 10
+                && self.pending(id.key()).is_some()
+        })
     }
 
     /// The policies and segments that use a segment or a policy in an open pending change, each with that change's key.

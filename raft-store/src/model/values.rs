@@ -33,22 +33,26 @@ pub trait StoredValue: DeserializeOwned {
     /// # Errors
     /// The first invalid field, with its JSON pointer.
     fn parse(json: &str) -> Result<Self, Vec<Fault>> {
-        let document = pennon_evaluator::parse_json(json)?;
-        require(document.is_object(), "", "must be an object").map_err(|fault| vec![fault])?;
-        let parsed = serde_path_to_error::deserialize(document).map_err(|why| {
-            let pointer = why.path().iter().map(|segment| match segment {
-                Segment::Seq { index } => format!("/{index}"),
-                other => format!(
-                    "/{}",
-                    other.to_string().replace('~', "~0").replace('/', "~1")
-                ),
-            });
-            Fault::new(pointer.collect::<String>(), why.inner().to_string())
-        });
-        parsed
-            .and_then(|value: Self| value.check().map(|()| value))
-            .map_err(|fault| vec![fault])
+        parse_with_pointers(json)
     }
+}
+
+fn parse_with_pointers<T: StoredValue>(json: &str) -> Result<T, Vec<Fault>> {
+    let document = pennon_evaluator::parse_json(json)?;
+    require(document.is_object(), "", "must be an object").map_err(|fault| vec![fault])?;
+    let parsed = serde_path_to_error::deserialize(document).map_err(|why| {
+        let pointer = why.path().iter().map(|segment| match segment {
+            Segment::Seq { index } => format!("/{index}"),
+            other => format!(
+                "/{}",
+                other.to_string().replace('~', "~0").replace('/', "~1")
+            ),
+        });
+        Fault::new(pointer.collect::<String>(), why.inner().to_string())
+    });
+    parsed
+        .and_then(|value: T| value.check().map(|()| value))
+        .map_err(|fault| vec![fault])
 }
 
 /// Fails with `message` at `pointer` unless a condition holds.

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use pennon_evaluator::Fault;
 use pennon_evaluator::document::is_enabled;
-use serde_json::json;
 
 use super::approvals::parsed;
 use super::forecast::{Changes, Expecting, Forecast, is_earlier};
@@ -352,7 +351,7 @@ impl<'a> Others<'a> {
                 .is_some_and(|stored| **stored != other.change)
         });
         let writes = changed.map(|(_, other)| Write {
-            value: Some(json!(other.change).to_string().into()),
+            value: Some(other.change.to_text()),
             object: other.id,
             expected: Expected::Any,
         });

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use pennon_evaluator::Fault;
 use pennon_evaluator::document::is_enabled;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 pub(super) use self::steps::why_inapplicable;
 use super::approvals::{self, Approved};
@@ -377,7 +377,8 @@ impl Transition<'_> {
         approved: Approved<'_>,
         is_rollback: bool,
     ) -> Decision {
-        writes.push(put(self.id.clone(), &json!(self.change)));
+        let state = Operation::Put(self.change.to_text());
+        writes.push(RequestedWrite::new(self.id.clone(), state, Expected::Any));
         let request = Request::new(writes, self.origin.clone());
         self.draft.decide_writes(
             &request,

@@ -190,7 +190,7 @@ async fn answer(
         _values = weigh(&mut call, &app.body_budgets).await?;
     }
     let caller = call.caller.clone();
-    let answered = match call.body.len() >= LARGE_BODY_LEN_MIN {
+    let answered = match call.body.len() >= LARGE_BODY_LEN_MIN || reads_large_pending(&app, route) {
         true => offload::each_poll((route.handler)(call)).await,
         false => (route.handler)(call).await,
     };
@@ -201,6 +201,17 @@ async fn answer(
         true => Err(access::fallen(&caller)), // I12
         false => answered,
     }
+}
+
+/// Whether the handler may read megabytes of pending changes, however small the request is.
+fn reads_large_pending(app: &App, route: &Route) -> bool {
+    use Permission::{Evaluate, Public, Report, Stream};
+    if matches!(route.permission, Public | Evaluate | Stream | Report) {
+        return false;
+    }
+    let core = app.core();
+    route.path.starts_with("/v1/pending-changes")
+        || core.is_some_and(|core| core.view().has_large_pending_change())
 }
 
 /// The rows that a path fits, and what stands for the template's names. The action of

@@ -1,6 +1,7 @@
 //! A pending change: a change set and the conditions for applying it. Approvals, schedules and rollouts are all this.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use pennon_evaluator::Fault;
 use pennon_evaluator::document::{Document, Flag, Policy};
@@ -8,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Metric, PendingOp, PendingWrite, Ramp, StoredValue, require};
+use super::{Metric, PendingOp, PendingWrite, Ramp, StoredValue, parse_with_pointers, require};
 use crate::model::command::{Expected, ObjectId};
 use crate::model::course::{Course, TakenBack};
 use crate::model::request::{Operation, RequestedWrite};
@@ -290,6 +291,12 @@ impl PendingChange {
     /// The actor of the leader's own writes.
     pub const SCHEDULER: &str = "scheduler";
 
+    /// The stored text, without the copy that `json!` would make.
+    pub(crate) fn to_text(&self) -> Arc<str> {
+        // This cannot fail, and the planner would refuse an empty text.
+        serde_json::to_string(self).unwrap_or_default().into()
+    }
+
     /// The objects that it writes.
     pub fn objects(&self) -> impl Iterator<Item = ObjectId> {
         self.writes.iter().filter_map(PendingWrite::object)
@@ -427,6 +434,14 @@ impl PendingChange {
 }
 
 impl StoredValue for PendingChange {
+    /// It can be megabytes that a kill switch waits for, so the slower parser runs only to locate a fault.
+    fn parse(json: &str) -> Result<Self, Vec<Fault>> {
+        match serde_json::from_str::<Self>(json) {
+            Ok(change) if json.starts_with('{') && change.check().is_ok() => Ok(change),
+            _ => parse_with_pointers(json),
+        }
+    }
+
     fn check(&self) -> Result<(), Fault> {
         let is_allowed = |write: &PendingWrite| {
             write

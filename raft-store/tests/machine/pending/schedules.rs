@@ -249,3 +249,18 @@ fn an_addition_lifts_an_exclusion_that_was_scheduled_before_it() {
         .map(|(day, action)| cluster.schedule(day, members(action)));
     assert_eq!(keys.map(|key| cluster.step(&key)), [Applied; 2]);
 }
+
+#[test]
+fn a_large_change_counts_as_large_until_it_is_finished() {
+    let mut cluster = cluster("{}");
+    cluster.schedule(1, switch("f", true));
+    assert!(!cluster.machine.has_large_pending_change());
+    let ids = Vec::from_iter((0..20_000).map(|n| format!("user-{n}")));
+    let value = json!({"included": ids}).to_string();
+    cluster.written(vec![put(segment("other"), &value)]);
+    assert!(!cluster.machine.has_large_pending_change());
+    let large = cluster.schedule(1, put(segment("s"), &value));
+    assert!(cluster.machine.has_large_pending_change());
+    assert_eq!(cluster.act(&large, PendingAction::Cancel), Cancelled);
+    assert!(!cluster.machine.has_large_pending_change());
+}
