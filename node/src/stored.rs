@@ -48,6 +48,25 @@ pub(crate) fn segments_named(kind: ObjectKind, text: &str) -> Vec<String> {
     named.unwrap_or_default()
 }
 
+/// The objects that a policy or a segment with this value cannot exist without.
+pub(crate) fn used_by(object: &ObjectId, text: &str) -> Vec<ObjectId> {
+    let Some(environment) = object.environment() else {
+        return Vec::new();
+    };
+    let mut used = vec![ObjectId::environment_object(environment.shared())];
+    let segments = segments_named(object.kind(), text).into_iter();
+    used.extend(segments.map(|key| ObjectId::segment(environment.clone(), key)));
+    if object.kind() == ObjectKind::Policy {
+        used.push(ObjectId::flag(object.key()));
+        let prerequisites = Policy::parse(text).map(|policy| policy.prerequisites);
+        for one in prerequisites.into_iter().flatten() {
+            used.push(ObjectId::flag(one.flag.as_str()));
+            used.push(ObjectId::policy(environment.clone(), one.flag.as_str()));
+        }
+    }
+    used
+}
+
 /// The segments that a stored policy uses, directly or not.
 pub(crate) fn segments_below(view: &Machine, policy: &ObjectId) -> BTreeSet<String> {
     let mut found = BTreeSet::new();

@@ -364,3 +364,30 @@ fn a_policy_of_a_missing_flag_is_named_by_its_file() {
         here.run(&format!("apply {mode}")).exits(3).complains(file);
     }
 }
+
+#[test]
+fn pruning_keeps_what_a_kept_policy_uses() {
+    let here = Repository::new();
+    let policy = r#"{"enabled": true, "default": {"variant": "on"},
+        "rules": [{"when": [{"op": "in_segment", "values": ["staff"]}], "serve": {"variant": "off"}}]}"#;
+    let files = [
+        ("flags/second.json", BOOLEAN),
+        ("flags/unused.json", BOOLEAN),
+        ("environments/prod/policies/second.json", policy),
+        ("environments/prod/segments/staff.json", "{}"),
+    ];
+    for (name, text) in files {
+        here.write(name, text);
+    }
+    here.run("apply --yes").exits(0);
+    here.node.run("flag disable second --env prod").exits(0);
+    for (name, _) in files {
+        std::fs::remove_file(here.path(name)).unwrap();
+    }
+    here.run("apply --yes --prune --keep")
+        .exits(0)
+        .prints("keep flag second: used by policy second in prod")
+        .prints("keep segment staff in prod: used by policy second in prod");
+    here.node.run("flag get second").exits(0);
+    here.node.run("flag get unused").exits(3);
+}

@@ -30,6 +30,7 @@ use crate::cli::remote::connection::{Asking, decode};
 use crate::editing::import::keep_record;
 use crate::http::named;
 use crate::managed::Owner;
+use crate::stored::used_by;
 
 /// One request for an object's history costs about as much as reading so many lines of the audit log.
 const LINES_PER_REQUEST: u64 = 20;
@@ -206,7 +207,9 @@ impl Plan {
 
     /// Leaves out what was changed by hand.
     pub(super) fn keep(&mut self) {
-        for one in &mut self.differences {
+        let mut kept_objects = Vec::new();
+        for (at, one) in self.differences.iter_mut().enumerate() {
+            kept_objects.extend((!one.by_hand.is_empty()).then_some(at));
             let kept = one
                 .by_hand
                 .iter()
@@ -214,8 +217,33 @@ impl Plan {
             self.kept.extend(kept);
             one.keep();
         }
+        self.keep_used_by(kept_objects);
         self.project();
         self.differences.retain(Difference::is_some);
+    }
+
+    /// Leaves out the deletions of what these differences use, directly or not.
+    fn keep_used_by(&mut self, mut users: Vec<usize>) {
+        let deletions = self.differences.iter().enumerate();
+        let mut deletions: BTreeMap<ObjectId, usize> = deletions
+            .filter(|(_, one)| one.now.is_some() && one.then.is_none())
+            .map(|(at, one)| (one.object.clone(), at))
+            .collect();
+        while let Some(at) = users.pop() {
+            let user = self.differences[at].object.clone();
+            let Some(value) = &self.differences[at].then else {
+                continue;
+            };
+            for used in used_by(&user, value) {
+                let Some(at) = deletions.remove(&used) else {
+                    continue;
+                };
+                let one = &mut self.differences[at];
+                one.then = one.now.as_ref().map(|held| held.value.clone());
+                self.kept.push(format!("{used}: used by {user}"));
+                users.push(at);
+            }
+        }
     }
 
     /// The failure to be had when something was changed by hand.
@@ -412,16 +440,27 @@ impl Difference {
             return Ok(());
         }
         let past = Past::of(asking, &self.object, self.since).await?;
-        let newest = past.changes.first().map(|(one, _)| one.version.get());
-        let past = match version {
-            // A node that lags behind said it.
-            Some(_) if version != newest => Past::default(),
-            _ => past,
-        };
+        self.compare_with(past);
+        Ok(())
+    }
+
+    fn compare_with(&mut self, mut past: Past) {
+        match (&self.now, past.changes.first()) {
+            // It was written after it was read.
+            (Some(held), Some((newest, _))) if newest.version.get() > held.version => {
+                self.now = newest.value.as_ref().map(|value| Held {
+                    version: newest.version.get(),
+                    value: Compact::of(value),
+                });
+            }
+            (Some(held), Some((newest, _))) if newest.version.get() == held.version => {}
+            // The history is from a node that lags behind.
+            (Some(_), _) => past = Past::default(),
+            (None, _) => {}
+        }
         let [now, then] = self.values();
         self.by_hand = by_hand(now.as_ref(), then.as_ref(), &past);
         self.keep_newer_record();
-        Ok(())
     }
 
     /// An import record that was written since the export is no manual change. It stays.
@@ -546,6 +585,29 @@ mod tests {
     fn fields(found: &[ByHand]) -> Vec<&str> {
         let fields = found.iter().flat_map(|one| &one.fields);
         fields.map(String::as_str).collect()
+    }
+
+    #[test]
+    fn a_kill_switch_between_reading_and_comparing_keeps_only_its_own_field() {
+        let value = |enabled: bool, rules: u64| json!({"enabled": enabled, "rules": rules});
+        let mut difference = Difference {
+            object: ObjectId::policy("e".parse().unwrap(), "f"),
+            path: None,
+            now: Some(Held {
+                version: 9,
+                value: value(true, 1).into(),
+            }),
+            then: Some(value(true, 2).into()),
+            since: 0,
+            by_hand: Vec::new(),
+        };
+        let off = change(10, "incident 42", value(true, 1), value(false, 1));
+        difference.compare_with(whole(&[off]));
+        assert_eq!(fields(&difference.by_hand), ["enabled"]);
+        difference.keep();
+        let write = difference.write();
+        assert_eq!(write.version, 10);
+        assert_eq!(write.after.unwrap().value(), value(false, 2));
     }
 
     #[test]
