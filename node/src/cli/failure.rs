@@ -274,6 +274,7 @@ impl Failure {
         // What was said last is about the last attempt alone. (I9)
         let message = match (exit, problem) {
             (Exit::OutcomeUnknown, Some(_)) => {
+                let message = message.replace("; nothing was changed", "");
                 format!(
                     "the outcome is unknown, the write may have happened; the last attempt:\n  \
                      {message}"

@@ -300,12 +300,25 @@ fn without_a_majority_people_hear_why_and_can_still_read() {
     let refused = by("flag disable f --env prod --timeout 6s").complains(waiting);
     // Unless the one that is left led, and had it in its log by the time it noticed.
     let unknown = refused.err.contains("the outcome is unknown");
+    assert!(!unknown || !refused.err.contains("nothing was changed"));
     refused.exits(if unknown { 9 } else { 5 });
     by("flag list --env prod --timeout 6s")
         .exits(5)
         .complains(waiting)
         .complains("error: no leader with a quorum could be reached")
         .complains("only reads can use --stale");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("flags.backup");
+    let file = file.display();
+    let no_quorum = "error: no leader with a quorum could be reached";
+    by(&format!("backup {file} --timeout 6s"))
+        .exits(5)
+        .complains(no_quorum)
+        .complains("--stale");
+    by(&format!("backup {file} --stale")).exits(0);
+    by(&format!("restore {file} --yes --timeout 6s"))
+        .exits(5)
+        .complains(no_quorum);
     by("flag list --env prod --stale")
         .exits(0)
         .prints("f ")
@@ -436,4 +449,34 @@ fn a_dev_cluster_may_be_empty_and_of_one() {
         .unwrap();
     assert!(pasted.status.success(), "{to_try}\n{pasted:?}");
     assert!(cluster.out().contains("pennon flag enable"));
+}
+
+#[test]
+fn a_node_outlives_the_reader_of_its_log() {
+    let data = tempfile::tempdir().unwrap();
+    let (reader, writer) = std::io::pipe().unwrap();
+    let mut node = std::process::Command::new(env!("CARGO_BIN_EXE_pennon"))
+        .env_clear()
+        .args([
+            "serve",
+            "--listen",
+            "127.0.0.1:0",
+            "--peer-listen",
+            "127.0.0.1:0",
+            "--data",
+        ])
+        .arg(data.path())
+        .stderr(writer)
+        .spawn()
+        .unwrap();
+    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(reader));
+    assert!(lines.any(|line| line.unwrap().contains("is ready")));
+    drop(lines);
+    // It logs its shutdown.
+    let kill = format!("kill -TERM {}", node.id());
+    let killed = std::process::Command::new("sh")
+        .args(["-c", &kill])
+        .status();
+    assert!(killed.unwrap().success());
+    assert_eq!(node.wait().unwrap().code(), Some(0));
 }

@@ -139,6 +139,7 @@ async fn take(asking: &Asking, file: &Path, force: bool) -> Result<(), Failure> 
         return Err(Failure::usage(text));
     }
     let aside = aside_of(file)?;
+    check_quorum(asking).await?;
     let kept = fetch(asking, &aside).await.and_then(|()| {
         let backup = open(&aside)?;
         std::fs::rename(&aside, file).map_err(|why| Failure::unwritable(file, &why))?;
@@ -147,6 +148,14 @@ async fn take(asking: &Asking, file: &Path, force: bool) -> Result<(), Failure> 
     // What is there is no backup; if it cannot be removed, its name says so.
     let backup = kept.inspect_err(|_| drop(std::fs::remove_file(&aside)))?;
     say(&asking.terminal, file, &backup, "saved")
+}
+
+/// Without a quorum, a small read says so, where a transfer would only time out. The transfer reports other failures.
+async fn check_quorum(asking: &Asking) -> Result<(), Failure> {
+    match asking.list(ObjectKind::Environment, None).await {
+        Err(failure) if failure.exit() == Exit::Unreachable => Err(failure),
+        _ => Ok(()),
+    }
 }
 
 async fn fetch(asking: &Asking, aside: &Path) -> Result<(), Failure> {
@@ -250,6 +259,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         Compact::of(&item)
     });
     let restore = ops::Restore::of(&Vec::from_iter(wanted));
+    check_quorum(&asking).await?;
     let preview = asking.question(restore.clone().dry_run(true)).await?;
     let objects = &preview.objects;
     let ids: Vec<_> = objects

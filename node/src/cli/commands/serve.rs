@@ -447,6 +447,8 @@ pub(crate) fn start_logging(log: &str, format: LogFormat) -> Result<(), Failure>
     let colour = io::IsTerminal::is_terminal(&io::stderr()) && may_colour();
     let logging = tracing_subscriber::fmt()
         .with_env_filter(filter)
+        // Reporting a failed write would go to the same closed pipe, and panic.
+        .log_internal_errors(false)
         .with_writer(io::stderr);
     let set = match format {
         LogFormat::Text => logging.with_ansi(colour).with_target(false).try_init(),
