@@ -130,6 +130,7 @@ def within_schedule(c: Cluster, flags: int, count: int) -> tuple[list[float], st
         path = f"{ENV}/flags/flag-{number}:disable"
         times.append(milliseconds(post, c, path, None, c.seeds[number % 3]))
         c.cli(f"pending cancel {key}")
+        c.cli(f"flag enable flag-{number} -e e")
     return times, f"{flags} flags"
 
 

@@ -379,6 +379,8 @@ fn pruning_keeps_what_a_kept_policy_uses() {
     for (name, text) in files {
         here.write(name, text);
     }
+    // Only kinds that have files are pruned.
+    here.write("environments/prod/segments/other.json", "{}");
     here.run("apply --yes").exits(0);
     here.node.run("flag disable second --env prod").exits(0);
     for (name, _) in files {

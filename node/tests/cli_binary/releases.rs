@@ -247,7 +247,7 @@ fn a_write_names_the_pending_changes_that_it_affects() {
         ),
         ("flag disable g -e e", "is suspended"),
         (
-            "flag rollout g -e e on=50,off=50",
+            "flag rollout g -e e on=50 off=50",
             "is suspended; if it is resumed, it will enable g",
         ),
         (
