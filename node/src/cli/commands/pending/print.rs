@@ -42,6 +42,7 @@ fn status(change: &PendingChange) -> String {
         (PendingState::Active, _) if change.step > 0 => {
             format!("running{reached}, next step at {}", time(change.due_ms))
         }
+        (PendingState::Active, _) if change.at_ms.is_none() => "due, but not applied yet".into(),
         (PendingState::Active, _) => format!("scheduled for {}", time(change.due_ms)),
         (PendingState::AwaitingApproval, _)
             if let (Some(at_ms), 0) = (change.at_ms, change.step) =>
@@ -216,4 +217,18 @@ pub(crate) async fn report(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_with_a_time_is_called_scheduled() {
+        let mut change = PendingChange::default();
+        (change.state, change.due_ms) = (PendingState::Active, 1_000);
+        assert_eq!(status(&change), "due, but not applied yet");
+        change.at_ms = Some(1_000);
+        assert_eq!(status(&change), "scheduled for 1970-01-01T00:00:01Z");
+    }
 }
