@@ -9,7 +9,7 @@ use pennon_evaluator::{
 };
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{ExperimentConfig, PendingOp, StoredValue, Webhook};
+use pennon_raft_store::values::{ExperimentConfig, PendingOp, PendingState, StoredValue, Webhook};
 
 use crate::managed::{self, Owner, Owners};
 use crate::stored;
@@ -184,24 +184,37 @@ pub(crate) fn left_running(after: &Machine, object: &ObjectId, previous: &str) -
                 .collect()
         }
         (ObjectKind::Policy, None) => {
-            let mut writes = after
-                .pending_on(object)
-                .flat_map(|(_, change)| &change.writes);
-            let is_enabled_later = writes
-                .any(|one| one.op == PendingOp::Enable && one.object().as_ref() == Some(object));
-            let message = "a pending change will enable the flag, which without a policy serves \
-                           it to all subjects; cancel that change";
-            let enabled_later = is_enabled_later.then(|| message.to_owned());
-            enabled_later
-                .into_iter()
-                .chain(ended_experiments(after, object, previous))
-                .collect()
+            let ended = ended_experiments(after, object, previous);
+            let enabled = enabled_later(after, object);
+            enabled.into_iter().chain(ended).collect()
         }
         (ObjectKind::Experiment, None) => Vec::from_iter(orphaned_rule(after, object, previous)),
         _ => Vec::new(),
     };
     let warning = |message| Warning::new("left-running", message);
     messages.into_iter().map(warning).collect()
+}
+
+/// Says so if a pending change enables the flag of a deleted policy.
+fn enabled_later(after: &Machine, policy: &ObjectId) -> Option<String> {
+    let mut subject = None;
+    for (_, change) in after.pending_on(policy) {
+        let mut writes = change.writes.iter();
+        if !writes.any(|one| one.op == PendingOp::Enable && one.object().as_ref() == Some(policy)) {
+            continue;
+        }
+        if !matches!(change.state, PendingState::Suspended | PendingState::Paused) {
+            subject = Some("a pending change".to_owned());
+            break;
+        }
+        let state = change.state.words();
+        subject = Some(format!("a pending change is {state}; if it is resumed, it"));
+    }
+    Some(format!(
+        "{} will enable the flag, which without a policy serves it to all subjects; \
+         cancel that change",
+        subject?
+    ))
 }
 
 /// The experiments that lost their rule with a deleted policy, without having been stopped.
