@@ -44,6 +44,23 @@ test('the list and the flag page follow rollouts, schedules, approvals and exper
   await expect(ui.field('Serve')).toHaveValue('off');
 });
 
+test('only a change with a time is called scheduled', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.call('environments/staging/flags/checkout:disable?at=2999-01-05T09:00:00Z', {});
+  await ui.open('releases');
+  const row = page.getByRole('row', { name: 'Turn off checkout in staging' });
+  await expect(row).toContainText('scheduled');
+  // A change without a time is applied too soon to be seen, so the node's response loses the time instead.
+  await page.route(/\/pending-changes\?/, async (route) => {
+    const json = await (await route.fetch()).json();
+    for (const { value } of json.items) delete value.at_ms;
+    await route.fulfill({ json });
+  });
+  await page.reload();
+  await expect(row).toContainText('not applied yet');
+  await expect(row).not.toContainText('scheduled');
+});
+
 test('an archived flag is not shown as on', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('flag', 'checkout', { ...BOOLEAN, archived: true }));

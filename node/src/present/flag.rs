@@ -183,6 +183,9 @@ fn progress(change: &PendingChange) -> String {
     let what = change.summary() + &time.unwrap_or_default();
     match change.state {
         PendingState::Active if change.held.is_some() => format!("Held by its guard: {what}"),
+        PendingState::Active if change.at_ms.is_none() => {
+            format!("Due, but not applied yet: {what}")
+        }
         PendingState::Active => format!("Scheduled: {what}"),
         _ => format!("{}{}: {what}", state[..1].to_uppercase(), &state[1..]),
     }
@@ -223,4 +226,18 @@ pub(crate) fn compare(
         .chain(segments)
         .filter(|one| diff::has_changes(&one.lines));
     diff(object).into_iter().chain(differing).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_with_a_time_is_called_scheduled() {
+        let mut change = PendingChange::default();
+        change.state = PendingState::Active;
+        assert!(progress(&change).starts_with("Due, but not applied yet: "));
+        change.at_ms = Some(1_000);
+        assert!(progress(&change).starts_with("Scheduled: "));
+    }
 }

@@ -38,7 +38,8 @@ function status({ state, step, held, blind, rollout, timeline: events, due_ms: d
   if (state !== 'active') return [badge(words(state), TONES[state]), at && !step && OPEN.includes(state) && `for ${time(at)}`];
   if (held) return [badge('held', 'warn'), held];
   if (step > 0 && step === rollout?.steps.length) return [badge('watching the last step', 'yes'), `until ${time(due)}`];
-  return step > 0 ? [badge('running', 'yes'), `next step ${time(due)}`] : [badge('scheduled'), time(due)];
+  if (step > 0) return [badge('running', 'yes'), `next step ${time(due)}`];
+  return at ? [badge('scheduled'), time(due)] : [badge('due'), 'not applied yet'];
 }
 
 /** @param {PendingChange} value */
