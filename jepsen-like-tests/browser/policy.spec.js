@@ -61,6 +61,23 @@ test('only a change with a time is called scheduled', async ({ page, ui, cluster
   await expect(row).not.toContainText('scheduled');
 });
 
+test('a paused change is overdue once its time has passed', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.call('environments/staging/flags/checkout:disable?at=2999-01-05T09:00:00Z', {});
+  await ui.open('releases');
+  await page.getByRole('link', { name: 'Turn off checkout in staging' }).click();
+  await page.getByRole('button', { name: 'Pause' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Pause' }).click();
+  await expect(page.getByRole('button', { name: 'Resume' })).toBeVisible();
+  await ui.open('releases');
+  const row = page.getByRole('row', { name: 'Turn off checkout in staging' });
+  await expect(row).toContainText('paused');
+  await expect(row).not.toContainText('overdue');
+  await page.clock.setFixedTime('2999-01-05T09:01:00Z');
+  await page.reload();
+  await expect(row).toContainText('overdue');
+});
+
 test('an archived flag is not shown as on', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('flag', 'checkout', { ...BOOLEAN, archived: true }));

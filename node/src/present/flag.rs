@@ -8,7 +8,7 @@ use pennon_evaluator::document::{Flag, Policy, Rule};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RuleShare;
-use pennon_raft_store::values::{PendingChange, PendingState, PendingWrite, Ramp};
+use pennon_raft_store::values::{Obstacle, PendingChange, PendingState, PendingWrite, Ramp};
 
 use super::diff::{self, Outline};
 use super::words::{self, name};
@@ -57,7 +57,10 @@ pub(crate) fn describe(
         .filter(|(key, _)| seen.insert(*key) && caller.may_see_pending(view, key)) // I12
         .map(|(key, change)| {
             build!(FlagActivity {
-                text: progress(change),
+                text: match change.obstacle(now_ms) {
+                    Some((Obstacle::Overdue, _)) => progress(change) + " (overdue)",
+                    _ => progress(change),
+                },
                 obstacle: change
                     .obstacle(now_ms)
                     .map(|(obstacle, _)| obstacle.as_str().into()),

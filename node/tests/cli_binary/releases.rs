@@ -286,3 +286,19 @@ fn a_restore_names_the_rule_of_a_rollout_that_it_brings_back() {
         .exits(0)
         .complains("no guard will roll it back");
 }
+
+#[test]
+fn the_lists_say_that_a_request_is_overdue() {
+    let node = crate::import::node();
+    node.run("env create e").exits(0);
+    node.run("flag create f").exits(0);
+    let at = jiff::Timestamp::now();
+    node.run(&format!(
+        "flag enable f -e e --request-approval --at {at:.0}"
+    ))
+    .exits(0);
+    for list in ["pending list", "flag list -e e"] {
+        let is_overdue = || node.run(list).exits(0).out.contains("(overdue)");
+        crate::support::eventually(list, || is_overdue().then_some(()));
+    }
+}

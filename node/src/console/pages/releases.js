@@ -35,7 +35,8 @@ const words = (name) => name.replace('_', ' ');
 function status({ state, step, held, blind, rollout, timeline: events, due_ms: due, at_ms: at }) {
   if (blind) return [state !== 'active' && badge(words(state), TONES[state]), badge('guard is blind', 'no'), blind];
   if (['suspended', 'lapsed'].includes(state)) return [badge(state, TONES[state]), [...events].findLast(({ event }) => event === state)?.detail];
-  if (state !== 'active') return [badge(words(state), TONES[state]), at && !step && OPEN.includes(state) && `for ${time(at)}`];
+  const isOverdue = step > 0 ? state === 'awaiting_approval' : OPEN.includes(state) && Number(at ?? Infinity) < Date.now();
+  if (state !== 'active') return [badge(words(state), TONES[state]), isOverdue && badge('overdue', 'no'), at && !step && OPEN.includes(state) && `for ${time(at)}`];
   if (held) return [badge('held', 'warn'), held];
   if (step > 0 && step === rollout?.steps.length) return [badge('watching the last step', 'yes'), `until ${time(due)}`];
   if (step > 0) return [badge('running', 'yes'), `next step ${time(due)}`];

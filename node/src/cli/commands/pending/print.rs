@@ -3,7 +3,7 @@
 use pennon_client::Version;
 use pennon_client::api::{GuardStatuses, Object, ObjectName, PendingWritten, ops};
 use pennon_raft_store::command::ObjectKind;
-use pennon_raft_store::values::{PendingChange, PendingState};
+use pennon_raft_store::values::{Obstacle, PendingChange, PendingState};
 use serde_json::{Value, json};
 
 use crate::cli::commands::objects::lists::print_rows;
@@ -44,14 +44,17 @@ fn status(change: &PendingChange) -> String {
         }
         (PendingState::Active, _) if change.at_ms.is_none() => "due, but not applied yet".into(),
         (PendingState::Active, _) => format!("scheduled for {}", time(change.due_ms)),
-        (PendingState::AwaitingApproval, _)
+        (state @ (PendingState::AwaitingApproval | PendingState::Paused), _)
             if let (Some(at_ms), 0) = (change.at_ms, change.step) =>
         {
-            format!("awaiting approval, for {}", time(at_ms))
+            format!("{}, for {}", state.words(), time(at_ms))
         }
         (state, _) => format!("{}{reached}", state.words()),
     };
-    status + change.blind.as_ref().map_or("", |_| " (guard is blind)")
+    match change.obstacle(now_ms()) {
+        Some((Obstacle::Overdue, _)) => status + " (overdue)",
+        _ => status + change.blind.as_ref().map_or("", |_| " (guard is blind)"),
+    }
 }
 
 /// What the guards see now, unless the rollout is over or the node is too old to say.
@@ -230,5 +233,17 @@ mod tests {
         assert_eq!(status(&change), "due, but not applied yet");
         change.at_ms = Some(1_000);
         assert_eq!(status(&change), "scheduled for 1970-01-01T00:00:01Z");
+    }
+
+    #[test]
+    fn a_paused_change_shows_its_time_and_whether_it_has_passed() {
+        let mut change = PendingChange::default();
+        (change.state, change.at_ms) = (PendingState::Paused, Some(32_472_144_000_000));
+        assert_eq!(status(&change), "paused, for 2999-01-01T00:00:00Z");
+        change.at_ms = Some(1_000);
+        assert_eq!(
+            status(&change),
+            "paused, for 1970-01-01T00:00:01Z (overdue)"
+        );
     }
 }
