@@ -15,7 +15,8 @@ export function showHealth(warnings, hasFailed) {
   const isStale = hasFailed || stale || stalenessMs > STALE_MS;
   statusLine.className = isStale ? 'state warn' : 'state yes';
   fill(statusLine, `${node} · version ${version} · ${isStale ? 'stale' : 'up to date'}`);
-  const text = [...warnings, ...stale ? ['The cluster has no quorum. This page may be stale, and changes cannot be saved.'] : []].join(' ');
+  const sentences = warnings.map((warning) => warning.replace(/\.?$/, '.'));
+  const text = [...sentences, ...stale ? ['The cluster has no quorum. This page may be stale, and changes cannot be saved.'] : []].join(' ');
   // Screen readers should not hear every second that passes.
   if (text.replace(/\d+/g, '') !== banner.textContent.replace(/\d+/g, '')) fill(banner, text || null);
 }
