@@ -1,6 +1,7 @@
 //! The warnings of a write, for every path: write responses, reviews, pending changes and the CLI's plans.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy, Segment};
 use pennon_evaluator::lint::{self, Documents, Warning};
@@ -8,10 +9,13 @@ use pennon_evaluator::{
     EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, StateKey, Version, parse_json,
 };
 use pennon_raft_store::command::{ObjectId, ObjectKind};
-use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{ExperimentConfig, PendingOp, PendingState, StoredValue, Webhook};
+use pennon_raft_store::machine::{Machine, Object};
+use pennon_raft_store::plan::{Operation, RequestedWrite};
+use pennon_raft_store::values::{ExperimentConfig, StoredValue, Webhook};
 
+use crate::auth::Caller;
 use crate::managed::{self, Owner, Owners};
+use crate::releases::consequences::{enables_without_policy, without_policy};
 use crate::stored;
 
 /// The maximum number of flags that one warning names.
@@ -161,8 +165,29 @@ pub(crate) fn visible_to_browsers(flag: &str) -> Warning {
     Warning::new("visible-to-browsers", message)
 }
 
+/// The objects that these writes may archive or delete, with their values so far.
+pub(crate) fn retired(before: &Machine, writes: &[RequestedWrite]) -> Vec<(ObjectId, Arc<Object>)> {
+    let retired = writes.iter().filter(|write| match &write.operation {
+        Operation::Put(value) => {
+            write.object.kind() == ObjectKind::Flag
+                && (value.contains("archived") || value.contains("\\u"))
+                && before.object(&write.object).is_some()
+                && Flag::parse(value).is_ok_and(|flag| flag.archived)
+        }
+        other => *other == Operation::Delete,
+    });
+    retired
+        .filter_map(|write| Some((write.object.clone(), before.object(&write.object)?.clone())))
+        .collect()
+}
+
 /// What archiving a flag, or deleting a policy or an experiment, leaves running. `previous` is the replaced value.
-pub(crate) fn left_running(after: &Machine, object: &ObjectId, previous: &str) -> Vec<Warning> {
+pub(crate) fn left_running(
+    after: &Machine,
+    caller: &Caller,
+    object: &ObjectId,
+    previous: &str,
+) -> Vec<Warning> {
     let messages = match (object.kind(), after.object(object)) {
         (ObjectKind::Flag, Some(now)) => {
             let is_archived = |text| Flag::parse(text).is_ok_and(|flag| flag.archived);
@@ -184,37 +209,17 @@ pub(crate) fn left_running(after: &Machine, object: &ObjectId, previous: &str) -
                 .collect()
         }
         (ObjectKind::Policy, None) => {
+            let pending = after.pending_on(object);
+            let enables = pending.filter(|(_, change)| enables_without_policy(change, object));
+            let enables = enables.map(|(key, _)| without_policy(after, caller, key, object));
             let ended = ended_experiments(after, object, previous);
-            let enabled = enabled_later(after, object);
-            enabled.into_iter().chain(ended).collect()
+            enables.chain(ended).collect()
         }
         (ObjectKind::Experiment, None) => Vec::from_iter(orphaned_rule(after, object, previous)),
         _ => Vec::new(),
     };
     let warning = |message| Warning::new("left-running", message);
     messages.into_iter().map(warning).collect()
-}
-
-/// Says so if a pending change enables the flag of a deleted policy.
-fn enabled_later(after: &Machine, policy: &ObjectId) -> Option<String> {
-    let mut subject = None;
-    for (_, change) in after.pending_on(policy) {
-        let mut writes = change.writes.iter();
-        if !writes.any(|one| one.op == PendingOp::Enable && one.object().as_ref() == Some(policy)) {
-            continue;
-        }
-        if !matches!(change.state, PendingState::Suspended | PendingState::Paused) {
-            subject = Some("a pending change".to_owned());
-            break;
-        }
-        let state = change.state.words();
-        subject = Some(format!("a pending change is {state}; if it is resumed, it"));
-    }
-    Some(format!(
-        "{} will enable the flag, which without a policy serves it to all subjects; \
-         cancel that change",
-        subject?
-    ))
 }
 
 /// The experiments that lost their rule with a deleted policy, without having been stopped.

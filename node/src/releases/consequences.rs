@@ -8,7 +8,9 @@ use pennon_evaluator::{StateKey, StateKind, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Draft, Operation, RequestedWrite};
-use pennon_raft_store::values::{PendingChange, PendingState, PendingWrite, Ramp, StoredValue};
+use pennon_raft_store::values::{
+    PendingChange, PendingOp, PendingState, PendingWrite, Ramp, StoredValue,
+};
 use serde_json::Value;
 
 use crate::auth::Caller;
@@ -109,13 +111,49 @@ fn enables<'a>(
             && caller.may_see_pending(view, key) // I12
             && writes.any(|write| write.key == policy.key() && write.enables())
     });
-    open.map(|(key, change)| match change.state {
+    open.map(|(key, change)| subject(key, change))
+}
+
+/// Names an open change and what it waits for, ahead of "will ...".
+fn subject(key: &str, change: &PendingChange) -> String {
+    match change.state {
         state @ (PendingState::Suspended | PendingState::Paused) => format!(
             "pending change {key} is {}; if it is resumed, it",
             state.words()
         ),
+        PendingState::AwaitingApproval => {
+            format!("pending change {key} awaits approval; if it is approved, it")
+        }
         _ => format!("pending change {key}"),
-    })
+    }
+}
+
+/// Whether a change that has not started creates an enabled policy if this one is deleted before it.
+pub(crate) fn enables_without_policy(change: &PendingChange, policy: &ObjectId) -> bool {
+    let creates = |write: &PendingWrite| {
+        matches!(write.op, PendingOp::Enable | PendingOp::Rollout)
+            && write.object().as_ref() == Some(policy)
+    };
+    change.step == 0 && change.writes.iter().any(creates)
+}
+
+/// Says that the open change `key` enables the flag of a deleted policy.
+pub(crate) fn without_policy(
+    view: &Machine,
+    caller: &Caller,
+    key: &str,
+    policy: &ObjectId,
+) -> String {
+    let subject = match view.pending(key) {
+        Some(change) if caller.may_see_pending(view, key) => subject(key, change), // I12
+        _ => "a pending change".to_owned(),
+    };
+    let environment = policy.environment().map_or("", |key| key.as_str());
+    format!(
+        "{subject} will enable {} in {environment} without its policy, so no subject is excluded; \
+         cancel that change",
+        policy.key()
+    )
 }
 
 /// The pending enables whose audience depends on a segment or a prerequisite. Their approval covers only their own policy.

@@ -1,6 +1,7 @@
 //! What a pending change does, in the lines and warnings that an approver reads.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use pennon_client::api::ObjectDiff;
 use pennon_evaluator::document::{Document, Policy, Segment};
@@ -160,7 +161,9 @@ impl Review<'_> {
         {
             note("its time has passed, so it is applied as soon as it may go ahead".into());
         }
-        found.extend(self.conflicts());
+        let clashes = clashes(view, self.key);
+        found.extend(self.deleted_policies(&clashes));
+        found.extend(self.conflicts(clashes));
         found.truncate(WARNINGS_MAX);
         let objects = bookkeeping::other_objects(view, change);
         found.extend(projects::dependents(view, self.caller, &objects));
@@ -194,16 +197,65 @@ impl Review<'_> {
             .collect()
     }
 
+    /// Where it or another open change deletes a policy, and the other of the two can then enable the flag.
+    fn deleted_policies(&self, clashes: &[(Arc<str>, Clash)]) -> Vec<Warning> {
+        let mut messages = Vec::new();
+        for (write, policy) in self.change.writes.iter().zip(self.change.objects()) {
+            let others = self.view.pending_on(&policy);
+            for (key, other) in others.filter(|(key, _)| ***key != *self.key) {
+                let has = |kinds: &[Clash]| {
+                    let mut all = clashes.iter();
+                    all.any(|(with, clash)| with == key && kinds.contains(clash))
+                };
+                if write.op == PendingOp::Delete
+                    && enables_after(other, self.change, &policy)
+                    && !has(&[Clash::Ends, Clash::Excludes, Clash::VoidsApproval])
+                {
+                    messages.push(consequences::without_policy(
+                        self.view,
+                        self.caller,
+                        key,
+                        &policy,
+                    ));
+                }
+                let deletes = |one: &PendingWrite| {
+                    one.op == PendingOp::Delete && one.object().as_ref() == Some(&policy)
+                };
+                if other.writes.iter().any(deletes)
+                    && enables_after(self.change, other, &policy)
+                    && !has(&[Clash::Lapses, Clash::Excludes])
+                {
+                    let other = match self.caller.may_see_pending(self.view, key) {
+                        true => format!("pending change {key}"), // I12
+                        false => "another pending change".to_owned(),
+                    };
+                    messages.push(format!(
+                        "if {other} deletes the {policy} first, this change will enable the flag \
+                         without its policy, so no subject is excluded; cancel one of them"
+                    ));
+                }
+            }
+        }
+        let warning = |message| Warning::new("left-running", message);
+        messages.into_iter().map(warning).collect()
+    }
+
     /// How it interferes with the other open changes of its objects.
-    fn conflicts(&self) -> impl Iterator<Item = Warning> {
-        let clashes = clashes(self.view, self.key).into_iter();
+    fn conflicts(&self, clashes: Vec<(Arc<str>, Clash)>) -> impl Iterator<Item = Warning> {
+        let clashes = clashes.into_iter();
         let visible = clashes.filter(|(key, _)| self.caller.may_see_pending(self.view, key)); // I12
         visible.filter_map(|(key, clash)| {
-            let other = format!(
-                "pending change {key} ({})",
-                self.view.pending(&key)?.summary()
-            );
+            let rival = self.view.pending(&key)?;
+            let other = format!("pending change {key} ({})", rival.summary());
+            let is_ordered =
+                rival.step > 0 || (rival.at_ms.is_some() && self.change.at_ms.is_some());
             let message = match clash {
+                Clash::Lapses if !is_ordered => format!(
+                    "{other} writes the same part; if that is applied first, this change lapses"
+                ),
+                Clash::Ends if !is_ordered => {
+                    format!("{other} writes the same part, and lapses if this is applied first")
+                }
                 Clash::Lapses => {
                     format!("{other} writes the same part first, so this change would lapse")
                 }
@@ -230,6 +282,16 @@ impl Review<'_> {
             ))
         })
     }
+}
+
+/// Whether `change` can enable the flag of a policy after `deletion` has deleted it.
+fn enables_after(change: &PendingChange, deletion: &PendingChange, policy: &ObjectId) -> bool {
+    let is_earlier = change.at_ms.is_some() && change.at_ms < deletion.at_ms;
+    // One that is not active may be approved or resumed after its time.
+    let runs_first = is_earlier && change.state == PendingState::Active;
+    policy.kind() == ObjectKind::Policy
+        && !runs_first
+        && consequences::enables_without_policy(change, policy)
 }
 
 /// `before` has the exclusions that the edit lifts.

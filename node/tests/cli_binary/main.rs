@@ -15,6 +15,7 @@
 
 mod backups;
 mod commands;
+mod deleted_policies;
 mod dev;
 mod doctor;
 mod dry_runs;

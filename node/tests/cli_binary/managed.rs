@@ -331,24 +331,10 @@ fn a_deletion_names_what_it_leaves_running() {
         .exits(0);
     node.run(&format!("undo {version} --dry-run"))
         .exits(0)
-        .complains("will enable the flag");
+        .complains("will enable f in b without its policy");
     node.run("policy delete f -e b --force")
         .exits(0)
-        .complains("will enable the flag");
-}
-
-#[test]
-fn a_deletion_says_that_a_suspended_enable_needs_a_resume() {
-    let node = node();
-    rule(&node, "-e b --serve on", "plan in staff").exits(0);
-    node.run("flag enable f -e b --at 2099-01-01T00:00:00Z")
-        .exits(0);
-    node.run("flag disable f -e b")
-        .exits(0)
-        .complains("is suspended");
-    node.run("policy delete f -e b --force")
-        .exits(0)
-        .complains("is suspended; if it is resumed, it will enable the flag");
+        .complains("will enable f in b without its policy");
 }
 
 /// Takes a backup, runs `lines`, and expects the same warning from the restore and from its dry run.

@@ -1,17 +1,19 @@
 //! The dry run of a request as it would reach the leader, with its preconditions.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use pennon_client::api;
 use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{ObjectId, ObjectKind};
-use pennon_raft_store::machine::Machine;
+use pennon_raft_store::machine::{Machine, Object};
 use pennon_raft_store::plan::{Operation, Rejection, Request, WRITES_MAX};
-use pennon_raft_store::values::{PendingChange, StoredValue};
+use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 
 use super::{DryRun, Editor};
 use crate::editing::EditError;
+use crate::lint;
 use crate::present::diff;
 use crate::releases::consequences;
 use crate::releases::review::Review;
@@ -57,12 +59,15 @@ impl Editor {
         Ok(self.with_effects(preview, &run, requested))
     }
 
-    /// The warnings about a missing approval and interrupted pending changes. A refusal is left to the write.
+    /// The warnings about a missing approval, interrupted pending changes and what is left running.
+    /// A refusal is left to the write.
     pub(crate) fn release_warnings(&self, mut request: Request) -> Vec<Warning> {
         let view: &Machine = &self.view;
         let mut warnings = Vec::new();
         let is_gated = |key: &EnvironmentKey| view.requires_approval(key.as_str());
-        let may_warn = view.unfinished().next().is_some() || view.environments().any(is_gated);
+        let may_warn = view.unfinished().next().is_some()
+            || view.environments().any(is_gated)
+            || !self.retired(&request).is_empty();
         if !may_warn {
             return warnings;
         }
@@ -95,7 +100,16 @@ impl Editor {
         warnings
     }
 
+    /// A restore has its own warnings about experiments, and replaces the pending changes.
+    fn retired(&self, request: &Request) -> Vec<(ObjectId, Arc<Object>)> {
+        match request.onto {
+            None => lint::retired(&self.view, &request.writes),
+            Some(_) => Vec::new(),
+        }
+    }
+
     fn add_release_warnings(&self, request: Request, warnings: &mut Vec<Warning>) {
+        let retired = self.retired(&request);
         if let Ok(Some(run)) = self.decide_unapproved(request, warnings) {
             let written = run.writes.iter().map(|write| &write.object);
             let (after, version) = (run.draft.machine(), self.view.next_version());
@@ -105,6 +119,10 @@ impl Editor {
                 version,
                 written,
             ));
+            let left = retired
+                .iter()
+                .flat_map(|(id, old)| lint::left_running(after, &self.caller, id, &old.value));
+            warnings.extend(left);
         }
     }
 
@@ -138,7 +156,13 @@ impl Editor {
             Some(_) => object.key(),
             None => "a new pending change",
         };
-        let (what, state) = (change.summary(), change.state.words());
+        let what = change.summary();
+        let state = match change.state {
+            PendingState::Active if change.step == 0 && change.at_ms.is_some() => {
+                "scheduled".into()
+            }
+            state => state.words(),
+        };
         preview.summary = Some(format!("{name} ({what}) would be {state}"));
         if change.state.is_open() {
             let review = Review {

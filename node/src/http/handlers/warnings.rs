@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Version, document};
 use pennon_raft_store::command::{ObjectId, ObjectKind, WriteResult};
@@ -16,6 +15,7 @@ use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{PendingChange, PendingOp};
 
+use crate::auth::Caller;
 use crate::core::Core;
 use crate::lint;
 use crate::managed::{self, Owner};
@@ -123,23 +123,12 @@ impl Review {
                 }),
                 _ => None,
             });
-        let retired = writes.iter().filter(|write| match &write.operation {
-            Operation::Put(value) => {
-                write.object.kind() == ObjectKind::Flag
-                    && (value.contains("archived") || value.contains("\\u"))
-                    && view.object(&write.object).is_some()
-                    && Flag::parse(value).is_ok_and(|flag| flag.archived)
-            }
-            other => *other == Operation::Delete,
-        });
-        let retired = retired
-            .filter_map(|write| Some((write.object.clone(), view.object(&write.object)?.clone())));
         let disabled = writes
             .iter()
             .filter(|write| write.operation == Operation::Enable(false));
         Review {
             puts: puts.collect(),
-            retired: retired.collect(),
+            retired: lint::retired(&view, writes),
             disabled: disabled.map(|write| write.object.clone()).collect(),
         }
     }
@@ -148,6 +137,7 @@ impl Review {
     pub(super) async fn finish(
         self,
         core: &Arc<Core>,
+        caller: &Caller,
         version: Version,
         results: &[WriteResult],
         in_list: bool,
@@ -181,6 +171,7 @@ impl Review {
         let bytes: usize = puts.iter().map(|put| put.value.len()).sum();
         let view = core.view();
         let node = core.clone();
+        let caller = caller.clone();
         let check = move || {
             let all = puts.iter().zip(previous).flat_map(|(put, previous)| {
                 let write = lint::Write {
@@ -212,7 +203,7 @@ impl Review {
                 .chain(
                     retired
                         .iter()
-                        .flat_map(|(id, old)| lint::left_running(&view, id, &old.value)),
+                        .flat_map(|(id, old)| lint::left_running(&view, &caller, id, &old.value)),
                 )
                 .chain(
                     disabled
