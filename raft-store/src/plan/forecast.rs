@@ -311,8 +311,16 @@ impl<'a> Forecast<'a> {
                 clash
                     .filter(|_| can_precede(first, second) && !builds_on_others(second_key, second))
             });
+            let both_run = |first: &PendingChange, second: &PendingChange| {
+                is_earlier(first.at_ms, second.at_ms)
+                    && in_sequence.contains(&key)
+                    && in_sequence.contains(other_key)
+            };
             let clash = match (ours, theirs) {
                 (Some(_), Some(_)) => Some(Clash::Excludes),
+                // A change between the two can undo the first, as a disable between an enable and a deletion does.
+                (Some(Clash::Ends), None) if both_run(change, other) => None,
+                (None, Some(Clash::Ends)) if both_run(other, change) => None,
                 (None, Some(Clash::Ends)) => Some(Clash::Lapses),
                 (None, Some(_)) => Some(Clash::Replaces),
                 (ours, None) => ours,
