@@ -13,9 +13,7 @@ use pennon_raft_store::machine::{Machine, Object};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{ExperimentConfig, StoredValue, Webhook};
 
-use crate::auth::Caller;
 use crate::managed::{self, Owner, Owners};
-use crate::releases::consequences::{enables_without_policy, without_policy};
 use crate::stored;
 
 /// The maximum number of flags that one warning names.
@@ -182,12 +180,7 @@ pub(crate) fn retired(before: &Machine, writes: &[RequestedWrite]) -> Vec<(Objec
 }
 
 /// What archiving a flag, or deleting a policy or an experiment, leaves running. `previous` is the replaced value.
-pub(crate) fn left_running(
-    after: &Machine,
-    caller: &Caller,
-    object: &ObjectId,
-    previous: &str,
-) -> Vec<Warning> {
+pub(crate) fn left_running(after: &Machine, object: &ObjectId, previous: &str) -> Vec<Warning> {
     let messages = match (object.kind(), after.object(object)) {
         (ObjectKind::Flag, Some(now)) => {
             let is_archived = |text| Flag::parse(text).is_ok_and(|flag| flag.archived);
@@ -208,13 +201,7 @@ pub(crate) fn left_running(
                 })
                 .collect()
         }
-        (ObjectKind::Policy, None) => {
-            let pending = after.pending_on(object);
-            let enables = pending.filter(|(_, change)| enables_without_policy(change, object));
-            let enables = enables.map(|(key, _)| without_policy(after, caller, key, object));
-            let ended = ended_experiments(after, object, previous);
-            enables.chain(ended).collect()
-        }
+        (ObjectKind::Policy, None) => ended_experiments(after, object, previous),
         (ObjectKind::Experiment, None) => Vec::from_iter(orphaned_rule(after, object, previous)),
         _ => Vec::new(),
     };

@@ -428,7 +428,7 @@ impl Editor {
         let text = value.to_string();
         let own = lint::Write::over(&self.view, object, &text).warnings(after);
         let found = self.view.object(object);
-        let left = found.map(|old| lint::left_running(after, &self.caller, object, &old.value));
+        let left = found.map(|old| lint::left_running(after, object, &old.value));
         own.into_iter().chain(left.unwrap_or_default())
     }
 

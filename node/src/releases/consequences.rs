@@ -128,32 +128,27 @@ fn subject(key: &str, change: &PendingChange) -> String {
     }
 }
 
-/// Whether a change that has not started creates an enabled policy if this one is deleted before it.
-pub(crate) fn enables_without_policy(change: &PendingChange, policy: &ObjectId) -> bool {
-    let creates = |write: &PendingWrite| {
-        matches!(write.op, PendingOp::Enable | PendingOp::Rollout)
-            && write.object().as_ref() == Some(policy)
-    };
-    change.step == 0 && change.writes.iter().any(creates)
+/// The flags that a change which was suspended enables although they have no policy, as after its deletion.
+pub(crate) fn without_policy(view: &Machine, change: &PendingChange) -> Vec<Warning> {
+    if change.step > 0 || change.latest("suspended").is_none() {
+        return Vec::new();
+    }
+    let enables = change.writes.iter().filter(|write| switches_on(write));
+    let warnings = enables.filter_map(PendingWrite::object).filter_map(|policy| {
+        let (flag, environment) = (policy.key(), policy.environment()?);
+        view.object(&ObjectId::flag(policy.key_arc()))?;
+        view.object(&policy).is_none().then(|| {
+            warning(format!(
+                "this change enables {flag} in {environment} without a policy, so no subject is excluded"
+            ))
+        })
+    });
+    warnings.take(WARNINGS_MAX).collect()
 }
 
-/// Says that the open change `key` enables the flag of a deleted policy.
-pub(crate) fn without_policy(
-    view: &Machine,
-    caller: &Caller,
-    key: &str,
-    policy: &ObjectId,
-) -> String {
-    let subject = match view.pending(key) {
-        Some(change) if caller.may_see_pending(view, key) => subject(key, change), // I12
-        _ => "a pending change".to_owned(),
-    };
-    let environment = policy.environment().map_or("", |key| key.as_str());
-    format!(
-        "{subject} will enable {} in {environment} without its policy, so no subject is excluded; \
-         cancel that change",
-        policy.key()
-    )
+/// Whether it enables whatever targeting it finds.
+pub(super) fn switches_on(write: &PendingWrite) -> bool {
+    matches!(write.op, PendingOp::Enable | PendingOp::Rollout)
 }
 
 /// The pending enables whose audience depends on a segment or a prerequisite. Their approval covers only their own policy.

@@ -1,7 +1,6 @@
 //! What a pending change does, in the lines and warnings that an approver reads.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use pennon_client::api::ObjectDiff;
 use pennon_evaluator::document::{Document, Policy, Segment};
@@ -161,9 +160,9 @@ impl Review<'_> {
         {
             note("its time has passed, so it is applied as soon as it may go ahead".into());
         }
-        let clashes = clashes(view, self.key);
-        found.extend(self.deleted_policies(&clashes));
-        found.extend(self.conflicts(clashes));
+        found.extend(consequences::without_policy(view, change));
+        found.extend(self.deleted_policies());
+        found.extend(self.conflicts());
         found.truncate(WARNINGS_MAX);
         let objects = bookkeeping::other_objects(view, change);
         found.extend(projects::dependents(view, self.caller, &objects));
@@ -197,70 +196,48 @@ impl Review<'_> {
             .collect()
     }
 
-    /// Where it or another open change deletes a policy, and the other of the two can then enable the flag.
-    fn deleted_policies(&self, clashes: &[(Arc<str>, Clash)]) -> Vec<Warning> {
+    /// Where it or another open change deletes a policy, which suspends the other of the two.
+    fn deleted_policies(&self) -> Vec<Warning> {
         let mut messages = Vec::new();
         for (write, policy) in self.change.writes.iter().zip(self.change.objects()) {
-            let others = self.view.pending_on(&policy);
-            for (key, other) in others.filter(|(key, _)| ***key != *self.key) {
-                let has = |kinds: &[Clash]| {
-                    let mut all = clashes.iter();
-                    all.any(|(with, clash)| with == key && kinds.contains(clash))
-                };
-                if write.op == PendingOp::Delete
-                    && enables_after(other, self.change, &policy)
-                    && !has(&[Clash::Ends, Clash::Excludes, Clash::VoidsApproval])
-                {
-                    messages.push(consequences::without_policy(
-                        self.view,
-                        self.caller,
-                        key,
-                        &policy,
-                    ));
-                }
-                let deletes = |one: &PendingWrite| {
-                    one.op == PendingOp::Delete && one.object().as_ref() == Some(&policy)
-                };
-                if other.writes.iter().any(deletes)
-                    && enables_after(self.change, other, &policy)
-                    && !has(&[Clash::Lapses, Clash::Excludes])
-                {
-                    let other = match self.caller.may_see_pending(self.view, key) {
-                        true => format!("pending change {key}"), // I12
-                        false => "another pending change".to_owned(),
-                    };
+            let others = self.view.pending_on(&policy).filter(|(key, _)| {
+                ***key != *self.key && self.caller.may_see_pending(self.view, key) // I12
+            });
+            for (key, other) in others {
+                if write.op == PendingOp::Delete && may_suspend(self.change, other, &policy) {
                     messages.push(format!(
-                        "if {other} deletes the {policy} first, this change will enable the flag \
-                         without its policy, so no subject is excluded; cancel one of them"
+                        "if this deletes the {policy} first, pending change {key} ({}) is stopped",
+                        other.summary()
+                    ));
+                } else if consequences::switches_on(write)
+                    && may_suspend(other, self.change, &policy)
+                {
+                    messages.push(format!(
+                        "if pending change {key} deletes the {policy} first, this change is stopped"
                     ));
                 }
             }
         }
-        let warning = |message| Warning::new("left-running", message);
+        let warning = |message| Warning::new("pending-conflict", message);
         messages.into_iter().map(warning).collect()
     }
 
-    /// How it interferes with the other open changes of its objects.
-    fn conflicts(&self, clashes: Vec<(Arc<str>, Clash)>) -> impl Iterator<Item = Warning> {
-        let clashes = clashes.into_iter();
+    /// How it interferes with the other open changes of its objects. A pause, an approval or a third change can alter
+    /// their order, so none is stated.
+    fn conflicts(&self) -> impl Iterator<Item = Warning> {
+        let clashes = clashes(self.view, self.key).into_iter();
         let visible = clashes.filter(|(key, _)| self.caller.may_see_pending(self.view, key)); // I12
         visible.filter_map(|(key, clash)| {
-            let rival = self.view.pending(&key)?;
-            let other = format!("pending change {key} ({})", rival.summary());
-            let is_ordered =
-                rival.step > 0 || (rival.at_ms.is_some() && self.change.at_ms.is_some());
+            let other = format!(
+                "pending change {key} ({})",
+                self.view.pending(&key)?.summary()
+            );
             let message = match clash {
-                Clash::Lapses if !is_ordered => format!(
+                Clash::Lapses => format!(
                     "{other} writes the same part; if that is applied first, this change lapses"
                 ),
-                Clash::Ends if !is_ordered => {
-                    format!("{other} writes the same part, and lapses if this is applied first")
-                }
-                Clash::Lapses => {
-                    format!("{other} writes the same part first, so this change would lapse")
-                }
                 Clash::Ends => {
-                    format!("{other} would lapse, because this change writes the same part first")
+                    format!("{other} writes the same part, and lapses if this is applied first")
                 }
                 Clash::Replaces => format!("this replaces the default that {other} sets earlier"),
                 Clash::IsReplaced => format!("{other} later replaces the default that this sets"),
@@ -284,14 +261,19 @@ impl Review<'_> {
     }
 }
 
-/// Whether `change` can enable the flag of a policy after `deletion` has deleted it.
-fn enables_after(change: &PendingChange, deletion: &PendingChange, policy: &ObjectId) -> bool {
+/// Whether `deletion` deletes a policy that `change` enables, and is not scheduled to follow it.
+fn may_suspend(deletion: &PendingChange, change: &PendingChange, policy: &ObjectId) -> bool {
+    let has = |change: &PendingChange, is_wanted: fn(&PendingWrite) -> bool| {
+        let mut writes = change.writes.iter();
+        writes.any(|write| is_wanted(write) && write.object().as_ref() == Some(policy))
+    };
     let is_earlier = change.at_ms.is_some() && change.at_ms < deletion.at_ms;
     // One that is not active may be approved or resumed after its time.
     let runs_first = is_earlier && change.state == PendingState::Active;
-    policy.kind() == ObjectKind::Policy
-        && !runs_first
-        && consequences::enables_without_policy(change, policy)
+    !runs_first
+        && change.step == 0
+        && has(deletion, |write| write.op == PendingOp::Delete)
+        && has(change, consequences::switches_on)
 }
 
 /// `before` has the exclusions that the edit lifts.

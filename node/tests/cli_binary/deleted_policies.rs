@@ -1,8 +1,9 @@
-//! A pending change that enables a flag after its policy is deleted reaches subjects that the policy excluded.
+//! A pending enable must not reach the subjects that a deleted policy excluded.
 
-use crate::support::Single;
+use crate::support::{Single, eventually};
 
-const WARNING: &str = "will enable f in e without its policy";
+const SUSPENDED: &str = "is suspended: the policy f in e was deleted";
+const UNTARGETED: &str = "this change enables f in e without a policy";
 const ENABLE: &str = "flag enable f -e e --at 2999-01-05T09:00Z";
 
 /// A node where `f` is off in `e`, and has a rule.
@@ -17,48 +18,98 @@ fn node() -> Single {
 
 /// The ID of the pending change that a command creates.
 fn pending(node: &Single, line: &str) -> String {
-    node.run(line).exits(0);
-    let items = node.run("pending list -o json").json()["items"].take();
-    let items = items.as_array().unwrap().iter();
-    let latest = items.max_by_key(|item| item["value"]["timeline"][0]["version"].as_u64());
-    latest.unwrap()["key"].as_str().unwrap().to_owned()
+    let created = node.run(&format!("{line} -o json")).exits(0).json();
+    created["pending"].as_str().unwrap().to_owned()
+}
+
+fn state(node: &Single, id: &str) -> serde_json::Value {
+    node.run(&format!("pending get {id} -o json")).json()["value"]["state"].take()
 }
 
 #[test]
-fn a_deletion_names_each_enable_and_what_it_waits_for() {
+fn a_deletion_suspends_each_enable_and_no_disable() {
     let node = node();
     let suspended = pending(&node, ENABLE);
     node.run("flag disable f -e e").exits(0);
-    let scheduled = pending(&node, ENABLE);
-    let requested = pending(&node, "flag enable f -e e --request-approval");
+    let enables = [
+        suspended,
+        pending(&node, ENABLE),
+        pending(&node, "flag enable f -e e --request-approval"),
+    ];
+    let disable = pending(&node, "flag disable f -e e --at 2999-01-06T09:00Z");
     for options in ["--dry-run", "--force"] {
         let mut said = node
             .run(&format!("policy delete f -e e {options}"))
             .exits(0);
-        for subject in [
-            format!("{suspended} is suspended; if it is resumed, it"),
-            format!("{requested} awaits approval; if it is approved, it"),
-            scheduled.clone(),
-        ] {
-            said = said.complains(&format!("pending change {subject} {WARNING}"));
+        for id in &enables {
+            said = said.complains(&format!("{id} (enable f in e) {SUSPENDED}"));
+        }
+    }
+    assert_eq!(state(&node, &disable), "active");
+    for id in &enables {
+        assert_eq!(state(&node, id), "suspended");
+        node.run("doctor")
+            .prints(&format!("{id} (enable f in e) {SUSPENDED}"));
+        for verb in ["get", "resume"] {
+            node.run(&format!("pending {verb} {id}"))
+                .exits(0)
+                .complains(UNTARGETED);
         }
     }
 }
 
 #[test]
-fn a_deletion_names_a_scheduled_rollout() {
+fn a_deletion_suspends_a_scheduled_rollout() {
     let node = node();
     let start = "rollout start f -e e --steps 50,100 --every 1h --at 2999-01-05T09:00Z";
     node.run(start).exits(0);
     node.run("policy delete f -e e --force")
         .exits(0)
-        .complains(WARNING);
+        .complains(SUSPENDED);
+}
+
+#[test]
+fn a_deletion_that_the_scheduler_applies_suspends_the_enable() {
+    let node = node();
+    let enable = pending(&node, ENABLE);
+    let now = jiff::Timestamp::now();
+    node.run(&format!("policy delete f -e e --at {now:.0}"))
+        .exits(0);
+    eventually("the suspension", || {
+        (state(&node, &enable) == "suspended").then_some(())
+    });
+}
+
+#[test]
+fn resuming_an_enable_that_is_due_says_that_it_has_no_policy() {
+    let node = node();
+    let enable = pending(&node, "flag enable f -e e --request-approval");
+    node.run("policy delete f -e e --force").exits(0);
+    node.run(&format!("pending resume {enable}")).exits(0);
+    node.run(&format!(
+        "pending approve {enable} --override --reason test --yes -o json"
+    ))
+    .exits(0)
+    .prints(UNTARGETED);
+}
+
+#[test]
+fn a_deleted_flag_is_not_said_to_be_enabled() {
+    let node = node();
+    let enable = pending(&node, ENABLE);
+    let deleted = node.run("flag delete f --with-policies --force").exits(0);
+    let shown = node.run(&format!("pending get {enable}")).exits(0);
+    assert!(!shown.err.contains(UNTARGETED), "{}", shown.err);
+    deleted.complains("is suspended: f was deleted");
 }
 
 #[test]
 fn a_deferred_deletion_warns_unless_it_follows_the_enable() {
     let node = node();
-    node.run(ENABLE).exits(0);
+    let warning = format!(
+        "first, pending change {} (enable f in e) is stopped",
+        pending(&node, ENABLE)
+    );
     for (options, warns) in [
         ("--at 2999-01-04T09:00Z", true),
         ("--request-approval", true),
@@ -67,17 +118,27 @@ fn a_deferred_deletion_warns_unless_it_follows_the_enable() {
         let said = node
             .run(&format!("policy delete f -e e {options} --dry-run"))
             .exits(0);
-        assert_eq!(said.err.contains(WARNING), warns, "{options}: {}", said.err);
+        assert_eq!(
+            said.err.contains(&warning),
+            warns,
+            "{options}: {}",
+            said.err
+        );
     }
 }
 
 #[test]
-fn a_request_is_not_told_that_it_must_lapse() {
+fn a_deletion_is_told_of_a_lapse_only_where_it_can_happen() {
     let node = node();
     node.run(ENABLE).exits(0);
-    node.run("policy delete f -e e --request-approval")
+    let delete = "policy delete f -e e --at 2999-01-07T09:00Z --dry-run";
+    node.run(delete)
         .exits(0)
         .complains("if that is applied first, this change lapses");
+    node.run("flag disable f -e e --at 2999-01-06T09:00Z")
+        .exits(0);
+    let said = node.run(delete).exits(0);
+    assert!(!said.err.contains("lapse"), "{}", said.err);
 }
 
 #[test]
@@ -86,13 +147,9 @@ fn an_enable_warns_unless_it_precedes_the_scheduled_deletion() {
     node.run("policy delete f -e e --at 2999-01-05T09:00Z")
         .exits(0);
     for (day, warns) in [("04", false), ("06", true)] {
-        let said = node.run(&format!(
-            "flag enable f -e e --at 2999-01-{day}T09:00Z --dry-run"
-        ));
-        let said = said.exits(0).prints("would be scheduled");
-        let warned = said
-            .err
-            .contains("this change will enable the flag without its policy");
+        let enable = format!("flag enable f -e e --at 2999-01-{day}T09:00Z --dry-run");
+        let said = node.run(&enable).exits(0).prints("would be scheduled");
+        let warned = said.err.contains("first, this change is stopped");
         assert_eq!(warned, warns, "{day}: {}", said.err);
     }
 }
@@ -108,7 +165,34 @@ fn pruning_warns_before_it_writes() {
     let path = [folder.path().to_str().unwrap()];
     node.run_with("export -f", &path).exits(0);
     std::fs::remove_file(folder.path().join("environments/e/policies/f.json")).unwrap();
-    node.run_with("apply --prune --force --dry-run -f", &path)
+    for (options, warning) in [
+        ("", SUSPENDED),
+        (" --at 2999-01-04T09:00Z", "(enable f in e) is stopped"),
+        (" --at 2999-01-06T09:00Z", "this change lapses"),
+    ] {
+        node.run_with(
+            &format!("apply --prune --force --dry-run{options} -f"),
+            &path,
+        )
         .exits(0)
-        .complains(WARNING);
+        .complains(warning);
+    }
+}
+
+#[test]
+fn the_dry_run_of_apply_names_the_rollout_of_a_flag_that_it_archives() {
+    let node = node();
+    node.run("rollout start f -e e --steps 50,100 --every 1h")
+        .exits(0);
+    let folder = tempfile::tempdir().unwrap();
+    let path = [folder.path().to_str().unwrap()];
+    node.run_with("export -f", &path).exits(0);
+    let file = folder.path().join("flags/f.json");
+    let text = std::fs::read_to_string(&file).unwrap();
+    let mut flag: serde_json::Value = serde_json::from_str(&text).unwrap();
+    flag["archived"] = true.into();
+    std::fs::write(file, flag.to_string()).unwrap();
+    node.run_with("apply --dry-run -f", &path)
+        .exits(0)
+        .complains("[left-running]");
 }

@@ -331,10 +331,10 @@ fn a_deletion_names_what_it_leaves_running() {
         .exits(0);
     node.run(&format!("undo {version} --dry-run"))
         .exits(0)
-        .complains("will enable f in b without its policy");
+        .complains("is suspended: the policy f in b was deleted");
     node.run("policy delete f -e b --force")
         .exits(0)
-        .complains("will enable f in b without its policy");
+        .complains("is suspended: the policy f in b was deleted");
 }
 
 /// Takes a backup, runs `lines`, and expects the same warning from the restore and from its dry run.

@@ -1,7 +1,7 @@
 //! What a change set does to other pending changes, in the same entry (I13).
 //!
-//! A kill switch, a rollback or the revocation of the author suspends them. A conflicting write or a closed window makes
-//! them lapse. An approval is void once it does not cover what the change would do.
+//! A kill switch, a rollback, a deletion or the revocation of the author suspends them. A conflicting write or a closed
+//! window makes them lapse. An approval is void once it does not cover what the change would do.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,6 +73,9 @@ pub(super) fn update(
     stopped.extend(own_objects.iter().filter(|_| authority.is_rollback));
     for policy in stopped {
         others.stop(policy);
+    }
+    for (object, _) in values.iter().filter(|(_, value)| value.is_none()) {
+        others.keep_off(object);
     }
     // The scheduler only deletes sign-ins that have ended.
     if *request.origin.actor != *PendingChange::SCHEDULER {
@@ -234,6 +237,24 @@ impl<'a> Others<'a> {
                 self.each_on(&segment, |other| other.interrupt(&why));
             }
         }
+    }
+
+    /// Suspends the changes that would enable a deleted policy, and so reach the subjects that it excluded.
+    fn keep_off(&mut self, policy: &ObjectId) {
+        let version = self.draft.version.get();
+        self.each_on(policy, |other| {
+            let enables = |write: &PendingWrite| {
+                matches!(write.op, PendingOp::Enable | PendingOp::Rollout) && write.is_of(policy)
+            };
+            // An earlier reason is replaced, because whoever resumes the change must know this one.
+            let latest = other.change.latest("suspended");
+            let has_reason = latest.is_some_and(|event| event.version == version);
+            if !has_reason && other.change.writes.iter().any(enables) {
+                other.suspend(format!(
+                    "the {policy} was deleted, so it would enable the flag without that targeting"
+                ));
+            }
+        });
     }
 
     /// Stops all changes of a flag that is deleted, and those of its former editors when it leaves their project.

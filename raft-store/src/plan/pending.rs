@@ -114,7 +114,7 @@ impl Transition<'_> {
     }
 
     /// The circumstances have changed, so the approval no longer counts.
-    fn suspend(&mut self, why: impl Into<String>) {
+    pub(super) fn suspend(&mut self, why: impl Into<String>) {
         (self.change.state, self.change.held) = (PendingState::Suspended, None);
         self.forget_approval();
         self.record("suspended", why);

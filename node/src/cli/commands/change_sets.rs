@@ -239,7 +239,13 @@ impl<'a> ChangeSets<'a> {
             return Ok(());
         };
         let post = why.on(ops::PostChanges::new(&self.body(first)));
-        let unchecked = match asking.question(DryRun::new(post)).await {
+        let previewed = asking.question(DryRun::new(post)).await;
+        if let Ok(preview) = &previewed {
+            let all = preview.warnings.iter();
+            let conflicts = all.filter(|one| one.code == "pending-conflict");
+            warnings::report(&asking.terminal, conflicts);
+        }
+        let unchecked = match previewed {
             Ok(_) if self.is_atomic() => return Ok(()),
             Ok(_) => "only the first change set was validated",
             Err(failure) if failure.exit() == Exit::Denied && !why.is_override => {

@@ -121,7 +121,7 @@ impl Editor {
             ));
             let left = retired
                 .iter()
-                .flat_map(|(id, old)| lint::left_running(after, &self.caller, id, &old.value));
+                .flat_map(|(id, old)| lint::left_running(after, id, &old.value));
             warnings.extend(left);
         }
     }

@@ -294,6 +294,8 @@ async fn commit(
         let changed = bookkeeping::other_objects(&before, &change);
         let applied = changed.iter().filter(|_| was_applied);
         let affected = projects::dependents(&view, &caller, applied);
+        let earlier = before.pending(id.key()).filter(|_| was_applied);
+        let untargeted = earlier.map(|earlier| consequences::without_policy(&before, earlier));
         let review = Review {
             view: &view,
             caller: &caller,
@@ -304,6 +306,7 @@ async fn commit(
         Some(
             [
                 review.warnings(),
+                untargeted.unwrap_or_default(),
                 events_deleted_by(&node, &change),
                 ended,
                 affected,

@@ -15,7 +15,6 @@ use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{PendingChange, PendingOp};
 
-use crate::auth::Caller;
 use crate::core::Core;
 use crate::lint;
 use crate::managed::{self, Owner};
@@ -137,7 +136,6 @@ impl Review {
     pub(super) async fn finish(
         self,
         core: &Arc<Core>,
-        caller: &Caller,
         version: Version,
         results: &[WriteResult],
         in_list: bool,
@@ -171,7 +169,6 @@ impl Review {
         let bytes: usize = puts.iter().map(|put| put.value.len()).sum();
         let view = core.view();
         let node = core.clone();
-        let caller = caller.clone();
         let check = move || {
             let all = puts.iter().zip(previous).flat_map(|(put, previous)| {
                 let write = lint::Write {
@@ -203,7 +200,7 @@ impl Review {
                 .chain(
                     retired
                         .iter()
-                        .flat_map(|(id, old)| lint::left_running(&view, &caller, id, &old.value)),
+                        .flat_map(|(id, old)| lint::left_running(&view, id, &old.value)),
                 )
                 .chain(
                     disabled

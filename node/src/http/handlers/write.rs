@@ -204,7 +204,7 @@ pub(crate) async fn submit_noting(
     let mut warnings = match review {
         Some(review) => {
             review
-                .finish(core, &call.caller, decided.version, &results, in_list)
+                .finish(core, decided.version, &results, in_list)
                 .await
         }
         None => Vec::new(),
