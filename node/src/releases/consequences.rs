@@ -128,18 +128,34 @@ fn subject(key: &str, change: &PendingChange) -> String {
     }
 }
 
-/// The flags that a change which was suspended enables although they have no policy, as after its deletion.
-pub(crate) fn without_policy(view: &Machine, change: &PendingChange) -> Vec<Warning> {
-    if change.step > 0 || change.latest("suspended").is_none() {
+/// The flags that the open change `key` would enable for everyone today, where its author may count on targeting: that
+/// may have been deleted while the change was suspended, or be pending itself.
+pub(crate) fn untargeted(view: &Machine, key: &str) -> Vec<Warning> {
+    let Some(change) = view.pending(key).filter(|change| change.step == 0) else {
         return Vec::new();
-    }
+    };
+    let was_suspended = change.latest("suspended").is_some();
+    let awaits_edit = |policy: &ObjectId| {
+        let mut others = view
+            .pending_on(policy)
+            .filter(|(other, _)| ***other != *key);
+        others.any(|(_, other)| other.writes.iter().any(|write| write.op == PendingOp::Put))
+    };
     let enables = change.writes.iter().filter(|write| switches_on(write));
-    let warnings = enables.filter_map(PendingWrite::object).filter_map(|policy| {
+    let policies = enables
+        .filter_map(PendingWrite::object)
+        .filter(|policy| was_suspended || awaits_edit(policy));
+    let warnings = policies.filter_map(|policy| {
+        let flag = document::<Flag>(view, &ObjectId::flag(policy.key_arc()))?;
+        let is_bare = document::<Policy>(view, &policy).is_none_or(|mut found| {
+            found.off_variant = None;
+            found == Policy::serving(flag.on_variant(), false)
+        });
         let (flag, environment) = (policy.key(), policy.environment()?);
-        view.object(&ObjectId::flag(policy.key_arc()))?;
-        view.object(&policy).is_none().then(|| {
+        is_bare.then(|| {
             warning(format!(
-                "this change enables {flag} in {environment} without a policy, so no subject is excluded"
+                "{flag} has no targeting in {environment}; \
+                 unless it gets some first, this change excludes no subject"
             ))
         })
     });

@@ -160,7 +160,7 @@ impl Review<'_> {
         {
             note("its time has passed, so it is applied as soon as it may go ahead".into());
         }
-        found.extend(consequences::without_policy(view, change));
+        found.extend(consequences::untargeted(view, self.key));
         found.extend(self.deleted_policies());
         found.extend(self.conflicts());
         found.truncate(WARNINGS_MAX);
@@ -206,14 +206,16 @@ impl Review<'_> {
             for (key, other) in others {
                 if write.op == PendingOp::Delete && may_suspend(self.change, other, &policy) {
                     messages.push(format!(
-                        "if this deletes the {policy} first, pending change {key} ({}) is stopped",
+                        "if this deletes the {policy} first, \
+                         pending change {key} ({}) is suspended or lapses",
                         other.summary()
                     ));
                 } else if consequences::switches_on(write)
                     && may_suspend(other, self.change, &policy)
                 {
                     messages.push(format!(
-                        "if pending change {key} deletes the {policy} first, this change is stopped"
+                        "if pending change {key} deletes the {policy} first, \
+                         this change is suspended or lapses"
                     ));
                 }
             }

@@ -3,7 +3,7 @@
 use crate::support::{Single, eventually};
 
 const SUSPENDED: &str = "is suspended: the policy f in e was deleted";
-const UNTARGETED: &str = "this change enables f in e without a policy";
+const UNTARGETED: &str = "f has no targeting in e";
 const ENABLE: &str = "flag enable f -e e --at 2999-01-05T09:00Z";
 
 /// A node where `f` is off in `e`, and has a rule.
@@ -94,6 +94,33 @@ fn resuming_an_enable_that_is_due_says_that_it_has_no_policy() {
 }
 
 #[test]
+fn resuming_warns_until_the_targeting_is_restored() {
+    let node = node();
+    let version = node.run("policy get f -e e -o json").json()["version"].take();
+    let enable = pending(&node, ENABLE);
+    node.run("policy delete f -e e --force").exits(0);
+    // This creates a policy that serves on to everyone.
+    node.run("flag disable f -e e").exits(0);
+    let resume = format!("pending resume {enable} --dry-run");
+    node.run(&resume).exits(0).complains(UNTARGETED);
+    node.run(&format!("policy undo f -e e --to {version}"))
+        .exits(0);
+    let said = node.run(&resume).exits(0);
+    assert!(!said.err.contains(UNTARGETED), "{}", said.err);
+}
+
+#[test]
+fn an_enable_warns_if_its_targeting_is_only_pending() {
+    let node = node();
+    node.run("policy delete f -e e --force").exits(0);
+    let alone = node.run(&format!("{ENABLE} --dry-run")).exits(0);
+    assert!(!alone.err.contains(UNTARGETED), "{}", alone.err);
+    let rule = "rule add f -e e --serve on --at 2999-01-04T09:00Z --when";
+    node.run_with(rule, &["plan in staff"]).exits(0);
+    node.run(ENABLE).exits(0).complains(UNTARGETED);
+}
+
+#[test]
 fn a_deleted_flag_is_not_said_to_be_enabled() {
     let node = node();
     let enable = pending(&node, ENABLE);
@@ -107,7 +134,7 @@ fn a_deleted_flag_is_not_said_to_be_enabled() {
 fn a_deferred_deletion_warns_unless_it_follows_the_enable() {
     let node = node();
     let warning = format!(
-        "first, pending change {} (enable f in e) is stopped",
+        "first, pending change {} (enable f in e) is suspended or lapses",
         pending(&node, ENABLE)
     );
     for (options, warns) in [
@@ -149,7 +176,9 @@ fn an_enable_warns_unless_it_precedes_the_scheduled_deletion() {
     for (day, warns) in [("04", false), ("06", true)] {
         let enable = format!("flag enable f -e e --at 2999-01-{day}T09:00Z --dry-run");
         let said = node.run(&enable).exits(0).prints("would be scheduled");
-        let warned = said.err.contains("first, this change is stopped");
+        let warned = said
+            .err
+            .contains("first, this change is suspended or lapses");
         assert_eq!(warned, warns, "{day}: {}", said.err);
     }
 }
@@ -167,7 +196,10 @@ fn pruning_warns_before_it_writes() {
     std::fs::remove_file(folder.path().join("environments/e/policies/f.json")).unwrap();
     for (options, warning) in [
         ("", SUSPENDED),
-        (" --at 2999-01-04T09:00Z", "(enable f in e) is stopped"),
+        (
+            " --at 2999-01-04T09:00Z",
+            "(enable f in e) is suspended or lapses",
+        ),
         (" --at 2999-01-06T09:00Z", "this change lapses"),
     ] {
         node.run_with(

@@ -251,7 +251,8 @@ impl<'a> Others<'a> {
             let has_reason = latest.is_some_and(|event| event.version == version);
             if !has_reason && other.change.writes.iter().any(enables) {
                 other.suspend(format!(
-                    "the {policy} was deleted, so it would enable the flag without that targeting"
+                    "the {policy} was deleted; \
+                     restore it before you resume, or no subject is excluded"
                 ));
             }
         });

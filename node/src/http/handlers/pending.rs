@@ -294,8 +294,7 @@ async fn commit(
         let changed = bookkeeping::other_objects(&before, &change);
         let applied = changed.iter().filter(|_| was_applied);
         let affected = projects::dependents(&view, &caller, applied);
-        let earlier = before.pending(id.key()).filter(|_| was_applied);
-        let untargeted = earlier.map(|earlier| consequences::without_policy(&before, earlier));
+        let untargeted = was_applied.then(|| consequences::untargeted(&before, id.key()));
         let review = Review {
             view: &view,
             caller: &caller,
