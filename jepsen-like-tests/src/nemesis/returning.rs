@@ -98,8 +98,10 @@ async fn copied_directory(act: &mut Act) -> Result<()> {
     process.set_option("--listen", free_address()?);
     process.set_option("--peer-listen", free_address()?);
     process.start()?;
+    // If the original has just moved, the copy has its former address, and learns of it from a peer instead.
+    let reasons = ["is a copy", "another process with a copy"];
     match (process.ended(STOPS_MAX).await, process.output()) {
-        (Ok(_), output) if output.contains("is a copy") => {
+        (Ok(_), output) if reasons.iter().any(|why| output.contains(why)) => {
             act.acted(format!("a copy of {name} has stopped"), 1);
         }
         (_, output) => act.complain(format!("a copy of {name} did not stop as one: {output}")),
