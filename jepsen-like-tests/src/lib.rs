@@ -1,4 +1,4 @@
-//! Real processes and simulated ones, faults, and the checkers that judge what happened.
+//! Real processes, faults, and the checkers that judge what happened.
 //!
 //! ```text
 //!  workloads ──► HTTP ──► three `pennon serve` processes ◄── signals ── cluster
@@ -17,7 +17,6 @@ mod harness;
 pub mod history;
 pub mod nemesis;
 pub mod report;
-pub mod simulation;
 pub mod streams;
 pub mod tool;
 pub mod workloads;

@@ -22,47 +22,22 @@ use serde_json::Value;
 /// Crates in the client's tree at most, itself included.
 const CLIENT_TREE_MAX: usize = 75;
 
-/// Each crate of the workspace with those it may depend on.
-const ARROWS: [(&str, &[&str]); 10] = [
-    ("pennon-evaluator", &[]),
-    ("pennon-raft-store", &["pennon-evaluator"]),
-    ("pennon-client-core", &["pennon-evaluator"]),
+/// Each crate of the workspace with those it may depend on, which are named without `pennon-`.
+const ARROWS: &[(&str, &str)] = &[
+    ("pennon-evaluator", ""),
+    ("pennon-raft-store", "evaluator"),
+    ("pennon-client-core", "evaluator"),
+    ("pennon-client-wasm", "evaluator client-core"),
+    ("pennon-client", "evaluator client-core"),
+    ("pennon-node", "evaluator raft-store client client-core"),
+    ("jepsen-like-tests", "evaluator raft-store client"),
     (
-        "pennon-client-wasm",
-        &["pennon-client-core", "pennon-evaluator"],
+        "pennon-simulation",
+        "evaluator raft-store client node jepsen-like-tests",
     ),
-    ("pennon-client", &["pennon-client-core", "pennon-evaluator"]),
-    (
-        "pennon-node",
-        &[
-            "pennon-raft-store",
-            "pennon-evaluator",
-            "pennon-client",
-            "pennon-client-core",
-        ],
-    ),
-    (
-        "jepsen-like-tests",
-        &[
-            "pennon-client",
-            "pennon-evaluator",
-            "pennon-raft-store",
-            "pennon-node",
-        ],
-    ),
-    ("pennon-between", &[]),
-    ("pennon-shared-build", &[]),
-    ("pennon-bench", TOOL_DEPENDENCIES),
-];
-
-/// What benchmarks  may depend on.
-const TOOL_DEPENDENCIES: &[&str] = &[
-    "pennon-evaluator",
-    "pennon-raft-store",
-    "pennon-client",
-    "pennon-node",
-    "jepsen-like-tests",
-    "pennon-between",
+    ("pennon-between", ""),
+    ("pennon-shared-build", ""),
+    ("pennon-bench", "evaluator client jepsen-like-tests"),
 ];
 
 /// Libraries that these crates alone may name. The client has an example with axum; that it does not
@@ -218,13 +193,14 @@ fn wrong_arrows(named: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
             ));
             continue;
         };
+        let allowed = Vec::from_iter(allowed.split(' '));
         let ours = ARROWS
             .iter()
             .map(|(name, _)| *name)
             .filter(|name| names.contains(*name));
         // Unit tests of a crate may name it under another feature set; nobody needs that here.
         wrong.extend(
-            ours.filter(|ours| !allowed.contains(ours))
+            ours.filter(|ours| !allowed.contains(&ours.trim_start_matches("pennon-")))
                 .map(|ours| format!("{name} -> {ours}")),
         );
         let owned = OWNED.iter().filter(|(library, owners)| {

@@ -1,4 +1,4 @@
-//! Integration tests of real processes, the simulator and the repository, linked as one binary.
+//! Integration tests of real processes and the repository, linked as one binary.
 
 #![allow(
     clippy::unwrap_used,
@@ -8,7 +8,6 @@
 
 mod bad_input;
 mod check;
-mod controls;
 mod crate_arrows;
 mod disk_full;
 mod drain;
@@ -24,5 +23,4 @@ mod links;
 mod manual;
 mod openfeature;
 mod released;
-mod simulation;
 mod versions;

@@ -17,7 +17,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
-use pennon_node::net::{Connect, TcpConnect};
+use pennon_client::{Connector, Endpoint, TcpConnector};
 use serde_json::Value;
 use tokio::task::AbortHandle;
 
@@ -40,13 +40,13 @@ pub enum NoAnswer {
 /// How connections are opened, and what is shown on them; by TCP and without a token unless told otherwise.
 #[derive(Clone)]
 pub struct Dial {
-    connect: Arc<dyn Connect>,
+    connect: Arc<dyn Connector>,
     token: Option<Arc<str>>,
 }
 
 impl Default for Dial {
     fn default() -> Dial {
-        Dial::by(Arc::new(TcpConnect::default()))
+        Dial::by(Arc::new(TcpConnector))
     }
 }
 
@@ -58,7 +58,7 @@ impl std::fmt::Debug for Dial {
 
 impl Dial {
     /// Opens them by something else.
-    pub fn by(connect: Arc<dyn Connect>) -> Dial {
+    pub fn by(connect: Arc<dyn Connector>) -> Dial {
         Dial {
             connect,
             token: None,
@@ -156,7 +156,9 @@ impl Connection {
     /// When nobody accepts within two seconds.
     pub async fn dial(dial: &Dial, address: &str) -> Result<Connection> {
         let connecting = async {
-            let io = dial.connect.connect(address).await?;
+            let endpoint =
+                Endpoint::parse(&format!("http://{address}")).map_err(std::io::Error::other)?;
+            let io = dial.connect.connect(&endpoint).await?;
             handshake(TokioIo::new(io))
                 .await
                 .map_err(std::io::Error::other)

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use http::HeaderMap;
-use pennon_node::auth::AdminTokens;
+use pennon_evaluator::SecretHash;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -14,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::Site;
-use crate::failure::{Failure, Result};
+use crate::failure::Result;
 
 /// Longest wait for an answer, or for the end of the connection.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -39,7 +38,7 @@ pub fn start(
     let site = site.clone();
     let token = site.dial.token();
     let as_client = token.map(|token| format!("authorization: Bearer {token}\r\n"));
-    let as_peer = operator.map(peer_line).transpose()?;
+    let as_peer = operator.map(peer_line);
     tasks.spawn(async move {
         let mut random = site.random(client);
         let mut node = 0;
@@ -69,15 +68,9 @@ pub fn start(
 }
 
 /// What nodes show each other, as a line of a request.
-fn peer_line(operator: &str) -> Result<String> {
-    let mut headers = HeaderMap::new();
-    let tokens = AdminTokens::parse(operator).map_err(Failure::new)?;
-    tokens.show_to_peer(&mut headers);
-    let lines = headers.iter().map(|(name, value)| {
-        let value = value.to_str().map_err(Failure::new)?;
-        Ok(format!("{name}: {value}\r\n"))
-    });
-    lines.collect()
+fn peer_line(operator: &str) -> String {
+    let key = SecretHash::of(&format!("pennon peer key 1\n{operator}"));
+    format!("pennon-peer-key: {key}\r\n")
 }
 
 /// Sends bytes, says or does not say that this was all, and reads what comes.

@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use jepsen_like_tests::say;
-use jepsen_like_tests::simulation::planned;
+use pennon_simulation::planned;
 
 use crate::many::child;
 use crate::settings::Settings;

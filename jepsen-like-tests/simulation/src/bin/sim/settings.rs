@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::Parser;
-use jepsen_like_tests::simulation::{Control, Kind, Parameters};
 use jepsen_like_tests::tool::number;
+use pennon_simulation::{Control, Kind, Parameters};
 
 /// Runs simulated clusters, in each of which one number decides everything
 #[derive(Clone, Debug, Parser)]

@@ -11,15 +11,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use jepsen_like_tests::Result;
+use jepsen_like_tests::checkers::judge::{self, Demand};
+use jepsen_like_tests::history::{Event, Header, History, Outcome, Recorder};
+
 use super::clients::Clients;
 use super::cluster::{Cluster, addresses};
 use super::faults::Faults;
 use super::swarm::{Parameters, Planned};
 use super::trace::Trace;
 use super::universe::Universe;
-use crate::checkers::judge::{self, Demand};
-use crate::failure::Result;
-use crate::history::{Event, Header, History, Outcome, Recorder};
 
 /// After healing, until writes go on and all nodes are in one state.
 const RECOVER_MS: u64 = 10_000;

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
+use jepsen_like_tests::{Failure, Result};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::runtime::{Builder, RngSeed, Runtime};
 use tokio::time::Instant;
 
 use super::universe::{Machine, Power, Universe};
-use crate::failure::{Failure, Result};
 
 /// The time of day at the beginning: 2026-01-01.
 pub(super) const BEGIN_UNIX_MS: u64 = 1_767_225_600_000;
@@ -234,7 +234,7 @@ impl Host {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::simulation::trace::Trace;
+    use crate::trace::Trace;
     use pennon_node::clock::Clock as _;
     use std::sync::Mutex;
 

@@ -8,6 +8,7 @@ mod returning;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use jepsen_like_tests::Result;
 use pennon_evaluator::Digest;
 use pennon_node::http::App;
 use pennon_node::server::{Extensions, Node, NodeOptions, Storage, Surroundings};
@@ -24,7 +25,6 @@ use super::network::Wires;
 use super::operator::{Operator, Step};
 use super::swarm::Parameters;
 use super::universe::{Power, Universe};
-use crate::failure::Result;
 
 const API: u16 = 7400;
 const PEER: u16 = 7500;

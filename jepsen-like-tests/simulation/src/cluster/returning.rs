@@ -1,12 +1,12 @@
 //! Nodes that come back different: from an older volume, as a copy, at another address, or without their events.
 
+use jepsen_like_tests::Result;
 use pennon_raft_store::disk::{Disk, MemoryDisk};
 use pennon_raft_store::exposures::LossCause;
 
 use super::{Cluster, Member, PEER};
-use crate::failure::Result;
-use crate::simulation::host::Host;
-use crate::simulation::universe::Power;
+use crate::host::Host;
+use crate::universe::Power;
 
 /// A peer port that is in nobody's `--join`.
 const OTHER_PEER: u16 = PEER + 1;

@@ -11,7 +11,7 @@
 //!
 //! What must hold: **the same seed gives the same trace**, in every process and on every machine;
 //! so one thread, paused clocks, seeded generators (tokio's, openraft's, the node's, the client's),
-//! no map whose order is chance. A verdict rests on the checkers of this crate and on what the
+//! no map whose order is chance. A verdict rests on the checkers of the harness and on what the
 //! cluster is seen to be.
 //!
 //! A simulator of our own instead of `turmoil` 0.7.2: that steps every machine by the same

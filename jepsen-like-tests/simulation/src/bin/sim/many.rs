@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use jepsen_like_tests::say;
-use jepsen_like_tests::simulation::{Judgement, Report};
+use pennon_simulation::{Judgement, Report};
 use serde_json::{Value, json};
 
 use crate::settings::Settings;

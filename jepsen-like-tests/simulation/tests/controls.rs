@@ -1,6 +1,6 @@
 //! Controls: whole systems that break a promise on purpose, and the checker that has to see it, by the
 //! rule that speaks of it. The same case with nothing broken is valid, so it is the control that is seen.
-//! Cases are written down in `simulation/cases.rs`; `scripts/sim --control NAME [--kept]` shows one.
+//! Cases are written down in `src/cases.rs`; `scripts/sim --control NAME [--kept]` shows one.
 
 #![cfg(debug_assertions)]
 #![allow(

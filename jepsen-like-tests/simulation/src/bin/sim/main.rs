@@ -12,8 +12,8 @@ mod shrink;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use jepsen_like_tests::simulation::{Judgement, Options, Report, log_to, planned, run};
 use jepsen_like_tests::{Failure, Result, say, tool};
+use pennon_simulation::{Judgement, Options, Report, log_to, planned, run};
 
 use crate::settings::Settings;
 

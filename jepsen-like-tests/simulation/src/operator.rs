@@ -8,13 +8,13 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use jepsen_like_tests::Result;
+use jepsen_like_tests::http1::{Call, Dial};
 use serde_json::{Value, json};
 
 use super::host::Host;
 use super::network::Wires;
 use super::universe::{Power, Universe};
-use crate::failure::Result;
-use crate::http1::{Call, Dial};
 
 /// Longest wait for an answer.
 const ANSWER_MAX: Duration = Duration::from_secs(3);

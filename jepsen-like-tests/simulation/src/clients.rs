@@ -8,6 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use jepsen_like_tests::history::{Evaluation, Event, Recorder, SubjectSeen};
+use jepsen_like_tests::http1::{Call, Connection, Dial};
+use jepsen_like_tests::workloads::registers::{self, Plan};
+use jepsen_like_tests::workloads::releases::Releases;
+use jepsen_like_tests::workloads::{Site, ended, exposures, pairs, streams};
+use jepsen_like_tests::{Failure, Result};
 use pennon_client::{Client, ClientBuilder, Freshness, Subject};
 use rand::RngExt;
 use serde_json::{Map, json};
@@ -20,12 +26,6 @@ use super::host::{Clocks, Host, Still};
 use super::network::Wires;
 use super::swarm::Parameters;
 use super::universe::Universe;
-use crate::failure::{Failure, Result};
-use crate::history::{Evaluation, Event, Recorder, SubjectSeen};
-use crate::http1::{Call, Connection, Dial};
-use crate::workloads::registers::{self, Plan};
-use crate::workloads::releases::Releases;
-use crate::workloads::{Site, ended, exposures, pairs, streams};
 
 const ENVIRONMENT: &str = "production";
 /// Machines of workloads; the rest are applications.

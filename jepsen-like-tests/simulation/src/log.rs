@@ -23,7 +23,9 @@ pub(crate) fn watch_over() {
             std::thread::sleep(STANDS_STILL);
             let now = NOW_MS.load(Ordering::Relaxed);
             if now == last {
-                crate::say(format!("time stands still at {now} ms: a task never waits"));
+                jepsen_like_tests::say(format!(
+                    "time stands still at {now} ms: a task never waits"
+                ));
                 std::process::abort();
             }
             last = now;
