@@ -93,6 +93,7 @@
 mod compile;
 mod eval;
 pub mod lint;
+mod macros;
 mod model;
 mod operators;
 mod protocol;

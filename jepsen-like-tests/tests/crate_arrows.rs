@@ -29,7 +29,11 @@ const ARROWS: &[(&str, &str)] = &[
     ("pennon-client-core", "evaluator"),
     ("pennon-client-wasm", "evaluator client-core"),
     ("pennon-client", "evaluator client-core"),
-    ("pennon-node", "evaluator raft-store client client-core"),
+    ("pennon-import", "evaluator"),
+    (
+        "pennon-node",
+        "evaluator raft-store client client-core import",
+    ),
     ("jepsen-like-tests", "evaluator raft-store client"),
     (
         "pennon-simulation",
@@ -39,6 +43,9 @@ const ARROWS: &[(&str, &str)] = &[
     ("pennon-shared-build", ""),
     ("pennon-bench", "evaluator client jepsen-like-tests"),
 ];
+
+/// The folders of the crates that make up the binary.
+const NODE_CRATES: &[&str] = &["node/import", "node"];
 
 /// Libraries that these crates alone may name. The client has an example with axum; that it does not
 /// link it is a test of its own.
@@ -357,7 +364,8 @@ fn the_time_of_day_is_read_in_few_places_and_never_for_ages() {
         ".unix_ms()",
     ];
     let mut read_in = BTreeSet::new();
-    for crate_ in ["evaluator", "raft-store", "client/core", "client", "node"] {
+    let libraries = ["evaluator", "raft-store", "client/core", "client"];
+    for crate_ in libraries.iter().chain(NODE_CRATES) {
         let mut found = Vec::new();
         files(&root().join(crate_).join("src"), &mut found);
         for file in found {
@@ -378,12 +386,14 @@ fn policies_are_read_as_documents_and_not_by_field_name() {
                   bucket_by off_variant";
     // The parser of drafts, and readers of LaunchDarkly's flags and of traces, whose fields have some of the same names.
     let exempt = [
-        "editing/draft.rs",
-        "import/launchdarkly/forms.rs",
-        "present/explanation.rs",
+        "node/src/editing/draft.rs",
+        "node/import/src/launchdarkly/forms.rs",
+        "node/src/present/explanation.rs",
     ];
     let mut sources = Vec::new();
-    files(&root().join("node/src"), &mut sources);
+    for crate_ in NODE_CRATES {
+        files(&root().join(crate_).join("src"), &mut sources);
+    }
     files(&root().join("raft-store/src"), &mut sources);
     sources.retain(|path| path.extension().is_some_and(|one| one == "rs"));
     let mut found = Vec::new();
@@ -398,8 +408,10 @@ fn policies_are_read_as_documents_and_not_by_field_name() {
             found.push(path);
         }
     }
-    found.sort();
-    assert_eq!(found, exempt.map(|path| root().join("node/src").join(path)));
+    assert_eq!(
+        BTreeSet::from_iter(found),
+        exempt.map(|path| root().join(path)).into()
+    );
 }
 
 #[test]

@@ -24,8 +24,8 @@
 //! Every source of IO, time and randomness is handed in (`net`, `clock`, `Surroundings`), so that
 //! the whole node runs in a simulation.
 
-#[macro_use]
-mod macros;
+#[macro_use(build)]
+extern crate pennon_evaluator;
 
 pub mod auth;
 mod bookkeeping;
@@ -42,7 +42,6 @@ pub mod experiments;
 pub mod exposures;
 mod host_values;
 pub mod http;
-mod import;
 mod kinds;
 mod lint;
 mod managed;

@@ -25,7 +25,14 @@ Json = Any
 Api = dict[str, list[str]]
 
 HERE = Path(__file__).parent
-CRATES = ("evaluator", "raft_store", "client_core", "client", "node")
+CRATES = (
+    "evaluator",
+    "raft_store",
+    "client_core",
+    "client",
+    "import",
+    "node",
+)
 # The changelog of 0.2.0 documents this break. The list of 0.2.0 has the enum frozen.
 KNOWN_BREAKS = {
     ("0.1.0", "pennon_raft_store::command::ObjectKind"),

@@ -6,12 +6,11 @@ use pennon_evaluator::{
     ConfigSnapshot, EnvironmentKey, Extended, FlagConfig, Limits, SegmentPolicy, Snapshot, Subject,
     TargetingPolicy, Version,
 };
-
-use crate::import::{ReadError, Sdk, Translation, Vendor};
+use pennon_import::{ReadError, Sdk, Translation, Vendor};
 
 macro_rules! forms {
     ($($name:literal),*) => {
-        vec![$(include_bytes!(concat!("../../../../node/src/import/tests/forms/", $name)).to_vec()),*]
+        vec![$(include_bytes!(concat!("../../../../node/import/src/tests/forms/", $name)).to_vec()),*]
     };
 }
 

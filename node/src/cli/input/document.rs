@@ -4,10 +4,10 @@ use std::io::Read;
 use std::path::Path;
 
 use pennon_evaluator::{StrictJson, decode_text};
+use pennon_import::yaml_documents;
 use serde_json::Value;
 
 use crate::cli::failure::Failure;
-use crate::import::yaml_documents;
 
 /// More than a node accepts.
 const INPUT_LEN_MAX: usize = 256 << 20;

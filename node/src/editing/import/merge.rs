@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::{Extended, FlagConfig};
+use pennon_import::{Translated, Vendor};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::level::IMPORT_RECORDS;
 use serde_json::{Value, json};
@@ -15,7 +16,6 @@ use super::plan::{Status, Verdict, short_name};
 use super::record::Record;
 use super::source::Origin;
 use crate::editing::{EditError, invalid};
-use crate::import::{Translated, Vendor};
 
 /// The fields that decide what is served, apart from `enabled`.
 pub(super) const POLICY_FIELDS: [&str; 5] = [

@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::ValueEnum;
 use pennon_evaluator::document::{Flag, IMPORTED};
 use pennon_evaluator::{EnvironmentKey, FlagKey, KeyError, ProjectError, check_project_name};
+use pennon_import::{ReadError, Sdk, Translation, Vendor};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::plan::RuleShare;
 use serde_json::{Value, json};
@@ -30,7 +31,6 @@ use self::existing::Elsewhere;
 pub(crate) use self::existing::Existing;
 use self::plan::Verdict;
 pub(crate) use self::plan::{Plan, Status, Write};
-use crate::import::{ReadError, Sdk, Translation, Vendor};
 use crate::stored::variant_flag_key;
 
 /// How many of an object's latest changes are searched for the last import.

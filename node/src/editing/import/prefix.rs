@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use pennon_evaluator::Op;
 use pennon_evaluator::document::{Clause, Serve};
-
-use crate::import::{Translated, Translation};
+use pennon_import::{Translated, Translation};
 
 pub(super) fn apply(translation: &mut Translation, prefix: &str) {
     for objects in [&mut translation.flags, &mut translation.segments] {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy, Segment};
+use pennon_import::Vendor;
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use serde_json::{Value, json};
 
@@ -11,7 +12,6 @@ use super::plan::{Status, Verdict};
 use super::record::{Record, variant_field};
 use super::{Existing, Import, Options, Planner};
 use crate::editing::list;
-use crate::import::Vendor;
 
 /// The project of an import that names none.
 const DEFAULT: &str = "default";

@@ -2,12 +2,12 @@
 
 use pennon_client::api;
 use pennon_evaluator::document::Flag;
+use pennon_import::Vendor;
 use pennon_raft_store::command::ObjectId;
 use serde_json::{Value, json};
 
 use super::world::{CROWD, ENVIRONMENTS, FLAG, World, policy_id};
 use super::{Step, percentage, take, wander};
-use crate::import::Vendor;
 use crate::present::named;
 use crate::stored;
 

@@ -3,6 +3,7 @@
 //! The flag `g` of project `search` has the flag as a prerequisite. `h` is in the same project and uses nothing.
 
 use pennon_client::api;
+use pennon_import::Vendor;
 use pennon_raft_store::command::ObjectId;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -11,7 +12,6 @@ use serde_json::json;
 use super::world::{Done, ENVIRONMENTS, FLAG, World, put};
 use super::{STEPS, Step, Story, random_step, take};
 use crate::auth::Caller;
-use crate::import::Vendor;
 use crate::present::named;
 use crate::stored;
 

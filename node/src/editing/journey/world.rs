@@ -7,6 +7,7 @@ use pennon_client::api;
 use pennon_evaluator::document::{Clause, Document, Flag, Policy, Rule, Serve, is_enabled};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, Op, Snapshot, Subject};
+use pennon_import::{Translation, Vendor};
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{
     Batch, Change, ClusterId, Command, Expected, ObjectId, ObjectKind, Origin, Outcome,
@@ -27,7 +28,6 @@ use crate::auth::Caller;
 use crate::editing::review::Editor;
 use crate::editing::targeting::{Edit, Targeting, initial_policy};
 use crate::experiments::lifecycle;
-use crate::import::{Translation, Vendor};
 use crate::managed::{self, Owner, Owners};
 use crate::present::named;
 use crate::releases::consequences;

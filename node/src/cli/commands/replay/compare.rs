@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 
 use pennon_evaluator::{Reason, Snapshot, ValueRef};
+use pennon_import::Vendor;
+use pennon_import::context::flag_key;
 use serde_json::{Map, Value, json};
 
 use super::entry::Entry;
-use crate::import::Vendor;
-use crate::import::context::flag_key;
 
 /// Ends the key of the flag that holds an Unleash feature's variants.
 const VARIANT_SUFFIX: &str = "/variant";

@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use jiff::Timestamp;
 use pennon_evaluator::{Limits, Subject};
+use pennon_import::Vendor;
+use pennon_import::context::{ContextError, to_openfeature};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::import::Vendor;
-use crate::import::context::{ContextError, to_openfeature};
 use crate::openfeature;
 
 /// Parsed JSON can be 40 times the size of its text.

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use pennon_client::api::{ImportReport, ops};
+use pennon_import::{ReadError, Sdk, Vendor};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::level::{FEATURE_LEVEL, RELEASES};
 use serde_json::{Value, json};
@@ -29,7 +30,6 @@ use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::editing::import::{Existing, HISTORY_MAX, Import, ImportError, Options, Plan, Write};
 use crate::http::named;
-use crate::import::{ReadError, Sdk, Vendor};
 
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:

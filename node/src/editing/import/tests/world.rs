@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use pennon_evaluator::document::IMPORTED;
 use pennon_evaluator::{Snapshot, Subject};
+use pennon_import::Vendor;
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{
     Batch, ClusterId, Command, Expected, ObjectId, ObjectKind, Origin, Outcome,
@@ -15,7 +16,6 @@ use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite
 use serde_json::Value;
 
 use crate::editing::import::{Existing, Import, Options, Plan, Write};
-use crate::import::Vendor;
 use crate::stored;
 
 pub(super) struct World {

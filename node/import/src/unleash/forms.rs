@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::import::{ReadError, Translation, fields, list};
+use crate::{ReadError, Translation, fields, list};
 
-pub(in crate::import) const EXPECTED: &str = "the response of GET /api/client/features, a state or batch export, or a backup or bootstrap \
+pub(crate) const EXPECTED: &str = "the response of GET /api/client/features, a state or batch export, or a backup or bootstrap \
      file of Unleash Edge";
 
 /// What has everything that an import needs.
@@ -70,7 +70,7 @@ fn form(document: &Value) -> Option<Form> {
     }
 }
 
-pub(in crate::import) fn is_form(document: &Value) -> bool {
+pub(crate) fn is_form(document: &Value) -> bool {
     form(document).is_some()
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::import::json_logic::operation;
-use crate::import::{fields, list, memory};
+use crate::json_logic::operation;
+use crate::{fields, list, memory};
 
 const DEPTH_MAX: usize = 100;
 

@@ -7,7 +7,7 @@ pub(super) mod target;
 
 use std::collections::BTreeSet;
 
-use crate::import::Vendor;
+use crate::Vendor;
 
 const CASES: usize = 1_500;
 

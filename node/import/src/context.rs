@@ -11,7 +11,7 @@ type Context = Map<String, Value>;
 
 /// A context that the vendor's SDK would not accept either.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ContextError {
+pub enum ContextError {
     #[error("the context has no \"key\"; omit --from if it is an OpenFeature context")]
     NoKey,
     #[error("the context's \"kind\" must be a string")]
@@ -20,7 +20,7 @@ pub(crate) enum ContextError {
     TargetingKey,
 }
 
-pub(crate) fn to_openfeature(vendor: Vendor, context: Context) -> Result<Context, ContextError> {
+pub fn to_openfeature(vendor: Vendor, context: Context) -> Result<Context, ContextError> {
     match vendor {
         Vendor::Launchdarkly => launchdarkly(context),
         Vendor::Unleash => unleash(context),
@@ -29,7 +29,7 @@ pub(crate) fn to_openfeature(vendor: Vendor, context: Context) -> Result<Context
 }
 
 /// The key under which a vendor's flag is imported, without any prefix.
-pub(crate) fn flag_key(vendor: Vendor, name: &str) -> String {
+pub fn flag_key(vendor: Vendor, name: &str) -> String {
     match vendor {
         Vendor::Unleash => super::unleash::key(name),
         Vendor::Launchdarkly | Vendor::Flagd => name.to_owned(),

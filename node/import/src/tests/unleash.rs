@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::{imported, listed};
-use crate::import::{Translation, Vendor};
+use crate::{Translation, Vendor};
 
 const CLIENT: &str = include_str!("forms/unleash-client.json");
 const STATE: &str = include_str!("forms/unleash-state.json");

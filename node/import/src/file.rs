@@ -76,7 +76,7 @@ fn events(text: &str) -> Result<Vec<Value>, ReadError> {
 }
 
 /// Parses YAML, without its empty documents. Refuses duplicate keys.
-pub(crate) fn yaml_documents(text: &str) -> Result<Vec<Value>, Box<serde_saphyr::Error>> {
+pub fn yaml_documents(text: &str) -> Result<Vec<Value>, Box<serde_saphyr::Error>> {
     let mut options = serde_saphyr::Options::default();
     // `on`, `off`, `NO`, `007` and `1_2` are variants, countries and ids.
     options.strict_booleans = true;

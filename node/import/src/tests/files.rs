@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{imported, listed};
-use crate::import::Vendor;
+use crate::Vendor;
 
 const MANIFEST: &str = include_str!("forms/flagd-manifest.yaml");
 const STREAM: &str = include_str!("forms/launchdarkly-stream.txt");

@@ -1,10 +1,12 @@
-//! Macros for the whole crate.
+//! Macros for the node's crates.
 
 /// A struct expression for a `#[non_exhaustive]` API type. Omitted fields have their defaults.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! build {
     ($($path:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {{
         let mut built = $($path)::+::default();
-        $(built.$field = build!(@value $field $($value)?);)*
+        $(built.$field = $crate::build!(@value $field $($value)?);)*
         built
     }};
     (@value $field:ident) => { $field };

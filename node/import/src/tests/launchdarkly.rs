@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::{imported, listed};
-use crate::import::{Translation, Vendor};
+use crate::{Translation, Vendor};
 
 const PAYLOAD: &str = include_str!("forms/launchdarkly-payload.json");
 const STREAM: &str = include_str!("forms/launchdarkly-stream.txt");

@@ -3,8 +3,19 @@
 //! Every translated object is compiled. A flag is refused if it, or anything that it uses, cannot be expressed, so
 //! that no flag is imported with a part missing.
 
+#![allow(
+    missing_docs,
+    reason = "items are public only for the node's other crates"
+)]
+
+#[macro_use(build)]
+extern crate pennon_evaluator;
+// The tests compile the fuzz target, which names this crate.
+#[cfg(test)]
+extern crate self as pennon_import;
+
 mod condition;
-pub(crate) mod context;
+pub mod context;
 mod dropped;
 mod file;
 mod flagd;
@@ -29,7 +40,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use self::condition::Condition;
-pub(crate) use self::file::yaml_documents;
+pub use self::file::yaml_documents;
 
 /// The variant that serves the caller's default.
 const CALLER_DEFAULT: &str = "caller-default";
@@ -39,7 +50,7 @@ const OBJECT_MEMORY_MAX: usize = 64 << 20;
 const TOO_LARGE: &str = "its rules would be too large";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Vendor {
+pub enum Vendor {
     Launchdarkly,
     Unleash,
     Flagd,
@@ -47,7 +58,7 @@ pub(crate) enum Vendor {
 
 /// A way in which a vendor's SDKs differ from each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Sdk {
+pub enum Sdk {
     /// flagd before 0.15
     FlagdV1,
     /// flagd from 0.15 (the default); with node, its JavaScript core 4
@@ -64,47 +75,47 @@ pub(crate) enum Sdk {
 
 /// A flag or segment.
 #[derive(Clone, Debug)]
-pub(crate) struct Translated {
+pub struct Translated {
     /// `None` for a segment.
-    pub(crate) flag: Option<Flag>,
-    pub(crate) policy: Policy,
-    pub(crate) segment: Segment,
+    pub flag: Option<Flag>,
+    pub policy: Policy,
+    pub segment: Segment,
     /// Whether the policy has its default, after which no rule could match.
     is_complete: bool,
     /// Roughly the bytes that its rules take, including those that were not kept because of the limit.
     memory: usize,
     /// How it differs from the original.
-    pub(crate) approximations: BTreeSet<String>,
+    pub approximations: BTreeSet<String>,
     /// What the application must do for it to be exact.
-    pub(crate) notes: BTreeSet<String>,
+    pub notes: BTreeSet<String>,
 }
 
 /// By key: the object, or why it is refused.
 type Objects = BTreeMap<String, Result<Translated, String>>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Translation {
-    pub(crate) flags: Objects,
-    pub(crate) segments: Objects,
+pub struct Translation {
+    pub flags: Objects,
+    pub segments: Objects,
     /// The flags that are off at the vendor, including refused ones.
-    pub(crate) off: BTreeSet<String>,
+    pub off: BTreeSet<String>,
     /// The flags that the file says browsers must not get, including refused ones.
-    pub(crate) server_only: BTreeSet<String>,
+    pub server_only: BTreeSet<String>,
     /// The flags that the file says do not exist, or are archived. They need not have been imported.
-    pub(crate) removed: BTreeSet<String>,
+    pub removed: BTreeSet<String>,
     /// Whether flags can exist at the vendor that are not in the file.
-    pub(crate) is_partial: bool,
+    pub is_partial: bool,
     /// The project or flag set, if the file names it. Several are joined with `+`.
-    pub(crate) project: Option<String>,
+    pub project: Option<String>,
     /// About the file as a whole.
-    pub(crate) notes: BTreeSet<String>,
+    pub notes: BTreeSet<String>,
     /// What [`Translation::validate`] checks against.
-    pub(crate) limits: Limits,
+    pub limits: Limits,
 }
 
 /// Why a file as a whole is unusable.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ReadError {
+pub enum ReadError {
     #[error("{0}")]
     Syntax(String),
     #[error("{0}")]
@@ -129,7 +140,7 @@ impl ReadError {
 }
 
 impl Vendor {
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Launchdarkly => "launchdarkly",
             Self::Unleash => "unleash",
@@ -149,7 +160,7 @@ impl Vendor {
     ///
     /// `environment` is the vendor's name for the one to read, where the file has several. For flagd it is
     /// a flag set, a Kubernetes resource or a namespace.
-    pub(crate) fn read(
+    pub fn read(
         self,
         text: &str,
         sdks: &[Sdk],
@@ -237,7 +248,7 @@ impl Translation {
     }
 
     /// Refuses what does not compile or depends on a refused object, and passes caveats on to dependents.
-    pub(crate) fn validate(&mut self) {
+    pub fn validate(&mut self) {
         let compile = |objects: &Objects| {
             objects
                 .iter()

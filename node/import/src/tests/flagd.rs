@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::{imported, listed};
-use crate::import::{Sdk, Translation, Vendor};
+use crate::{Sdk, Translation, Vendor};
 
 const LIST: &str = include_str!("forms/flagd-list.json");
 const MANIFEST: &str = include_str!("forms/flagd-manifest.yaml");

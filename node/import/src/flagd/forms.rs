@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::import::dropped::named;
-use crate::import::{ReadError, Translation, fields, file, list};
+use crate::dropped::named;
+use crate::{ReadError, Translation, fields, file, list};
 
-pub(in crate::import) const EXPECTED: &str =
+pub(crate) const EXPECTED: &str =
     "a flag definition file, or FeatureFlag resources of the OpenFeature operator";
 
 /// The content of one flag definition file.
@@ -40,7 +40,7 @@ fn is_resource(document: &Value) -> bool {
     document["apiVersion"].is_string() && document["kind"].is_string()
 }
 
-pub(in crate::import) fn is_form(document: &Value) -> bool {
+pub(crate) fn is_form(document: &Value) -> bool {
     is_definition(document) || is_resource(document)
 }
 

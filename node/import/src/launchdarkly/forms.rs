@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::import::{ReadError, Translation, fields, list};
+use crate::{ReadError, Translation, fields, list};
 
-pub(in crate::import) const EXPECTED: &str = "the response of GET /sdk/latest-all, a file for the SDKs' file data source, events of \
+pub(crate) const EXPECTED: &str = "the response of GET /sdk/latest-all, a file for the SDKs' file data source, events of \
      GET /all, or the response of GET /api/v2/flags/PROJECT?env=ENVIRONMENT&summary=0";
 
 /// What has everything that an import needs.
@@ -65,7 +65,7 @@ fn form(document: &Value) -> Option<Form<'_>> {
     (is_last_page || !items.is_empty() && items.iter().all(is_rest)).then_some(Form::Rest(items))
 }
 
-pub(in crate::import) fn is_form(document: &Value) -> bool {
+pub(crate) fn is_form(document: &Value) -> bool {
     form(document).is_some()
 }
 
