@@ -30,9 +30,10 @@ const ARROWS: &[(&str, &str)] = &[
     ("pennon-client-wasm", "evaluator client-core"),
     ("pennon-client", "evaluator client-core"),
     ("pennon-import", "evaluator"),
+    ("pennon-editing", "evaluator raft-store client import"),
     (
         "pennon-node",
-        "evaluator raft-store client client-core import",
+        "evaluator raft-store client client-core import editing",
     ),
     ("jepsen-like-tests", "evaluator raft-store client"),
     (
@@ -45,7 +46,7 @@ const ARROWS: &[(&str, &str)] = &[
 ];
 
 /// The folders of the crates that make up the binary.
-const NODE_CRATES: &[&str] = &["node/import", "node"];
+const NODE_CRATES: &[&str] = &["node/import", "node/editing", "node"];
 
 /// Libraries that these crates alone may name. The client has an example with axum; that it does not
 /// link it is a test of its own.
@@ -386,9 +387,9 @@ fn policies_are_read_as_documents_and_not_by_field_name() {
                   bucket_by off_variant";
     // The parser of drafts, and readers of LaunchDarkly's flags and of traces, whose fields have some of the same names.
     let exempt = [
-        "node/src/editing/draft.rs",
+        "node/editing/src/edits/draft.rs",
         "node/import/src/launchdarkly/forms.rs",
-        "node/src/present/explanation.rs",
+        "node/editing/src/present/explanation.rs",
     ];
     let mut sources = Vec::new();
     for crate_ in NODE_CRATES {

@@ -28,38 +28,26 @@
 extern crate pennon_evaluator;
 
 pub mod auth;
-mod bookkeeping;
 #[doc(hidden)]
 pub mod broken;
-mod cleanup;
 pub mod cli;
 pub mod clock;
 mod cluster;
 pub mod core;
-mod duration;
-mod editing;
 pub mod experiments;
 pub mod exposures;
-mod host_values;
 pub mod http;
-mod kinds;
-mod lint;
-mod managed;
 mod metrics;
 pub mod net;
 mod offload;
 mod oidc;
-mod openfeature;
 mod outbound;
 pub mod peer;
-mod present;
-mod projects;
 mod releases;
 pub mod server;
 pub mod settings;
 mod sinks;
 mod store;
-mod stored;
 mod streams;
 mod version;
 mod webhook_queues;

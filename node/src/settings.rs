@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use pennon_editing::duration::Delay;
 use serde::Deserialize;
 
-use crate::duration::Delay;
 use crate::exposures::{HELD_DEFAULT, RATE_DEFAULT};
 use crate::net::tls::Files;
 

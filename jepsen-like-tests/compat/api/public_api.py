@@ -31,6 +31,7 @@ CRATES = (
     "client_core",
     "client",
     "import",
+    "editing",
     "node",
 )
 # The changelog of 0.2.0 documents this break. The list of 0.2.0 has the enum frozen.

@@ -219,6 +219,7 @@ fn top_level_modules_form_no_cycle() {
         "raft-store",
         "client/core",
         "client",
+        "node/editing",
         "node",
         "jepsen-like-tests",
     ] {

@@ -340,7 +340,11 @@ const USERS_NAMED: usize = 3;
 
 /// The fields of a problem that say more than its detail, a line each.
 fn details(problem: &Map<String, Value>) -> Vec<String> {
-    let list = |name: &str| problem.get(name).map_or(&[][..], crate::editing::list);
+    let list = |name: &str| {
+        problem
+            .get(name)
+            .map_or(&[][..], pennon_editing::edits::list)
+    };
     let faults = list("faults").iter().skip(FAULTS_NAMED).map(|fault| {
         let place = fault["pointer"]
             .as_str()

@@ -3,7 +3,6 @@
 //! A backend answers a query with sums per variant and day. Everything after that is pure.
 
 pub(crate) mod index;
-pub(crate) mod lifecycle;
 pub(crate) mod local;
 pub(crate) mod moments;
 pub(crate) mod query;

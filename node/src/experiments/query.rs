@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 
+use pennon_editing::stored;
 use pennon_evaluator::document::{Document, Policy, Rule};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Counted, Exposures, Loss, LossCause};
@@ -10,8 +11,6 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{
     ExperimentConfig, ExperimentDesign, ExperimentPhase, Metric, PhaseSums,
 };
-
-use crate::stored;
 
 /// An outcome this long before its exposure still counts: its time may be in whole seconds, or from a slower clock.
 const GRACE_MS: u64 = 5_000;

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use pennon_editing::stored;
 use pennon_evaluator::state::FlagState;
 use pennon_evaluator::{EnvironmentKey, EvaluationState, StateKey};
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::exposures::{Body, Event};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, Metric, MetricKind, StoredValue};
-
-use crate::stored;
 
 pub(crate) fn flag_state(
     view: &Machine,

@@ -89,7 +89,8 @@ impl Config {
     }
 
     pub(super) fn session(&self) -> Result<Duration, OutboundError> {
-        let session = crate::duration::parse(self.session.as_deref().unwrap_or("12h")).ok();
+        let session =
+            pennon_editing::duration::parse(self.session.as_deref().unwrap_or("12h")).ok();
         Ok(session
             .filter(|session| (1..=90 * 86_400).contains(&session.as_secs()))
             .ok_or("session must be a duration from 1s to 90d, such as 12h")?)

@@ -8,7 +8,6 @@ use futures_util::future::join_all;
 use pennon_raft_store::values::{PendingChange, RolloutGuard};
 use serde_json::Value;
 
-pub(crate) use self::metric::amount;
 use super::Prometheus;
 use crate::core::Core;
 

@@ -1,14 +1,11 @@
 //! What the leader does for pending changes, and webhooks. The store decides each transition; this module only asks.
 
-pub(crate) mod consequences;
 pub(crate) mod finalizer;
 pub(crate) mod guard;
 mod prometheus;
-pub(crate) mod review;
 pub(crate) mod scheduler;
 mod watcher;
 pub(crate) mod webhooks;
-pub(crate) mod wording;
 
 pub(crate) use self::prometheus::Prometheus;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_editing::stored;
 use pennon_evaluator::Version;
 use pennon_evaluator::document::{Flag, Policy};
 use pennon_raft_store::command::ObjectId;
@@ -18,7 +19,6 @@ use super::Integrations;
 use super::guard::{self, GuardVerdict, Reading};
 use super::scheduler::{Entry, TICK};
 use crate::core::Core;
-use crate::stored;
 
 const RECEIPT_WAIT: Duration = Duration::from_secs(10);
 const LAGGARDS_MAX: usize = 100;

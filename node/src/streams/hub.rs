@@ -40,7 +40,7 @@ use self::receipts::{Receipts, Seat, Start};
 pub(crate) use self::shown::Reads;
 use self::shown::heartbeat_of;
 pub use self::shown::{Scope, Shown};
-use crate::auth::Caller;
+use crate::auth::{Caller, is_expired};
 use crate::clock::Clock;
 use crate::peer::compat::ClientKey;
 use crate::store::read_index::Confirm;
@@ -390,7 +390,7 @@ impl Streaming {
                 continue;
             }
             let caller = &self.subscription.caller;
-            if !caller.stands(&shown.view) || caller.is_expired(&*self.open.hub.source.clock) {
+            if !caller.stands(&shown.view) || is_expired(caller, &*self.open.hub.source.clock) {
                 // Nothing newer than the end of its token is sent, whenever this node hears of it. (I12)
                 self.ended = true;
                 let reason = "the token was revoked or has expired, or the cluster now requires \

@@ -13,6 +13,8 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use pennon_client::Version;
 use pennon_client::api::{ObjectName, Restored, RestoredObject, ops};
+use pennon_editing::kinds::KindSpec;
+use pennon_editing::stored;
 use pennon_raft_store::backup::{self, Backup, FirstNode, MAGIC, Recovered, Source};
 use pennon_raft_store::command::{ClusterId, ObjectId, ObjectKind};
 use pennon_raft_store::disk::{Disk, RealDisk};
@@ -33,10 +35,9 @@ use crate::cli::output::warnings;
 use crate::cli::remote::connection::Asking;
 use crate::clock::{Clock, SystemClock};
 use crate::http::named;
-use crate::kinds::KindSpec;
 use crate::server::NODE_ID_MAX;
 use crate::settings::{LISTEN_DEFAULT, PEER_LISTEN_DEFAULT};
-use crate::{stored, verify};
+use crate::verify;
 
 #[derive(Args, Debug)]
 #[command(

@@ -13,6 +13,10 @@ use pennon_client::api::{
     Change, DraftEdit, EvaluationRequest, HistoryLine, ObjectName, Preview, PreviewRequest,
     UndoEdit, ops,
 };
+use pennon_editing::edits::EditError;
+use pennon_editing::edits::ids::read_edit;
+use pennon_editing::edits::targeting::{Edit, Targeting, initial_policy};
+use pennon_editing::managed::Owner;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectKind;
@@ -30,10 +34,6 @@ use crate::cli::output::terminal::{
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
-use crate::editing::EditError;
-use crate::editing::ids::read_edit;
-use crate::editing::targeting::{Edit, Targeting, initial_policy};
-use crate::managed::Owner;
 
 /// How often an edit is previewed again after losing a race.
 const RETRIES_MAX: usize = 20;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use pennon_client::api::{Evaluation, EvaluationRequest, Object, ops};
+use pennon_editing::present::explanation::{Tree, tree};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::Value;
 
@@ -16,7 +17,6 @@ use crate::cli::input::values::{AttributeArgs, EnvArgs};
 use crate::cli::output::terminal::{Cell, Paint, brief, cut, shown};
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
-use crate::present::explanation::{Tree, tree};
 
 /// The longest value shown in the table of all flags, in characters.
 const VALUE_CHARS_MAX: usize = 20;

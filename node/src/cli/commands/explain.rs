@@ -8,13 +8,13 @@
 
 use clap::Args;
 use pennon_client::api::{Evaluation, Explanation, TraceLine, ops};
+use pennon_editing::present::explanation::tree;
 
 use crate::cli::commands::evaluate::{self, SubjectArgs, reason, served};
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Paint, Terminal, brief, cut, or_dash, shown};
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
-use crate::present::explanation::tree;
 
 /// The longest value shown, in characters; `-o json` shows all of it.
 const VALUE_CHARS_MAX: usize = 200;

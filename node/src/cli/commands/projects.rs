@@ -156,7 +156,7 @@ pub(crate) struct CleanupCommand {
     #[command(flatten)]
     filter: FilterArgs,
     /// How long a flag must have been unused or fully rolled out
-    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse, default_value = "30d")]
+    #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse, default_value = "30d")]
     period: Duration,
 }
 

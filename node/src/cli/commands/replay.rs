@@ -15,6 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use pennon_editing::host_values::well_formed;
 use pennon_import::Vendor;
 
 use pennon_client::api::ops;
@@ -30,7 +31,6 @@ use crate::cli::input::source::Lines;
 use crate::cli::input::values::EnvArgs;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::hints;
-use crate::host_values::well_formed;
 
 /// How often the download starts again because the environment changed in between.
 const RETRIES_MAX: usize = 10;

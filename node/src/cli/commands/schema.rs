@@ -2,11 +2,11 @@
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use pennon_editing::kinds::{KINDS, KindSpec};
 
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::Terminal;
 use crate::http::json_schema;
-use crate::kinds::{KINDS, KindSpec};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -18,10 +18,10 @@ use crate::cli::remote::connection::Asking;
 #[group(multiple = false)]
 pub(crate) struct StaleArgs {
     /// Only flags without a reported evaluation in this period, such as 30d; in any environment, unless --env is given
-    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse)]
     unused: Option<Duration>,
     /// Only flags that have served one variant to everyone for this period
-    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse)]
     single_variant: Option<Duration>,
 }
 

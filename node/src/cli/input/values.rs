@@ -6,12 +6,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use pennon_editing::host_values::well_formed;
 use serde_json::{Map, Number, Value};
 
 use crate::cli::failure::Failure;
 use crate::cli::input::document::{self, parse, read_file, without_envelope};
 use crate::cli::output::terminal::{Terminal, shown};
-use crate::host_values::well_formed;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct EnvArgs {
@@ -152,7 +152,7 @@ pub(crate) fn percent(text: &str) -> Result<f64, &'static str> {
 
 /// Parses a duration such as `7d` into seconds.
 pub(crate) fn seconds(text: &str) -> Result<u32, &'static str> {
-    let seconds = crate::duration::parse(text)
+    let seconds = pennon_editing::duration::parse(text)
         .ok()
         .and_then(|duration| u32::try_from(duration.as_secs()).ok());
     seconds

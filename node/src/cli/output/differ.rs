@@ -5,11 +5,11 @@
 
 use std::time::{Duration, Instant};
 
+use pennon_editing::present::diff::ordered;
 use serde_json::{Map, Value, json};
 
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Paint, Terminal, pretty, shown};
-use crate::present::diff::ordered;
 
 /// Lines around a difference that are shown with it.
 const CONTEXT: usize = 3;

@@ -16,7 +16,7 @@ use serde_json::Value;
 use unicode_width::UnicodeWidthStr;
 
 use crate::cli::failure::Failure;
-pub(crate) use crate::present::words::cut;
+pub(crate) use pennon_editing::present::words::cut;
 
 /// The items of a long list that are printed; `-o json` gives all of them.
 pub(crate) const SHOWN_MAX: usize = 50;

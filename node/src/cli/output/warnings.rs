@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
+use pennon_editing::lint::{self, Objects};
+use pennon_editing::managed::Owner;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, FlagKey, SegmentKey};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 
 use crate::cli::compact::Compact;
 use crate::cli::output::terminal::{Terminal, shown};
-use crate::lint::{self, Objects};
-use crate::managed::Owner;
 
 /// Prints warnings to stderr, each once: the response to a write repeats those of its review.
 pub(crate) fn report<'a>(terminal: &Terminal, warnings: impl IntoIterator<Item = &'a Warning>) {

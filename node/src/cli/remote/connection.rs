@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::Args;
+use pennon_editing::caller::Caller;
 
 use pennon_client::TcpConnector;
 use pennon_client::admin::{Admin, Response};
@@ -20,7 +21,6 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::auth::Caller;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Format, Terminal, age};
 
@@ -311,7 +311,7 @@ fn with_scheme(scheme: &str, url: &str) -> String {
 
 /// Reads a duration that is greater than zero.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    match crate::duration::parse(text)? {
+    match pennon_editing::duration::parse(text)? {
         Duration::ZERO => Err("the duration must be greater than zero".into()),
         duration => Ok(duration),
     }

@@ -1,10 +1,10 @@
 //! Asks the node for flags in words.
 
 use pennon_client::api::{DescribeRequest, FlagDescription, ops};
+use pennon_editing::managed::{Owner, Owners};
 
 use super::connection::Asking;
 use crate::cli::failure::Failure;
-use crate::managed::{Owner, Owners};
 
 pub(crate) async fn request(
     asking: &Asking,

@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pennon_client::api::{Object, ObjectName, ops};
+use pennon_editing::edits::list;
+use pennon_editing::kinds::KINDS;
 use pennon_raft_store::command::ObjectKind;
 use strsim::osa_distance;
 
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{shown, some_of};
 use crate::cli::remote::connection::Asking;
-use crate::editing::list;
-use crate::kinds::KINDS;
 
 /// So many flags are compared with what was typed; in a larger cluster only the first ones.
 const FLAGS_MAX: u32 = 10_000;

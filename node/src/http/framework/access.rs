@@ -21,7 +21,7 @@ use super::budget::USUAL_LEN_MAX;
 use super::call::{Call, ENVIRONMENT};
 use super::problem::Problem;
 use super::route::{Permission, Route};
-use crate::auth::Caller;
+use crate::auth::{Caller, is_expired};
 use crate::core::ReadError;
 
 /// The longest wait for a proof that there is no such token, or none at all.
@@ -38,7 +38,7 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
         hosts.check(call.header("Host")?)?;
     }
     if let (Some(token), Ok(core)) = (caller.token(), call.core()) {
-        if caller.is_expired(&*core.replica.clock) {
+        if is_expired(&caller, &*core.replica.clock) {
             return Err(Problem::unauthenticated(match token.is_sign_in() {
                 true => "the sign-in has ended; sign in again, or run pennon login",
                 false => "invalid token: it has expired; create a new one with pennon token create",
@@ -103,7 +103,7 @@ async fn identify(call: &Call) -> Result<Caller, Problem> {
     }
     let tokens = call.app.admin_tokens();
     let shown = bearer(call)?;
-    let known = |view: Option<&View>| shown.and_then(|text| Caller::of(text, tokens, view));
+    let known = |view: Option<&View>| shown.and_then(|text| tokens.caller(text, view));
     let here = call.core().ok().map(|core| core.view());
     if let Some(caller) = known(here.as_ref()) {
         return Ok(caller);

@@ -64,7 +64,7 @@ pub(crate) fn moment(text: &str) -> Result<u64, String> {
 
 /// Reads a duration, up to a bound.
 pub(crate) fn duration(text: &str, max: Duration) -> Result<Duration, String> {
-    let found = crate::duration::parse(text)?;
+    let found = pennon_editing::duration::parse(text)?;
     if found > max {
         return Err(format!(
             "{text} is longer than the {}s allowed",

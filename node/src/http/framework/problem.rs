@@ -24,8 +24,8 @@ use serde_json::{Map, Value, json};
 
 use super::answer::{Answer, Decided};
 use crate::core::ReadError;
-pub(crate) use crate::present::named;
 use crate::store::writer::WriteError;
+pub(crate) use pennon_editing::present::named;
 
 /// Seconds after which something that was refused for the moment is worth another try.
 const RETRY_AFTER_S: u32 = 1;

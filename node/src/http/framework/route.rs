@@ -7,10 +7,11 @@ use std::time::Duration;
 
 pub(crate) use pennon_client::api::Verb;
 
+use pennon_editing::kinds::KindSpec;
+
 use super::answer::Answer;
 use super::call::Call;
 use super::problem::{Problem, Slug};
-use crate::kinds::KindSpec;
 use crate::net::BoxFuture;
 
 /// How long a read waits for freshness unless asked otherwise.

@@ -9,6 +9,7 @@
 use std::io;
 
 use pennon_client::api;
+use pennon_editing::present::diff;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ObjectId, ObjectKind};
@@ -22,7 +23,6 @@ use crate::http::framework::json;
 use crate::http::framework::parse;
 use crate::http::framework::problem::{Problem, named};
 use crate::http::framework::read::{self, Consistency};
-use crate::present::diff;
 
 /// Changes that one request looks at, and the rest of the last version among them.
 pub(crate) const SCAN_MAX: usize = 10_000;

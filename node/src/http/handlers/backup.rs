@@ -18,6 +18,7 @@ use futures_util::{StreamExt, stream};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, HeaderValue};
 use pennon_client::api;
+use pennon_editing::releases::consequences;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Digest, Fault, Version, document, json_kind};
 use pennon_raft_store::backup::{Difference, differences};
@@ -38,7 +39,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug, named};
 use crate::http::framework::read::{self, Consistency, Read};
-use crate::releases::consequences;
 
 /// What a backup is sent as.
 pub(crate) const MEDIA_TYPE: &str = "application/vnd.pennon.backup";

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pennon_client::api;
+use pennon_editing::projects;
+use pennon_editing::releases::consequences;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Refusal, WriteResult};
@@ -23,8 +25,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json::{self, Size};
 use crate::http::framework::problem::{Problem, Slug, named};
 use crate::http::framework::read::{self, Consistency};
-use crate::projects;
-use crate::releases::consequences;
 use pennon_evaluator::json_kind;
 
 /// Faults named in one answer at most.

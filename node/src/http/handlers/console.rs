@@ -9,11 +9,11 @@
 use http::StatusCode;
 use http::header::{CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, LOCATION, REFERRER_POLICY};
 use http::header::{X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS};
+use pennon_editing::kinds::KINDS;
 
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::{Problem, Slug};
-use crate::kinds::KINDS;
 
 /// Everything from this node, and nothing that stands in the page itself.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \

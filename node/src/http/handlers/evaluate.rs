@@ -12,6 +12,8 @@
 //! to its own default; `detail` says what is missing.
 
 use pennon_client::api;
+use pennon_editing::host_values::{Ignored, well_formed};
+use pennon_editing::present::explanation;
 use pennon_evaluator::{
     Decision, Evaluation, Fault, FlagKey, Freshness, Limits, NOW, Reason, SUBJECT_KEY, Snapshot,
     Subject, json_kind, judge,
@@ -23,14 +25,12 @@ use serde_json::{Map, Value, json};
 
 use crate::auth::Caller;
 use crate::exposures::recorder::Recorder;
-use crate::host_values::{Ignored, well_formed};
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 use crate::http::framework::route::Permission;
-use crate::present::explanation;
 
 /// Set to `false`, it suppresses the exposure of an evaluation.
 pub(crate) const RECORD: &str = "Pennon-Record";

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use pennon_client::api;
+use pennon_editing::lifecycle::Edit;
 use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Fault, FlagKey};
@@ -19,7 +20,6 @@ use serde::de::DeserializeOwned;
 use super::ingest;
 use super::write::{self, Submitted};
 use crate::core::results::{Backend, Experiment, SumsError};
-use crate::experiments::lifecycle::Edit;
 use crate::experiments::query;
 use crate::experiments::report::Report;
 use crate::experiments::sums::time;
@@ -216,7 +216,7 @@ impl Request {
         let metrics = config
             .metrics
             .iter()
-            .filter_map(|key| crate::stored::metric(&self.read.view, key));
+            .filter_map(|key| pennon_editing::stored::metric(&self.read.view, key));
         let wait_ms = metrics.map(|metric| query::wait_ms(&metric)).max();
         let needed = RUNS_FOR + Duration::from_millis(wait_ms.unwrap_or_default());
         let kept = self.call.core()?.retention_at_rate(environment);

@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use clap::ValueEnum;
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::bookkeeping;
+use pennon_editing::edits::import::{Existing, HISTORY_MAX, Import, Options, Plan, Write};
+use pennon_editing::projects;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Fault, Version};
 use pennon_raft_store::command::{Change, Expected, ObjectId, Refusal};
@@ -12,15 +15,12 @@ use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
 
 use super::write::{self, Submitted};
 use super::{changes, pending, receipts};
-use crate::bookkeeping;
-use crate::editing::import::{Existing, HISTORY_MAX, Import, Options, Plan, Write};
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency};
-use crate::projects;
 
 fn invalid(field: &str, why: impl ToString) -> Problem {
     Problem::faults(&[Fault::new(format!("/{field}"), why.to_string())])

@@ -9,6 +9,9 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::cleanup::FlagFilter;
+use pennon_editing::kinds::KindSpec;
+use pennon_editing::stored::document;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Change, Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Machine, Object, View};
@@ -16,13 +19,10 @@ use pennon_raft_store::plan::Operation;
 use serde_json::Value;
 
 use super::write;
-use crate::cleanup::FlagFilter;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency};
-use crate::kinds::KindSpec;
-use crate::stored::document;
 
 /// Names an object by what somebody wrote, or says what is wrong with the key. `None` when the
 /// kind needs an environment and there is none.

@@ -18,7 +18,7 @@ use pennon_raft_store::machine::{Machine, Since, View};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::auth::Caller;
+use crate::auth::{Caller, is_expired};
 use crate::core::Core;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
@@ -158,7 +158,7 @@ impl Notifier {
             let version = self.version_to_announce(&view)?;
             let bound = Core::environment(&view, &self.environment)?.staleness_bound();
             let clock = &*self.core.replica.clock;
-            if !self.caller.stands(&view) || self.caller.is_expired(clock) {
+            if !self.caller.stands(&view) || is_expired(&self.caller, clock) {
                 return None; // I12
             }
             drop(view);

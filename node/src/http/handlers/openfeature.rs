@@ -14,6 +14,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use http::StatusCode;
 use http::header::{ETAG, HeaderValue, IF_NONE_MATCH, USER_AGENT, VARY};
 use pennon_client::api;
+use pennon_editing::host_values::{Ignored, well_formed};
 use pennon_evaluator::{
     Detail, Evaluation, Fault, FlagKey, Freshness, Limits, OnStale, Reason, Subject, json_kind,
 };
@@ -21,7 +22,6 @@ use serde_json::{Map, Value};
 
 use super::evaluate::{self, Asked};
 use super::ofrep_stream;
-use crate::host_values::{Ignored, well_formed};
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -168,7 +168,7 @@ fn subject(body: Value, limits: &Limits) -> Result<(Subject, Ignored), Vec<Fault
         Some(Value::Object(context)) => context,
         Some(other) => return wrong("/context", "an object", &other),
     };
-    crate::openfeature::read(context, limits)
+    pennon_editing::openfeature::read(context, limits)
 }
 
 /// What a provider is told of a flag.

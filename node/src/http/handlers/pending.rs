@@ -5,6 +5,11 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::bookkeeping;
+use pennon_editing::projects;
+use pennon_editing::releases::consequences;
+use pennon_editing::releases::review::Review;
+use pennon_editing::stored;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Fault, TokenRole, Version};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Refusal};
@@ -18,18 +23,13 @@ use serde_json::Value;
 
 use super::warnings::events_deleted_by;
 use super::{objects, preview, write};
-use crate::bookkeeping;
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
-use crate::projects;
-use crate::releases::consequences;
 use crate::releases::guard::{self, GuardVerdict};
-use crate::releases::review::Review;
-use crate::stored;
 
 /// How far in the past a scheduled time may be, for clocks that differ.
 const SKEW_MAX_MS: u64 = 60_000;

@@ -2,6 +2,9 @@
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::edits::EditError;
+use pennon_editing::edits::review::Editor;
+use pennon_editing::present;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, Fault, Subject, Version};
 use pennon_raft_store::command::{Change, Expected, ObjectId};
@@ -12,14 +15,11 @@ use super::warnings::deleted_events;
 use super::{changes, evaluate, history, objects};
 use crate::auth::Caller;
 use crate::core::Core;
-use crate::editing::EditError;
-use crate::editing::review::Editor;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::http::framework::{access, json};
-use crate::present;
 
 const SUBJECTS_MAX: usize = 100;
 const SAMPLE_SIZE: u32 = 10_000;

@@ -3,6 +3,7 @@
 use http::header::{CACHE_CONTROL, HeaderValue};
 use pennon_client::admin::NewToken;
 use pennon_client::api;
+use pennon_editing::stored;
 use pennon_evaluator::{TokenKind, TokenRole};
 use pennon_raft_store::command::{Expected, ObjectId, Origin, Outcome};
 use pennon_raft_store::machine::Machine;
@@ -20,7 +21,6 @@ use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, WAIT_DEFAULT};
 use crate::oidc::{Person, Provider, SignInError, write_roles};
-use crate::stored;
 
 fn answer(body: &impl Serialize) -> Answer {
     Answer::text(http::StatusCode::OK, "application/json", json::text(body))
@@ -118,7 +118,10 @@ pub(crate) async fn finish(call: Call) -> Result<Answer, Problem> {
         .at_least(version, WAIT_DEFAULT)
         .await
         .map_err(|why| Problem::read(&why))?;
-    let caller = Caller::of(token.text(), call.app.admin_tokens(), Some(&view))
+    let caller = call
+        .app
+        .admin_tokens()
+        .caller(token.text(), Some(&view))
         .ok_or_else(|| Problem::unauthenticated("the sign-in was revoked"))?;
     let mut session = session_of(&caller, &view);
     session.token = Some(token.text().into());

@@ -6,6 +6,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::cleanup::Survey;
+use pennon_editing::stored::document;
 use pennon_evaluator::document::{Flag, Policy};
 use pennon_evaluator::{EnvironmentKey, StateKey, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
@@ -13,14 +15,12 @@ use pennon_raft_store::machine::Machine;
 
 use super::objects::{creation, flag_filter, time};
 use super::{preview::invalid, receipts::LOOK_TIME};
-use crate::cleanup::Survey;
 use crate::core::Core;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::{Call, LIMIT_MAX};
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
-use crate::stored::document;
 
 const PERIOD_DEFAULT: Duration = Duration::from_hours(30 * 24);
 pub(crate) const PERIOD_MAX: Duration = Duration::from_hours(3_650 * 24);

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_editing::lint;
+use pennon_editing::managed::{self, Owner};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Version, document};
 use pennon_raft_store::command::{ObjectId, ObjectKind, WriteResult};
@@ -16,8 +18,6 @@ use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{PendingChange, PendingOp};
 
 use crate::core::Core;
-use crate::lint;
-use crate::managed::{self, Owner};
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
 const WARNINGS_MAX: usize = 100;

@@ -10,6 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::api;
+use pennon_editing::bookkeeping;
+use pennon_editing::projects;
+use pennon_editing::releases::consequences;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Digest, Token, TokenRole, Version};
 use pennon_raft_store::command::{
@@ -26,7 +29,6 @@ use super::receipts;
 use super::warnings::{Review, deleted_events};
 use super::{objects, pending, preview, shape};
 use crate::auth::Caller;
-use crate::bookkeeping;
 use crate::core::Core;
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
@@ -34,8 +36,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
-use crate::projects;
-use crate::releases::consequences;
 
 /// The longest Idempotency-Key, in bytes.
 pub(crate) const KEY_LEN_MAX: usize = 255;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use pennon_client::api;
+use pennon_editing::kinds::KINDS;
 use pennon_raft_store::command::ObjectKind;
 use serde_json::{Map, Value, json};
 
 use crate::http::framework::problem::Slug;
-use crate::kinds::KINDS;
 
 const COMPONENTS: &str = "#/components/schemas/";
 

@@ -4,8 +4,8 @@ use super::params::*;
 use super::rows::{json, node, tagged_json};
 use crate::http::framework::route::{Body, Conditions, Handler, Permission, Route};
 use crate::http::handlers::{history, objects};
-use crate::kinds::{Access, KindSpec};
 use pennon_client::api::{Operation, Spec, ops};
+use pennon_editing::kinds::{Access, KindSpec};
 use pennon_raft_store::command::ObjectKind;
 
 /// The path template of a generic operation for one kind.

@@ -14,6 +14,7 @@ mod rows;
 mod webhooks;
 
 use pennon_client::api::{Operation, ops};
+use pennon_editing::kinds::KINDS;
 use std::sync::{Arc, LazyLock};
 
 use self::params::*;
@@ -27,7 +28,6 @@ use crate::http::handlers::{
     receipts, settings, snapshots, states, stream,
 };
 use crate::http::openapi;
-use crate::kinds::KINDS;
 use crate::metrics;
 
 /// Every path and method.

@@ -1,6 +1,7 @@
 //! The routes of sign-in and pending changes.
 
 use pennon_client::api::{Operation, Spec, ops};
+use pennon_editing::kinds::KindSpec;
 use pennon_raft_store::command::ObjectKind;
 
 use super::params::{ACTION, APPROVAL_OVERRIDE, DRY_RUN};
@@ -8,7 +9,6 @@ use super::rows::{derived, node, switch};
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Conditions, Handler, Permission, Route};
 use crate::http::handlers::{pending, sign_in};
-use crate::kinds::KindSpec;
 
 const BODY_LEN_MAX: usize = 64 << 10;
 

@@ -1,6 +1,7 @@
 //! The routes of webhook delivery.
 
 use pennon_client::api::{Operation, ops};
+use pennon_editing::kinds::KindSpec;
 use pennon_raft_store::command::ObjectKind;
 
 use super::params::{DRY_RUN, TIMEOUT};
@@ -8,7 +9,6 @@ use super::rows::derived;
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Conditions, Param, ParamKind, Permission, Route};
 use crate::http::handlers::webhooks;
-use crate::kinds::KindSpec;
 
 const EVENT: &[Param] = &[Param {
     name: "id",

@@ -8,6 +8,7 @@ mod simulation;
 
 use std::cmp::Ordering;
 
+use pennon_editing::releases::wording::amount;
 use pennon_raft_store::values::{MetricDirection, MetricKind, Tolerance};
 
 use super::GuardVerdict;
@@ -305,16 +306,6 @@ impl Terms {
             _ => amount(loss),
         }
     }
-}
-
-/// A number with at least four significant digits, and no trailing zeros.
-pub(crate) fn amount(number: f64) -> String {
-    if !number.is_normal() {
-        return number.to_string();
-    }
-    let decimals = (3.0 - number.abs().log10().floor()).clamp(0.0, 15.0) as usize;
-    let rounded = format!("{number:.decimals$}").parse::<f64>();
-    rounded.unwrap_or(number).to_string()
 }
 
 fn grouped(number: u64) -> String {

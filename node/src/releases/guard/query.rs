@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use pennon_editing::releases::wording::amount;
 use pennon_raft_store::values::RolloutGuard;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::{GuardVerdict, Reading, amount};
+use super::{GuardVerdict, Reading};
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

@@ -118,7 +118,7 @@ impl<'a> Watched<'a> {
     /// A rollout from before feature level 8 has no copy of its metric, and counts browser events as it did then.
     fn definition(&self, key: &str) -> Option<Metric> {
         let stored = || {
-            let mut metric = crate::stored::metric(&self.view, key)?;
+            let mut metric = pennon_editing::stored::metric(&self.view, key)?;
             metric.browser_events = true;
             Some(metric)
         };

@@ -84,7 +84,7 @@ pub(crate) struct EnvironmentFields {
     #[arg(long, value_name = "BOOL")]
     require_approval: Option<bool>,
     /// Maximum lag at which clients report FRESH, from 1s to 10m
-    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse)]
     staleness_bound: Option<std::time::Duration>,
 }
 

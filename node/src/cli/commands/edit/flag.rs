@@ -2,6 +2,8 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 use pennon_client::api::{DescribeRequest, ObjectName, PreviewRequest, PromoteEdit};
+use pennon_editing::edits::targeting::Edit;
+use pennon_editing::present::diff::has_changes;
 use pennon_evaluator::document::{Document, Flag, Prerequisite};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::json;
@@ -13,8 +15,6 @@ use crate::cli::failure::Failure;
 use crate::cli::output::differ::print_diff;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
-use crate::editing::targeting::Edit;
-use crate::present::diff::has_changes;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EditVerb {

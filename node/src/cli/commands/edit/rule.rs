@@ -1,6 +1,9 @@
 //! `pennon rule`.
 
 use clap::{Arg, ArgGroup, Args, Subcommand};
+use pennon_editing::edits::percentages::Split;
+use pennon_editing::edits::targeting::{Choice, Edit};
+use pennon_editing::edits::values;
 use pennon_evaluator::Op;
 use pennon_evaluator::document::{Clause, Policy};
 use pennon_evaluator::lint::Warning;
@@ -12,9 +15,6 @@ use crate::cli::input::values::{percent, split};
 use crate::cli::output::terminal::shown;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
-use crate::editing::percentages::Split;
-use crate::editing::targeting::{Choice, Edit};
-use crate::editing::values;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RuleCommand {

@@ -1,6 +1,7 @@
 //! Edits a policy as the changes that are scheduled before the edit will leave it.
 
 use pennon_client::api::{Change, Environment, ObjectName, Preview};
+use pennon_editing::present::diff;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::merge::merge;
@@ -13,7 +14,6 @@ use crate::cli::commands::pending;
 use crate::cli::commands::write::{self, DRY_RUN, WriteArgs};
 use crate::cli::failure::Failure;
 use crate::cli::remote::connection::{Asking, decode};
-use crate::present::diff;
 
 /// The value that the policy will have at the time of the edit, if that is not the `current` one.
 pub(super) async fn expected(

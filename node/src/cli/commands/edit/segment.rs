@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use pennon_client::api::{MembersEdit, Object, ObjectName, PreviewRequest};
+use pennon_editing::stored::segments_named;
 use pennon_raft_store::command::ObjectKind;
 use serde_json::json;
 
@@ -12,7 +13,6 @@ use crate::cli::commands::objects::lists::Listing;
 use crate::cli::failure::Failure;
 use crate::cli::input::{document::read_text, values::EnvArgs};
 use crate::cli::remote::connection::Asking;
-use crate::stored::segments_named;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SegmentVerb {

@@ -5,6 +5,7 @@
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches, Subcommand};
+use pennon_editing::kinds::{KINDS, KindSpec};
 use pennon_raft_store::command::ObjectKind;
 
 use super::autopilot::AutopilotVerb;
@@ -20,7 +21,6 @@ use crate::cli::commands::projects::ListCommand;
 use crate::cli::commands::token::TokenCommand;
 use crate::cli::commands::write::{DeleteCommand, PutCommand, WriteArgs};
 use crate::cli::input::values::EnvArgs;
-use crate::kinds::{KINDS, KindSpec};
 
 const POLICY_HELP: &str = r#"Example: serve "on" to one email domain and to 10% of all other subjects.
   pennon policy put checkout.new-ui --env production --value '{

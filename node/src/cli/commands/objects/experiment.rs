@@ -66,7 +66,7 @@ pub(crate) struct Ending {
     #[command(flatten)]
     backend: Backend,
     /// How long to wait for late events after the last window has closed, such as 0s or 7d [default: 2d]
-    #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
+    #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse)]
     late: Option<Duration>,
     #[command(flatten)]
     why: WriteArgs,

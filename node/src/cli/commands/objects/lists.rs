@@ -6,6 +6,8 @@ use pennon_client::admin::Response;
 use pennon_client::api::{
     Application, Environment, FlagConfig, FlagDescription, Object, ObjectName, Token, ops,
 };
+use pennon_editing::edits::list;
+use pennon_editing::present::diff;
 use pennon_evaluator::Setting;
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::ExperimentConfig;
@@ -19,8 +21,6 @@ use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Cell, Paint, cut, or_dash};
 use crate::cli::remote::connection::{Asking, decode, objects};
 use crate::cli::remote::describe;
-use crate::editing::list;
-use crate::present::diff;
 
 /// The longest description or value shown in a table, in characters.
 const TEXT_CHARS_MAX: usize = 60;

@@ -78,7 +78,7 @@ pub(crate) enum WebhookVerb {
         /// Key of the webhook
         key: String,
         /// How long requests are also signed with the old secret
-        #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = crate::duration::parse)]
+        #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = pennon_editing::duration::parse)]
         overlap: Duration,
         #[command(flatten)]
         why: WriteArgs,

@@ -2,6 +2,7 @@
 
 use pennon_client::Version;
 use pennon_client::api::{GuardStatuses, Object, ObjectName, PendingWritten, ops};
+use pennon_editing::releases::wording;
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::values::{Obstacle, PendingChange, PendingState};
 use serde_json::{Value, json};
@@ -14,7 +15,6 @@ use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::describe;
 use crate::clock::{Clock, SystemClock};
-use crate::releases::wording;
 
 /// This machine's time, in Unix milliseconds.
 pub(crate) fn now_ms() -> u64 {

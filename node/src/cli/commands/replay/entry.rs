@@ -3,13 +3,12 @@
 use std::borrow::Cow;
 
 use jiff::Timestamp;
+use pennon_editing::openfeature;
 use pennon_evaluator::{Limits, Subject};
 use pennon_import::Vendor;
 use pennon_import::context::{ContextError, to_openfeature};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-
-use crate::openfeature;
 
 /// Parsed JSON can be 40 times the size of its text.
 const LINE_BYTES_MAX: usize = 1 << 20;

@@ -4,14 +4,14 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use pennon_client::api::{Trace, TraceLine};
+use pennon_editing::present::explanation::tree;
+use pennon_editing::present::words::cut;
 use pennon_evaluator::{Detail, Reason, Subject, Version};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::compare::{Comparer, Comparison, is_same};
 use super::entry::{Entry, LineError};
-use crate::present::explanation::tree;
-use crate::present::words::cut;
 
 /// Further flags that Pennon lacks are counted together.
 pub(super) const MISSING_FLAGS_MAX: usize = 1_000;

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pennon_client::api::{HistoryLine, Object, ops};
+use pennon_editing::edits::list;
+use pennon_editing::managed::Owner;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
@@ -24,9 +26,7 @@ use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::warnings::Configuration;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
-use crate::editing::list;
 use crate::http::named;
-use crate::managed::Owner;
 
 /// Changes read at a time.
 const PAGE: u32 = 50;

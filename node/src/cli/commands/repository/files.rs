@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use pennon_editing::kinds::{KINDS, KindSpec};
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use percent_encoding::percent_decode_str;
@@ -31,7 +32,6 @@ use crate::cli::input::document::{
     EXPORTED_VERSION as VERSION, is_yaml, read_file, without_envelope,
 };
 use crate::cli::output::terminal::pretty;
-use crate::kinds::{KINDS, KindSpec};
 
 const EXPORTED: &str = "pennon.json";
 const ENVIRONMENTS: &str = "environments";

@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use pennon_client::api::{ImportReport, ops};
+use pennon_editing::edits::import::{
+    Existing, HISTORY_MAX, Import, ImportError, Options, Plan, Write,
+};
 use pennon_import::{ReadError, Sdk, Vendor};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::level::{FEATURE_LEVEL, RELEASES};
@@ -28,7 +31,6 @@ use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{agree, counted, shown};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
-use crate::editing::import::{Existing, HISTORY_MAX, Import, ImportError, Options, Plan, Write};
 use crate::http::named;
 
 #[derive(Args, Debug)]

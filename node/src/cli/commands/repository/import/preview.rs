@@ -1,13 +1,13 @@
 //! An import's plan in the terminal, and its exit code.
 
 use pennon_client::api::ImportReport;
+use pennon_editing::edits::import::{Plan, Status};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{
     Cell, Paint, SHOWN_MAX, Terminal, counted, object_name, shown, some_of,
 };
-use crate::editing::import::{Plan, Status};
 
 /// The keys that an error lists. The table and the JSON have all.
 const NAMED_MAX: usize = 10;

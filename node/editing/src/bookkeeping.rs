@@ -1,0 +1,68 @@
+//! Recognizes the writes that change no result: those of an owner, project, removal date, description or tag.
+
+use pennon_evaluator::document::{Document, Flag, Segment};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{Operation, RequestedWrite};
+use pennon_raft_store::values::{PendingChange, PendingOp};
+
+use crate::stored;
+
+/// A longer value is not parsed, and counts as a real change.
+const LEN_MAX: usize = 256 << 10;
+
+/// Whether replacing an object with `text` leaves the results of every caller as they are.
+pub fn is_put(before: &Machine, object: &ObjectId, text: &str) -> bool {
+    let Some(old) = before.object(object).map(|found| &*found.value) else {
+        return false;
+    };
+    match object.kind() {
+        _ if old.len().max(text.len()) > LEN_MAX => false,
+        ObjectKind::Flag => match [old, text].map(Flag::parse) {
+            [Ok(old), Ok(new)] => serve_alike(before, old, new),
+            _ => false,
+        },
+        ObjectKind::Segment => match [old, text].map(Segment::parse) {
+            [Ok(mut old), Ok(new)] => {
+                old.project.clone_from(&new.project);
+                old == new
+            }
+            _ => false,
+        },
+        _ => false,
+    }
+}
+
+/// As [`is_put`], for any write.
+pub(crate) fn is_write(before: &Machine, write: &RequestedWrite) -> bool {
+    matches!(&write.operation, Operation::Put(text) if is_put(before, &write.object, text))
+}
+
+/// The objects of a pending change, without those for which [`is_put`] holds.
+pub fn other_objects(before: &Machine, change: &PendingChange) -> Vec<ObjectId> {
+    let objects = change.writes.iter().filter_map(|write| {
+        write.object().filter(|object| {
+            write.op != PendingOp::Put || !is_put(before, object, &write.value.to_string())
+        })
+    });
+    objects.collect()
+}
+
+fn serve_alike(view: &Machine, mut old: Flag, new: Flag) -> bool {
+    let mut applications = view.objects(ObjectKind::Application, None, None);
+    let has_same_applications = old.tags == new.tags
+        || applications.all(|(id, _)| {
+            let application = stored::value(view, id);
+            let selects = |flag: &Flag| {
+                let mut selected = application["tags"].as_array().into_iter().flatten();
+                selected.any(|one| flag.tags.iter().any(|tag| one == tag))
+            };
+            selects(&old) == selects(&new)
+        });
+    old.owner.clone_from(&new.owner);
+    old.project.clone_from(&new.project);
+    old.remove_by.clone_from(&new.remove_by);
+    old.description.clone_from(&new.description);
+    old.tags.clone_from(&new.tags);
+    has_same_applications && old == new
+}

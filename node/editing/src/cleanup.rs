@@ -1,0 +1,218 @@
+//! Finds the flags that are overdue, unused or fully rolled out, across all environments. Pure.
+
+use std::collections::BTreeMap;
+
+use pennon_client::api::{CleanupItem, FlagUsage};
+use pennon_evaluator::document::{Flag, Policy};
+use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::machine::Machine;
+
+use crate::managed::Owners;
+use crate::stored::document;
+
+/// Across environments, the first of these that any one of them reports counts.
+const STATUSES: [&str; 4] = ["used", "unknown", "new", "unused"];
+
+/// Selects flags. What is `None` does not restrict.
+pub struct FlagFilter {
+    pub project: Option<String>,
+    pub owner: Option<String>,
+}
+
+impl FlagFilter {
+    pub fn is_set(&self) -> bool {
+        self.project.is_some() || self.owner.is_some()
+    }
+
+    pub fn matches(&self, flag: &Flag) -> bool {
+        (self.project.is_none() || self.project == flag.project)
+            && (self.owner.is_none() || self.owner == flag.owner)
+    }
+}
+
+/// What is known for one clean-up.
+pub struct Survey<'a> {
+    pub view: &'a Machine,
+    /// By flag. An environment that is missing here may hide any use.
+    pub usage: BTreeMap<EnvironmentKey, BTreeMap<String, FlagUsage>>,
+    /// `YYYY-MM-DD` in UTC.
+    pub today: &'a str,
+}
+
+impl Survey<'_> {
+    /// The flags that have a reason to be removed, by key. Archived ones are left out.
+    pub fn items(&self, filter: &FlagFilter) -> Vec<CleanupItem> {
+        let flags = self.view.objects(ObjectKind::Flag, None, None);
+        let items = flags.filter_map(|(id, _)| {
+            let flag: Flag = document(self.view, id)?;
+            (!flag.archived && filter.matches(&flag)).then(|| self.item(id.key(), flag))
+        });
+        items.filter(|item| !item.reasons.is_empty()).collect()
+    }
+
+    fn usage_in(&self, environment: &EnvironmentKey, key: &str) -> Option<&FlagUsage> {
+        self.usage.get(environment)?.get(key)
+    }
+
+    fn item(&self, key: &str, flag: Flag) -> CleanupItem {
+        let environments = self.view.environments();
+        let reports = Vec::from_iter(environments.map(|one| self.usage_in(one, key)));
+        let is_reported = |status: &&str| {
+            let mut all = reports.iter();
+            all.any(|one| one.map_or("unknown", |one| &one.status) == *status)
+        };
+        let usage = STATUSES.into_iter().find(is_reported).unwrap_or("unknown");
+        let times = reports.iter().flatten();
+        let times = times.filter_map(|one| one.last_used_at.clone());
+        let variant = self.rolled_out_variant(key, &flag);
+        let mut reasons = Vec::new();
+        if flag
+            .remove_by
+            .as_deref()
+            .is_some_and(|day| day < self.today)
+        {
+            reasons.push("overdue".into());
+        }
+        if usage == "unused" {
+            reasons.push("unused".into());
+        }
+        if variant.is_some() {
+            reasons.push("rolled_out".into());
+        }
+        build!(CleanupItem {
+            key: key.into(),
+            project: flag.project,
+            owner: flag.owner,
+            remove_by: flag.remove_by,
+            reasons,
+            usage: usage.into(),
+            last_used_at: times.max_by_key(|time| time.parse::<jiff::Timestamp>().ok()),
+            variant,
+            can_archive: usage == "unused" && !self.is_needed(key)
+        })
+    }
+
+    /// The variant that every environment has served to everyone for the whole period, unless it is the off variant.
+    fn rolled_out_variant(&self, key: &str, flag: &Flag) -> Option<String> {
+        let mut variants = self.view.environments().map(|environment| {
+            let variant = self.usage_in(environment, key)?.single_variant.as_ref()?;
+            let object = ObjectId::policy(environment.clone(), key);
+            let policy: Policy = document(self.view, &object)?;
+            let is_settled = self.view.pending_on(&object).next().is_none();
+            (is_settled && variant != policy.off(flag)).then_some(variant)
+        });
+        let first = variants.next()??;
+        variants
+            .all(|one| one == Some(first))
+            .then(|| first.clone())
+    }
+
+    /// Whether a pending change or a running experiment is about the flag, or a flag that is not archived has it as a prerequisite.
+    fn is_needed(&self, key: &str) -> bool {
+        let view = self.view;
+        let Ok(state) = StateKey::new(StateKind::Flag, key) else {
+            return false;
+        };
+        let is_live = |user: &StateKey| {
+            document::<Flag>(view, &ObjectId::flag(user.key())).is_some_and(|flag| !flag.archived)
+        };
+        let is_pending = |object: ObjectId| view.pending_on(&object).next().is_some();
+        let is_managed = |object: ObjectId| {
+            let policy = document::<Policy>(view, &object);
+            policy.is_some_and(|policy| !Owners::of(view, &object, &policy.rules).0.is_empty())
+        };
+        is_pending(ObjectId::flag(key))
+            || view.environments().any(|environment| {
+                is_pending(ObjectId::policy(environment.clone(), key))
+                    || is_managed(ObjectId::policy(environment.clone(), key))
+                    || view.users_of(environment, &state).any(is_live)
+            })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pennon_evaluator::Version;
+    use pennon_raft_store::command::ClusterId;
+    use pennon_raft_store::machine::{Object, SnapshotRecord};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const ENVIRONMENTS: [&str; 2] = ["production", "staging"];
+
+    /// The item of a flag with this status and single variant in each environment.
+    fn judged(remove_by: &str, reports: [(&str, Option<&str>); 2]) -> CleanupItem {
+        let mut view = Machine::new(ClusterId::new(1));
+        let mut load = |id: ObjectId, value: Value| {
+            let object = Object {
+                version: Version::ZERO,
+                updated_ms: 0,
+                updated_by: "test".into(),
+                value: value.to_string().into(),
+            };
+            view.load(SnapshotRecord::Object(id, object));
+        };
+        let mut usage = BTreeMap::new();
+        for (name, (status, variant)) in ENVIRONMENTS.into_iter().zip(reports) {
+            let environment: EnvironmentKey = name.parse().unwrap();
+            load(ObjectId::environment_object(name), json!({}));
+            if let Some(variant) = variant {
+                let policy = json!({"enabled": true, "default": {"variant": variant}});
+                load(ObjectId::policy(environment.clone(), "f"), policy);
+            }
+            let report = build!(FlagUsage {
+                status: status.into(),
+                single_variant: variant.map(Into::into)
+            });
+            usage.insert(environment, BTreeMap::from([("f".to_owned(), report)]));
+        }
+        let survey = Survey {
+            view: &view,
+            usage,
+            today: "2027-03-31",
+        };
+        let flag = build!(Flag {
+            off_variant: "off".into(),
+            remove_by: Some(remove_by.into())
+        });
+        survey.item("f", flag)
+    }
+
+    #[test]
+    fn only_a_flag_that_is_unused_everywhere_can_be_archived() {
+        for (other, expected) in STATUSES.map(|status| (status, status == "unused")) {
+            for statuses in [["unused", other], [other, "unused"]] {
+                let item = judged("2020-01-01", statuses.map(|status| (status, None)));
+                assert_eq!(item.usage, other);
+                assert_eq!(item.can_archive, expected, "{statuses:?}");
+                assert_eq!(item.reasons.contains(&"unused".into()), expected);
+            }
+        }
+    }
+
+    #[test]
+    fn a_flag_is_rolled_out_once_every_environment_serves_the_same_treatment() {
+        for (variants, expected) in [
+            ([Some("on"), Some("on")], Some("on")),
+            ([None, Some("on")], None),
+            ([Some("on"), None], None),
+            ([Some("on"), Some("blue")], None),
+            ([Some("off"), Some("off")], None),
+        ] {
+            let item = judged("2030-01-01", variants.map(|variant| ("used", variant)));
+            assert_eq!(item.variant.as_deref(), expected, "{variants:?}");
+            assert_eq!(item.reasons == ["rolled_out"], expected.is_some());
+        }
+    }
+
+    #[test]
+    fn a_flag_is_overdue_from_the_day_after_its_date() {
+        assert!(judged("2027-03-31", [("used", None); 2]).reasons.is_empty());
+        assert_eq!(
+            judged("2027-03-30", [("used", None); 2]).reasons,
+            ["overdue"]
+        );
+    }
+}

@@ -1,0 +1,103 @@
+//! The one grammar of durations, for the CLI, the HTTP API and settings files.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Span, SpanRelativeTo};
+use serde::Deserialize;
+use serde_json::Value;
+
+/// humantime panics if the parts of a duration add up to exactly 2^64 seconds, which takes more digits than these.
+const HUMANTIME_DIGITS_MAX: usize = 12;
+
+/// Parses `250ms`, `1.5h`, `1m 30s`, `30d`, `3months` or ISO 8601's `PT5S`. A day is 24 hours.
+///
+/// Each of the three parsers accepts released spellings that the others reject. They agree wherever two accept one.
+pub fn parse(text: &str) -> Result<Duration, String> {
+    let with_days = || {
+        let span: Span = text.parse()?;
+        span.to_duration(SpanRelativeTo::days_are_24_hours())
+    };
+    let digits = text.bytes().filter(u8::is_ascii_digit).count();
+    let duration = match text.parse::<SignedDuration>().or_else(|_| with_days()) {
+        Ok(signed) => Duration::try_from(signed).ok(),
+        Err(_) if digits <= HUMANTIME_DIGITS_MAX => humantime::parse_duration(text).ok(),
+        Err(_) => None,
+    };
+    duration.ok_or_else(|| {
+        format!("invalid duration {text:?}; use a value such as 250ms, 5s, 2h or 30d")
+    })
+}
+
+/// The duration of a setting that also takes a bare number of seconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
+#[serde(try_from = "Value")]
+pub struct Delay(pub Duration);
+
+impl FromStr for Delay {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let seconds = text.parse().map(Duration::from_secs);
+        match seconds.or_else(|_| parse(text))? {
+            delay if delay <= Duration::from_hours(24) => Ok(Self(delay)),
+            _ => Err("the delay must be at most 24h".into()),
+        }
+    }
+}
+
+impl TryFrom<Value> for Delay {
+    type Error = String;
+
+    fn try_from(value: Value) -> Result<Self, String> {
+        match value {
+            Value::String(text) => text.parse(),
+            other => other.to_string().parse(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_delay_is_a_duration_or_seconds() {
+        let read = |value: Value| serde_json::from_value(value).ok();
+        for value in [90.into(), "90".into(), "1m 30s".into()] {
+            assert_eq!(read(value), Some(Delay(Duration::from_secs(90))));
+        }
+        for value in [(-1).into(), "2d".into(), true.into()] {
+            assert_eq!(read(value), None);
+        }
+    }
+
+    #[test]
+    fn every_released_spelling_is_accepted() {
+        const DAY: u64 = 86_400_000;
+        for (text, ms) in [
+            ("0s", 0),
+            ("250ms", 250),
+            ("1m 30s", 90_000),
+            ("30s 1m", 90_000),
+            ("1.5h", 5_400_000),
+            ("PT5S", 5_000),
+            ("30d", 30 * DAY),
+            ("P1DT12H", DAY + DAY / 2),
+            ("2 weeks", 14 * DAY),
+            ("1M", 2_630_016_000),
+            ("4y", 1_461 * DAY),
+            ("315360000000000ms", 3_650_000 * DAY),
+        ] {
+            assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text}");
+        }
+    }
+
+    #[test]
+    fn other_text_is_refused() {
+        let overflow = "18446744073709551615s 1000ms";
+        for text in ["", "5", "s", "-1s", "1d ago", "soon", overflow] {
+            assert!(parse(text).is_err(), "{text:?}");
+        }
+    }
+}

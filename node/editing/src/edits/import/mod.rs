@@ -1,0 +1,342 @@
+//! Plans an import: merges a vendor's translated flags into what a cluster or a directory has. Pure.
+//!
+//! - Each field is merged three ways, against the [`record`] of the last import. A local edit stays, and is reported.
+//! - A flag that is off at the vendor is disabled, whatever else happens to it.
+//! - Definitions are shared, so [`definition`] changes nothing that another environment uses.
+//! - Objects of another [`source`] are left alone, and so is what would use them.
+
+mod definition;
+mod existing;
+mod merge;
+mod plan;
+mod prefix;
+mod prune;
+mod record;
+mod side_effects;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::ValueEnum;
+use pennon_evaluator::document::{Flag, IMPORTED};
+use pennon_evaluator::{EnvironmentKey, FlagKey, KeyError, ProjectError, check_project_name};
+use pennon_import::{ReadError, Sdk, Translation, Vendor};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::plan::RuleShare;
+use serde_json::{Value, json};
+
+use self::existing::Elsewhere;
+pub use self::existing::Existing;
+use self::plan::Verdict;
+pub use self::plan::{Plan, Status, Write};
+use crate::stored::variant_flag_key;
+
+/// How many of an object's latest changes are searched for the last import.
+pub const HISTORY_MAX: usize = 100;
+const SOURCE_LEN_MAX: usize = 100;
+
+#[derive(Clone, Debug)]
+pub struct Options {
+    pub vendor: Vendor,
+    pub sdks: Vec<Sdk>,
+    pub environment: EnvironmentKey,
+    /// The vendor's environment, for a file that holds several.
+    pub from_environment: Option<String>,
+    /// The name of the vendor's project.
+    pub source: Option<String>,
+    pub prefix: Option<String>,
+    /// The Pennon project of the flags and segments that it creates.
+    pub project: Option<String>,
+    pub force: bool,
+    pub prune: bool,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ImportError {
+    #[error(transparent)]
+    File(#[from] ReadError),
+    #[error("takes at most one generation, which must be one of {}", .0.name())]
+    Sdks(Vendor),
+    #[error("must have 1 to {SOURCE_LEN_MAX} bytes and no control characters")]
+    Source,
+    #[error("must be the start of a key: {0}")]
+    Prefix(KeyError),
+    #[error(transparent)]
+    Project(ProjectError),
+}
+
+impl ImportError {
+    /// The option that is wrong, or `None` for the file.
+    pub fn option(&self) -> Option<&'static str> {
+        match self {
+            Self::File(_) => None,
+            Self::Sdks(_) => Some("sdk"),
+            Self::Source => Some("source"),
+            Self::Prefix(_) => Some("prefix"),
+            Self::Project(_) => Some("project"),
+        }
+    }
+}
+
+impl Options {
+    fn check(&self) -> Result<(), ImportError> {
+        let generations = self
+            .sdks
+            .iter()
+            .filter(|sdk| !matches!(sdk, Sdk::Python | Sdk::Node));
+        match (self.vendor, &Vec::from_iter(generations)[..]) {
+            (_, [])
+            | (Vendor::Unleash, [Sdk::UnleashLegacy])
+            | (Vendor::Flagd, [Sdk::FlagdV1 | Sdk::FlagdV2 | Sdk::FlagdV3]) => {}
+            _ => return Err(ImportError::Sdks(self.vendor)),
+        }
+        if let Some(name) = &self.source
+            && (name.is_empty() || name.len() > SOURCE_LEN_MAX || name.contains(char::is_control))
+        {
+            return Err(ImportError::Source);
+        }
+        if let Some(prefix) = &self.prefix {
+            prefix.parse::<FlagKey>().map_err(ImportError::Prefix)?;
+        }
+        if let Some(project) = &self.project {
+            check_project_name(project).map_err(ImportError::Project)?;
+        }
+        Ok(())
+    }
+}
+
+/// A translated file, ready to be planned.
+pub struct Import {
+    options: Options,
+    translation: Translation,
+    /// `VENDOR/PROJECT`.
+    source: String,
+}
+
+impl Import {
+    pub fn read(text: &str, options: Options) -> Result<Self, ImportError> {
+        options.check()?;
+        let from = options.from_environment.as_deref();
+        let mut translation = options.vendor.read(text, &options.sdks, from)?;
+        if let Some(prefix) = &options.prefix {
+            prefix::apply(&mut translation, prefix);
+        }
+        let source = source::name(&options);
+        Ok(Self {
+            options,
+            translation,
+            source,
+        })
+    }
+
+    pub fn environment(&self) -> &EnvironmentKey {
+        &self.options.environment
+    }
+
+    /// How the audit log's reason for the writes begins. It identifies imports that left no record.
+    pub fn reason(&self) -> String {
+        format!("imported from {}", self.options.vendor.name())
+    }
+
+    /// The same for the switches.
+    pub fn switch_reason(&self) -> String {
+        format!("turned off in {}", self.options.vendor.name())
+    }
+
+    /// What an import last wrote, given the reasons and values of an object's changes from the newest. Null is a deletion.
+    pub fn last_imported<'a>(
+        &self,
+        changes: impl Iterator<Item = (&'a str, Value)>,
+    ) -> Option<Value> {
+        let mut was_switched = false;
+        for (reason, mut value) in changes.take_while(|(_, value)| !value.is_null()) {
+            // A switch keeps local edits, so only its `enabled` is the vendor's.
+            was_switched |= reason.starts_with(&self.switch_reason());
+            if reason.starts_with(&self.reason()) {
+                if was_switched {
+                    value["enabled"] = false.into();
+                }
+                return Some(value);
+            }
+        }
+        None
+    }
+
+    pub fn plan(&mut self, existing: &Existing) -> Plan {
+        self.translation.limits = existing.limits();
+        self.translation.validate();
+        let mut planner = Planner {
+            import: self,
+            existing,
+            elsewhere: existing.elsewhere(self.environment()),
+            switched: BTreeMap::new(),
+            written: BTreeMap::new(),
+            verdicts: BTreeMap::new(),
+            taken_over: BTreeSet::new(),
+            notes: self.translation.notes.iter().cloned().collect(),
+        };
+        if planner.is_expected_project() {
+            planner.switch_off();
+            planner.merge();
+            planner.hide_refused();
+            planner.report_dropped();
+            planner.report_retargeted();
+            planner.report_pending();
+        }
+        let environment = ObjectId::environment_object(self.environment().shared());
+        if existing.value(&environment).is_none() {
+            planner.written.insert(environment, Some(json!({})));
+        }
+        planner.finish()
+    }
+
+    fn policy(&self, key: &str) -> ObjectId {
+        ObjectId::policy(self.environment().clone(), key)
+    }
+
+    fn segment(&self, key: &str) -> ObjectId {
+        ObjectId::segment(self.environment().clone(), key)
+    }
+
+    /// The SDKs whose behaviour the translation follows, as a record has them.
+    fn sdks(&self) -> Value {
+        let chosen = self.options.sdks.iter().filter(|sdk| **sdk != Sdk::FlagdV2);
+        let names = chosen.filter_map(|sdk| Some(sdk.to_possible_value()?.get_name().to_owned()));
+        json!(BTreeSet::from_iter(names))
+    }
+
+    fn tag(&self) -> String {
+        format!("from-{}", self.options.vendor.name())
+    }
+
+    /// The flag for which the importer generated this flag or segment.
+    fn parent<'a>(&self, object: &'a ObjectId) -> Option<&'a str> {
+        let key = Some(object.key()).filter(|_| self.options.vendor == Vendor::Unleash)?;
+        match object.kind() {
+            ObjectKind::Segment => Some(key.rsplit_once("/rollout-")?.0),
+            _ => key.strip_suffix("/variant"),
+        }
+    }
+}
+
+/// A plan in the making.
+struct Planner<'a> {
+    import: &'a Import,
+    existing: &'a Existing,
+    elsewhere: BTreeMap<String, Elsewhere>,
+    /// The policies after the switches.
+    switched: BTreeMap<ObjectId, Value>,
+    /// The objects after the other writes. `None` is deleted.
+    written: BTreeMap<ObjectId, Option<Value>>,
+    verdicts: BTreeMap<ObjectId, Verdict>,
+    /// The objects of others that `force` changes.
+    taken_over: BTreeSet<ObjectId>,
+    notes: Vec<String>,
+}
+
+impl Planner<'_> {
+    /// An object as the plan so far leaves it.
+    fn value(&self, object: &ObjectId) -> Option<&Value> {
+        match self.written.get(object) {
+            Some(written) => written.as_ref(),
+            None => self.switched.get(object).or(self.existing.value(object)),
+        }
+    }
+
+    /// The project of a flag or segment that is created. What is generated for a flag joins that flag's project.
+    fn project_of_new(&self, key: &str) -> Option<String> {
+        let parent = key.rsplit_once('/').map(|(flag, _)| flag);
+        let parent = parent
+            .filter(|flag| key == variant_flag_key(flag) || RuleShare::is_generated(flag, key));
+        match parent.and_then(|flag| self.existing.document::<Flag>(&ObjectId::flag(flag))) {
+            Some(flag) => flag.project,
+            None => self.import.options.project.clone(),
+        }
+    }
+
+    fn put(&mut self, object: ObjectId, mut value: Value, record: &record::Record) {
+        if matches!(object.kind(), ObjectKind::Flag | ObjectKind::Segment)
+            && self.existing.value(&object).is_none()
+            && let Some(project) = self.project_of_new(object.key())
+        {
+            value["project"] = json!(project);
+        }
+        if self.existing.can_record() {
+            record.write(&mut value);
+        }
+        self.written.remove(&object);
+        if self.value(&object) != Some(&value) {
+            self.written.insert(object, Some(value));
+        }
+    }
+
+    /// The environment's policies and segments as the plan so far leaves them, each with what it uses.
+    fn uses(&self) -> BTreeMap<ObjectId, Vec<ObjectId>> {
+        let written = self
+            .written
+            .keys()
+            .filter(|object| object.environment().is_some());
+        let objects = self
+            .existing
+            .within(self.import.environment())
+            .chain(written);
+        let uses =
+            |object: &ObjectId| Some((object.clone(), existing::uses(object, self.value(object)?)));
+        objects.filter_map(uses).collect()
+    }
+
+    fn finish(self) -> Plan {
+        let mut users = BTreeMap::<ObjectId, Vec<ObjectId>>::new();
+        for (user, uses) in self.uses() {
+            for used in uses {
+                users.entry(used).or_default().push(user.clone());
+            }
+        }
+        let write = |(object, value): (ObjectId, Option<Value>)| {
+            let version = self
+                .existing
+                .objects
+                .get(&object)
+                .map(|(version, _)| *version);
+            let deleted = self
+                .existing
+                .value(&object)
+                .filter(|_| value.is_none())
+                .cloned();
+            Write {
+                object,
+                version: version.unwrap_or(0),
+                is_new: version.is_none(),
+                value,
+                deleted,
+            }
+        };
+        let switches = self
+            .switched
+            .into_iter()
+            .map(|(object, value)| (object, Some(value)));
+        let mut plan = Plan {
+            source: self.import.source.clone(),
+            verdicts: self.verdicts,
+            notes: self.notes,
+            switches: switches.map(write).collect(),
+            writes: self.written.into_iter().map(write).collect(),
+            users,
+        };
+        plan.spread_differences(Some(Status::Held));
+        plan
+    }
+}
+
+/// Gives a value that replaces `current` the import record of `current`, so that the next import sees an edit as one.
+pub fn keep_record(value: &mut Value, current: &Value) {
+    let Some(fields) = value.as_object_mut() else {
+        return;
+    };
+    match current.get(IMPORTED) {
+        Some(record) => fields.insert(IMPORTED.into(), record.clone()),
+        None => fields.shift_remove(IMPORTED),
+    };
+}

@@ -1,0 +1,550 @@
+//! A state machine with one flag in two environments, and the users' steps as the handlers and the CLI take them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use pennon_client::api;
+use pennon_evaluator::document::{Clause, Document, Flag, Policy, Rule, Serve, is_enabled};
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{EnvironmentKey, Op, Snapshot, Subject};
+use pennon_import::{Translation, Vendor};
+use pennon_raft_store::codec;
+use pennon_raft_store::command::{
+    Batch, Change, ClusterId, Command, Expected, ObjectId, ObjectKind, Origin, Outcome,
+};
+use pennon_raft_store::level::{FEATURE_LEVEL, Features, Planted};
+use pennon_raft_store::log::LogId;
+use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite, RuleShare};
+use pennon_raft_store::values::{
+    Author, Evidence, ExperimentConfig, PendingAction, PendingChange, PendingOp, PendingWrite,
+    PhaseSums, Ramp, StoredValue,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::Step;
+use crate::caller::Caller;
+use crate::edits::review::Editor;
+use crate::edits::targeting::{Edit, Targeting, initial_policy};
+use crate::lifecycle;
+use crate::managed::{self, Owner, Owners};
+use crate::present::named;
+use crate::releases::consequences;
+use crate::{lint, projects, stored};
+
+pub(super) const ENVIRONMENTS: [&str; 2] = ["staging", "production"];
+pub(super) const COUNTRIES: [&str; 3] = ["DE", "FR", "US"];
+pub(super) const FLAG: &str = "f";
+pub(super) const CROWD: usize = 1_000;
+
+/// The variant of each subject; `None` is the default in the code.
+pub(super) type Results = BTreeMap<String, Option<String>>;
+
+/// What the user was told about a step.
+#[derive(Default)]
+pub(super) struct Done {
+    pub(super) review: Option<api::Preview>,
+    pub(super) warnings: Vec<Warning>,
+}
+
+/// How a step is written.
+#[derive(Clone)]
+pub(super) enum Manner {
+    Direct,
+    Overriding,
+    /// As a pending change, perhaps with a time.
+    Deferred(Author, Option<u64>),
+}
+
+#[derive(Clone)]
+pub(super) struct World {
+    pub(super) machine: Machine,
+    pub(super) now_ms: u64,
+    /// Who takes the steps.
+    pub(super) caller: Caller,
+    manner: Manner,
+    index: u64,
+    /// The vendor's form of the flag, if it came from one.
+    imported: Option<Arc<Translation>>,
+    /// The changes of each entry, with what they replaced.
+    history: Vec<Arc<Vec<(Change, api::Replaced)>>>,
+}
+
+fn subjects() -> Vec<Subject> {
+    let anonymous = (0..12).map(|n| Subject::new(format!("anonymous-{n}")));
+    let located = COUNTRIES.into_iter().flat_map(|country| {
+        (0..6).map(move |n| Subject::new(format!("{country}-{n}")).with("country", country))
+    });
+    anonymous.chain(located).collect()
+}
+
+pub(super) fn policy_id(environment: &str) -> ObjectId {
+    ObjectId::policy(environment.parse().unwrap(), FLAG)
+}
+
+fn write(object: ObjectId, operation: Operation) -> RequestedWrite {
+    RequestedWrite::new(object, operation, Expected::Any)
+}
+
+pub(super) fn put(object: ObjectId, value: impl ToString) -> RequestedWrite {
+    write(object, Operation::Put(value.to_string().into()))
+}
+
+impl World {
+    pub(super) fn new() -> Self {
+        let mut world = Self {
+            machine: Machine::new(ClusterId::new(1)),
+            now_ms: 1_000,
+            caller: Caller::Operator,
+            manner: Manner::Direct,
+            index: 0,
+            imported: None,
+            history: Vec::new(),
+        };
+        world.apply(&Command::Raise(FEATURE_LEVEL));
+        let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
+        let mut writes =
+            Vec::from(ENVIRONMENTS.map(|key| put(ObjectId::environment_object(key), "{}")));
+        writes.push(put(ObjectId::flag(FLAG), flag));
+        writes.push(put(ObjectId::metric("m"), json!({"kind": "conversion"})));
+        world.commit(writes).unwrap();
+        world.history.clear();
+        world
+    }
+
+    /// A world whose flag was imported into the first environment.
+    pub(super) fn importing(vendor: Vendor, document: &Value) -> Self {
+        let mut translation = vendor.read(&document.to_string(), &[], None).unwrap();
+        translation.validate();
+        let mut world = Self::new();
+        world.imported = Some(Arc::new(translation));
+        // A flag's salt is fixed at its creation.
+        world
+            .commit(vec![write(ObjectId::flag(FLAG), Operation::Delete)])
+            .unwrap();
+        world.import(policy_id(ENVIRONMENTS[0])).unwrap();
+        world.history.clear();
+        world
+    }
+
+    /// The same with an admin token, and an environment that requires approval.
+    pub(super) fn with_approvals(mut self, environment: &str, planted: Option<Planted>) -> Self {
+        self.machine = self
+            .machine
+            .with_features(Features::THIS.with_planted(planted));
+        self.issue_token();
+        let object = ObjectId::environment_object(environment);
+        self.commit(vec![put(object, json!({"require_approval": true}))])
+            .unwrap();
+        self
+    }
+
+    /// The same with another policy.
+    pub(super) fn with_policy(&self, environment: &str, policy: &Value) -> Self {
+        let mut other = self.clone();
+        other.manner = Manner::Overriding;
+        other
+            .commit(vec![put(policy_id(environment), policy)])
+            .unwrap();
+        other
+    }
+
+    /// Creates an admin token, and returns its holder.
+    pub(super) fn issue_token(&mut self) -> String {
+        let id: String = format!("{:08}", self.index)
+            .bytes()
+            .map(|digit| char::from(digit - b'0' + b'a'))
+            .collect();
+        let token = json!({"kind": "admin", "sha256": "0".repeat(64)});
+        self.commit(vec![put(ObjectId::token(id.as_str()), token)])
+            .unwrap();
+        format!("token/{id}")
+    }
+
+    pub(super) fn revoke_token(&mut self, holder: &str) -> Option<Done> {
+        let object = ObjectId::token(holder.strip_prefix("token/")?);
+        self.commit(vec![write(object, Operation::Delete)])
+    }
+
+    /// All pending changes, also the finished ones.
+    pub(super) fn changes(&self) -> BTreeMap<String, PendingChange> {
+        let all = self.machine.objects(ObjectKind::Pending, None, None);
+        all.map(|(id, found)| (id.key().into(), serde_json::from_str(&found.value).unwrap()))
+            .collect()
+    }
+
+    pub(super) fn act_on(&mut self, key: &str, action: PendingAction) -> Option<Done> {
+        self.commit(vec![action.into_write(key, Expected::Any)])
+    }
+
+    pub(super) fn take_as(
+        &mut self,
+        manner: Manner,
+        environment: &str,
+        step: &Step,
+    ) -> Option<Done> {
+        self.manner = manner;
+        let done = self.take(environment, step);
+        self.manner = Manner::Direct;
+        done
+    }
+
+    pub(super) fn flag(&self) -> Flag {
+        stored::document(&self.machine, &ObjectId::flag(FLAG)).unwrap()
+    }
+
+    pub(super) fn policy(&self, environment: &str) -> Option<Policy> {
+        stored::document(&self.machine, &policy_id(environment))
+    }
+
+    /// Whether the policy was never enabled since it was created.
+    pub(super) fn is_unlaunched(&self, environment: &str) -> bool {
+        let object = policy_id(environment);
+        let changes = self.history.iter().rev().flat_map(|entry| entry.iter());
+        let values = changes.filter(|(change, _)| change.object == object);
+        let mut values = values.map_while(|(change, _)| change.value.as_deref());
+        values.all(|value| is_enabled(value) == Some(false))
+    }
+
+    pub(super) fn rollout(&self, environment: &str) -> Option<Owner> {
+        managed::rollout(&self.machine, &policy_id(environment))
+    }
+
+    /// The salts of the rules that a rollout or an experiment made, and that nothing here manages.
+    pub(super) fn orphans(&self, environment: &str) -> Vec<Option<String>> {
+        let rules = self
+            .policy(environment)
+            .map(|policy| policy.rules)
+            .unwrap_or_default();
+        let owners = Owners::of(&self.machine, &policy_id(environment), &rules);
+        let orphans = rules.iter().filter(|rule| match owners.of_rule(rule) {
+            Some(owner) => Ramp::has_written(rule) && !owner.is_rollout(),
+            None => Ramp::has_written(rule) || rule.experiment().is_some(),
+        });
+        orphans
+            .map(|rule| rule.serve.rollout()?.bucketing.salt.clone())
+            .collect()
+    }
+
+    pub(super) fn results(&self, environment: &str) -> Results {
+        self.results_of(environment, FLAG)
+    }
+
+    pub(super) fn results_of(&self, environment: &str, flag: &str) -> Results {
+        let compiled = self.machine.config_snapshot(&environment.parse().unwrap());
+        let snapshot = Snapshot::load(&compiled.unwrap()).unwrap();
+        let result = |subject: Subject| {
+            let variant = snapshot.evaluate(flag, &subject).variant.map(Into::into);
+            (subject.key().to_owned(), variant)
+        };
+        subjects().into_iter().map(result).collect()
+    }
+
+    /// The variants of a flag for [`CROWD`] subjects without attributes.
+    pub(super) fn crowd(&self, environment: &str, flag: &str) -> Vec<Option<String>> {
+        let compiled = self.machine.config_snapshot(&environment.parse().unwrap());
+        let snapshot = Snapshot::load(&compiled.unwrap()).unwrap();
+        let subjects = (0..CROWD).map(|n| Subject::new(format!("user-{n}")));
+        subjects
+            .map(|subject| snapshot.evaluate(flag, &subject).variant.map(Into::into))
+            .collect()
+    }
+
+    /// Those of them that get a variant of the flag.
+    pub(super) fn getting(&self, environment: &str, variant: &str) -> BTreeSet<usize> {
+        let results = self.crowd(environment, FLAG).into_iter().enumerate();
+        let found = results.filter(|(_, got)| got.as_deref() == Some(variant));
+        found.map(|(n, _)| n).collect()
+    }
+
+    /// `None` if the step is refused.
+    pub(super) fn take(&mut self, environment: &str, step: &Step) -> Option<Done> {
+        let object = policy_id(environment);
+        match step {
+            Step::Create => {
+                let rules = self.policy(environment)?.rules;
+                let is_idle = Owners::of(&self.machine, &object, &rules).0.is_empty();
+                is_idle.then(|| self.commit(vec![write(object, Operation::Delete)]))?
+            }
+            Step::Edit(edit) => self.edit(environment, edit.clone()),
+            Step::DraftAcrossSwitch if self.policy(environment).is_some() => None,
+            Step::DraftAcrossSwitch => {
+                let mut draft = initial_policy(&self.flag());
+                let when = vec![Clause::new(Some("country"), Op::In, vec!["DE".into()])];
+                draft
+                    .rules
+                    .push(Rule::new(when, Serve::Variant("on".into())));
+                self.commit(vec![write(object.clone(), Operation::Enable(true))])?;
+                let saved = self
+                    .save_draft(&object, Value::Null, draft.to_json())
+                    .unwrap();
+                // The review is of the state after the switch.
+                Some(Done {
+                    review: None,
+                    ..saved
+                })
+            }
+            Step::GuardedRollout => self.start_rollout(&object),
+            Step::Advance => self.act(environment, PendingAction::Apply(None)),
+            Step::RollBack => self.act(environment, PendingAction::RollBack(Evidence::default())),
+            Step::StartExperiment { traffic } => self.start_experiment(object, *traffic),
+            Step::StopExperiment { ship } => self.stop_experiment(object, *ship),
+            Step::Promote => {
+                let edit = build!(api::PromoteEdit {
+                    flag: FLAG.into(),
+                    from: ENVIRONMENTS[usize::from(environment == ENVIRONMENTS[0])].into(),
+                    to: environment.into()
+                });
+                self.save(self.editor().promote(&edit).ok()?)
+            }
+            Step::Import => self.import(object),
+            Step::Undo(back) => {
+                let changes = self.history.iter().nth_back(back - 1)?.to_vec();
+                self.save(self.editor().undo(changes).ok()?)
+            }
+            Step::Switch(on) => self.commit(vec![write(object, Operation::Enable(*on))]),
+            Step::Archive(archived) => {
+                let mut flag = self.flag();
+                let base = stored::value(&self.machine, &ObjectId::flag(FLAG));
+                flag.archived = *archived;
+                let value = flag.to_json_like(&base);
+                self.save_draft(&ObjectId::flag(FLAG), base, value)
+            }
+        }
+    }
+
+    fn edit(&mut self, environment: &str, edit: Edit) -> Option<Done> {
+        let object = policy_id(environment);
+        let policy = self
+            .policy(environment)
+            .unwrap_or(initial_policy(&self.flag()));
+        let mut targeting = Targeting {
+            key: FLAG.into(),
+            flag: self.flag(),
+            owners: Owners::of(&self.machine, &object, &policy.rules),
+            policy,
+            shares_salt: false,
+            is_unlaunched: self.is_unlaunched(environment),
+        };
+        let shares = RuleShare::stored(&self.machine, &object, &targeting.policy);
+        let (object, value, notes) = match targeting.edit_share(&shares, &edit).ok()? {
+            Some(edited) => {
+                let segment = ObjectId::segment(environment.parse().unwrap(), edited.key.as_str());
+                (segment, edited.segment.to_json(), edited.notes)
+            }
+            None => {
+                let notes = targeting.apply(edit).ok()?;
+                let base = stored::value(&self.machine, &object);
+                (object, targeting.policy.to_json_like(&base), notes)
+            }
+        };
+        let base = stored::value(&self.machine, &object);
+        let mut done = self.save_draft(&object, base, value)?;
+        done.warnings.extend(notes);
+        Some(done)
+    }
+
+    fn start_rollout(&mut self, object: &ObjectId) -> Option<Done> {
+        let ramp = json!({"steps": [10, 40, 100], "every_seconds": 60, "metric": "m"});
+        let change = build!(PendingChange {
+            writes: vec![PendingWrite::new(object, PendingOp::Rollout, Value::Null)],
+            rollout: Ramp::parse(&ramp.to_string()).ok()
+        });
+        self.commit(vec![
+            PendingAction::Create(change.into()).into_write("new", Expected::Any),
+        ])?;
+        let key = self.machine.pending_on(object).next().unwrap().0.clone();
+        let apply = PendingAction::Apply(None).into_write(&key, Expected::Any);
+        let mut done = self.commit(vec![apply]).unwrap();
+        // Of the step's warnings, the response to the start has only these.
+        done.warnings.retain(|one| one.code == "other-project");
+        Some(done)
+    }
+
+    /// The scheduler's writes have no response, and so no warnings.
+    fn act(&mut self, environment: &str, action: PendingAction) -> Option<Done> {
+        let Owner::Rollout { key, .. } = self.rollout(environment)? else {
+            return None;
+        };
+        self.act_on(&key, action).map(|_| Done::default())
+    }
+
+    fn start_experiment(&mut self, object: ObjectId, traffic: f64) -> Option<Done> {
+        let key = format!("x{}", self.index);
+        let id = ObjectId::experiment(object.environment()?.clone(), key.as_str());
+        let request = json!({"flag": FLAG, "control": "off", "metrics": ["m"]});
+        let config = ExperimentConfig::parse(&request.to_string()).unwrap();
+        let mut start = api::ExperimentStart::deserialize(&request).unwrap();
+        start.traffic = Some(traffic);
+        let mut edit = lifecycle::Edit::new(&self.machine, object.clone(), &key, &config);
+        edit.start(&self.flag(), &start).ok()?;
+        let writes = vec![put(id, request), put(object, edit.text())];
+        self.commit(writes)
+    }
+
+    fn stop_experiment(&mut self, object: ObjectId, ship: bool) -> Option<Done> {
+        let policy: Policy = stored::document(&self.machine, &object)?;
+        let key = policy
+            .rules
+            .iter()
+            .find_map(Rule::experiment)?
+            .key
+            .to_string();
+        let id = ObjectId::experiment(object.environment()?.clone(), key.as_str());
+        let mut config = ExperimentConfig::parse(&self.machine.object(&id)?.value).unwrap();
+        let mut edit = lifecycle::Edit::new(&self.machine, object.clone(), &key, &config);
+        config.removed_rules = edit.stop().ok()?;
+        if ship {
+            edit.ship(&self.flag(), &config, "on").ok()?;
+        }
+        for phase in &mut config.phases {
+            phase.sums.get_or_insert_with(PhaseSums::default);
+        }
+        let writes = vec![put(id, json!(config)), put(object, edit.text())];
+        self.commit(writes)
+    }
+
+    /// An import replaces the whole policy, like any raw write.
+    fn import(&mut self, object: ObjectId) -> Option<Done> {
+        if let Some(translation) = self.imported.clone() {
+            return self.commit(self.writes_of(&translation, object.environment()?));
+        }
+        let targeting = json!({"if": [{"==": [{"var": "country"}, "FR"]}, "on", null]});
+        let flag = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off", "targeting": targeting});
+        let translation = Vendor::Flagd
+            .read(&json!({"flags": {FLAG: flag}}).to_string(), &[], None)
+            .unwrap();
+        let translated = translation.flags[FLAG].as_ref().unwrap();
+        self.commit(vec![put(object, translated.policy.to_json())])
+    }
+
+    fn writes_of(&self, translation: &Translation, to: &EnvironmentKey) -> Vec<RequestedWrite> {
+        let mut writes = Vec::new();
+        for (key, one) in &translation.segments {
+            let segment = one.as_ref().unwrap().segment.to_json();
+            writes.push(put(ObjectId::segment(to.clone(), key.as_str()), segment));
+        }
+        for (key, one) in &translation.flags {
+            let one = one.as_ref().unwrap();
+            let definition = ObjectId::flag(key.as_str());
+            if self.machine.object(&definition).is_none() {
+                writes.push(put(definition, one.flag.as_ref().unwrap().to_json()));
+            }
+            writes.push(put(
+                ObjectId::policy(to.clone(), key.as_str()),
+                one.policy.to_json(),
+            ));
+        }
+        writes
+    }
+
+    pub(super) fn editor(&self) -> Editor {
+        Editor {
+            view: Arc::new(self.machine.clone()),
+            caller: self.caller.clone(),
+            now_ms: 0,
+            subjects: subjects(),
+            sample_size: 1,
+            has_old_clients: Box::new(|_| false),
+        }
+    }
+
+    fn save_draft(&mut self, object: &ObjectId, base: Value, value: Value) -> Option<Done> {
+        let edit = build!(api::DraftEdit {
+            object: named(object),
+            base: Some(base),
+            value: Some(value)
+        });
+        self.save(self.editor().draft(edit).ok()?)
+    }
+
+    /// Posts the change set of a review. The leader must accept it.
+    pub(super) fn save(&mut self, review: api::Preview) -> Option<Done> {
+        let writes = review.changes.iter().map(|change| {
+            let name = api::ObjectName::deserialize(change).unwrap();
+            let environment = name.environment.map(|key| key.parse().unwrap());
+            let object = ObjectId::new(name.kind.parse().unwrap(), environment, &name.key).unwrap();
+            match &change["value"] {
+                Value::Null => write(object, Operation::Delete),
+                value => put(object, value),
+            }
+        });
+        self.commit(writes.collect()).unwrap();
+        Some(Done {
+            warnings: review.warnings.clone(),
+            review: Some(review),
+        })
+    }
+
+    /// Plans and applies a change set, and returns the warnings of its response.
+    pub(super) fn commit(&mut self, mut writes: Vec<RequestedWrite>) -> Option<Done> {
+        if let (Manner::Deferred(author, at_ms), [_, ..]) = (&self.manner, &writes[..]) {
+            let change = build!(PendingChange {
+                authors: vec![author.clone()],
+                writes: writes.iter().map(PendingWrite::deferred).collect(),
+                at_ms: *at_ms
+            });
+            writes = vec![PendingAction::Create(change.into()).into_write("new", Expected::Any)];
+        }
+        let origin = Origin {
+            actor: "journey".into(),
+            request: None,
+            reason: None,
+        };
+        let mut request = Request::new(writes, origin);
+        if self.caller.token().is_some() {
+            request.writes.extend(self.caller.relies_on(&self.machine));
+        }
+        request.overrides_approval = matches!(self.manner, Manner::Overriding);
+        let before = self.machine.clone();
+        let items = match Draft::on(&before).at(self.now_ms).plan_request(&request) {
+            Planned::Batched(item, Outcome::Written { .. }) => vec![item],
+            Planned::Answered(Outcome::Written { .. }) => return Some(Done::default()),
+            _ => return None,
+        };
+        let base = before.version();
+        let changes = self.apply(&Command::Batch(Batch {
+            base,
+            time_ms: self.now_ms,
+            items,
+        }));
+        let objects = changes.iter().map(|change| &change.object);
+        let mut warnings = consequences::interrupted(
+            &self.machine,
+            &Caller::Operator,
+            before.next_version(),
+            objects,
+        );
+        let written = changes.iter().map(|change| &change.object);
+        warnings.extend(projects::dependents(&self.machine, &self.caller, written));
+        let mut recorded = Vec::new();
+        for change in changes {
+            if let Some(value) = &change.value {
+                warnings.extend(
+                    lint::Write::over(&before, &change.object, value).warnings(&self.machine),
+                );
+            }
+            let replaced = match stored::value(&before, &change.object) {
+                Value::Null => api::Replaced::Nothing,
+                value => api::Replaced::Value(value),
+            };
+            recorded.push((change, replaced));
+        }
+        self.history.push(recorded.into());
+        Some(Done {
+            review: None,
+            warnings,
+        })
+    }
+
+    fn apply(&mut self, command: &Command) -> Vec<Change> {
+        self.index += 1;
+        let id = LogId {
+            term: 1,
+            index: self.index,
+        };
+        let bytes = codec::encode(COMMAND_FORMAT, command).unwrap();
+        self.machine.apply(id, Entry::Command(&bytes)).changes
+    }
+}

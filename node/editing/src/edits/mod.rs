@@ -1,0 +1,76 @@
+//! Every everyday edit, for the CLI and the console alike. Pure.
+//!
+//! [`targeting`] turns a policy and an edit into a new policy. [`review`] turns new values into a change set, with its
+//! diffs, its warnings and the subjects that it moves.
+
+pub(crate) mod draft;
+mod effects;
+pub mod ids;
+pub mod import;
+#[cfg(test)]
+mod journey;
+mod notes;
+pub mod percentages;
+mod promote;
+pub mod review;
+pub(crate) mod rule_shares;
+pub mod targeting;
+pub mod values;
+mod variants;
+
+use pennon_evaluator::Fault;
+use pennon_evaluator::lint::Warning;
+use pennon_raft_store::command::{ObjectId, Refusal};
+use serde_json::Value;
+
+use crate::managed::Owner;
+
+/// The outcome of an edit.
+#[derive(Default)]
+pub(crate) struct Edited {
+    /// New values. Null deletes the object.
+    values: Vec<(ObjectId, Value)>,
+    notes: Vec<Warning>,
+}
+
+/// Why an edit is not possible.
+#[derive(Debug, thiserror::Error)]
+pub enum EditError {
+    #[error("{0}")]
+    Invalid(String),
+    #[error("there is no rule {0:?}")]
+    UnknownRule(String),
+    #[error("the position must be from 1 to {0}")]
+    Position(usize),
+    #[error("{part} is managed by {owner}; {} it first", if owner.is_rollout() { "cancel" } else { "stop" })]
+    Managed { part: String, owner: Owner },
+    #[error("there is no {0}")]
+    Missing(ObjectId),
+    #[error("the {0} may not be written")]
+    Forbidden(ObjectId),
+    #[error("promoting needs read access to the {0}")]
+    Unreadable(ObjectId),
+    #[error("{0} {1}; nothing was changed")]
+    Conflict(ObjectId, &'static str),
+    #[error("the leader would refuse it")]
+    Refused(Box<Refusal>),
+}
+
+fn invalid(why: impl ToString) -> EditError {
+    EditError::Invalid(why.to_string())
+}
+
+impl From<Vec<Fault>> for EditError {
+    fn from(faults: Vec<Fault>) -> Self {
+        invalid(Vec::from_iter(faults.iter().map(ToString::to_string)).join("; "))
+    }
+}
+
+/// Something that the user should know before saving.
+fn note(message: impl Into<String>) -> Warning {
+    Warning::new("note", message.into())
+}
+
+pub fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}

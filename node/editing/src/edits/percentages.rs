@@ -1,0 +1,421 @@
+//! Changes the percentages of a serve so that the fewest subjects move.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pennon_evaluator::document::{Flag, Rollout, Serve};
+use pennon_evaluator::ranges::{Ranges, gcd, moved, rebalanced};
+use pennon_evaluator::{SUBJECT_KEY, WEIGHT_SUM_MAX};
+
+use super::{EditError, invalid};
+use crate::present::words::rounded;
+
+/// Percentages are exact to three decimals.
+const PARTS: u64 = 100_000;
+
+/// The percentages that a user asks for.
+#[derive(Clone, Debug, Default)]
+pub struct Split {
+    /// By variant. The others take up the difference to 100%.
+    pub percentages: BTreeMap<String, f64>,
+    /// Another attribute to hash.
+    pub bucket_by: Option<String>,
+}
+
+/// The salts for new rollouts in the policy of flag `key`, so that each is independent of the others.
+pub(super) fn salts(key: &str, taken: BTreeSet<String>) -> impl Iterator<Item = String> {
+    let all = (1..).map(move |n| format!("{key:.240}#{n}#"));
+    all.filter(move |salt| !taken.contains(salt))
+}
+
+/// The variant that takes up what the named percentages leave.
+///
+/// It is the off variant, unless that is the caller's default and nobody gets it yet: with `true` in the code, moving
+/// subjects there would not take the feature from them.
+pub(super) fn rest_variant<'a>(serve: &'a Serve, flag: &'a Flag) -> &'a str {
+    let off = flag.off_variant.as_str();
+    let served = serve.percentages();
+    if !flag.is_caller_default(off) || served.contains_key(off) {
+        return off;
+    }
+    if flag.control_variant() != off {
+        return flag.control_variant();
+    }
+    let fallback = serve.rollout().and_then(|one| one.if_missing.as_deref());
+    let fallback = fallback.filter(|name| served.contains_key(name));
+    serve.variant().or(fallback).unwrap_or(off)
+}
+
+fn total(ranges: &Ranges<'_>) -> u64 {
+    ranges.iter().map(|range| range.1).sum()
+}
+
+fn scaled<'a>(ranges: &Ranges<'a>, factor: u64) -> Ranges<'a> {
+    ranges
+        .iter()
+        .map(|(variant, length)| (*variant, length * factor))
+        .collect()
+}
+
+/// The percentage of subjects whose variant differs between two valid serves.
+pub(super) fn moved_percent(before: &Serve, after: &Serve, flag_salt: &str) -> f64 {
+    let [was, is] = [before, after].map(|serve| {
+        serve
+            .rollout()
+            .map(|one| one.bucketing.clone())
+            .unwrap_or_default()
+    });
+    let [old, new] = [before, after].map(Serve::ranges);
+    let [a, b] = [&old, &new].map(total);
+    if was.hashes_like(&is, flag_salt) && (a == b || !was.has_fixed_total()) {
+        return moved(&scaled(&old, b), &scaled(&new, a)) as f64 * 100.0 / (a * b) as f64;
+    }
+    // The two assignments are independent, so a subject keeps its variant by chance.
+    let new = after.percentages();
+    let kept = |(variant, share): (&str, f64)| share * new.get(variant).unwrap_or(&0.0) / 100.0;
+    100.0 - before.percentages().into_iter().map(kept).sum::<f64>()
+}
+
+impl Split {
+    /// The serve with these percentages. `salt` is used if it was no rollout yet.
+    pub(super) fn apply(
+        &self,
+        before: &Serve,
+        flag: &Flag,
+        salt: Option<String>,
+    ) -> Result<Serve, EditError> {
+        let mut settings = before.rollout().cloned().unwrap_or_default();
+        if let Some(attribute) = &self.bucket_by {
+            settings.bucketing.bucket_by =
+                Vec::from_iter((attribute != SUBJECT_KEY).then(|| attribute.clone()));
+        }
+        match (
+            self.percentages.is_empty() && self.bucket_by.is_some(),
+            before.variant(),
+        ) {
+            (false, _) => self.lay_out(before, settings, flag, salt),
+            (true, None) => Ok(settings.into()),
+            (true, Some(variant)) => Err(invalid(format!(
+                "all its subjects get {variant}, so there is nothing to bucket; give percentages too"
+            ))),
+        }
+    }
+
+    /// As [`Split::apply`]. Everything but the weights is taken from `rollout`.
+    pub(super) fn lay_out(
+        &self,
+        before: &Serve,
+        mut rollout: Rollout,
+        flag: &Flag,
+        salt: Option<String>,
+    ) -> Result<Serve, EditError> {
+        let off = rest_variant(before, flag);
+        let has_fixed_total = rollout.bucketing.has_fixed_total();
+        let old = Some(before.ranges())
+            .filter(|old| !old.is_empty())
+            .unwrap_or(vec![(off, 1)]);
+        // A multiple of the total keeps every boundary.
+        let factor = match has_fixed_total {
+            true => 1,
+            false => (PARTS / gcd(PARTS, total(&old)))
+                .min(u64::from(WEIGHT_SUM_MAX) / total(&old))
+                .max(1),
+        };
+        let old = scaled(&old, factor);
+        let wanted = self.buckets(self.complete(before, flag)?, total(&old))?;
+        // With the rest at the end, ramping down returns to the same subjects.
+        let rest = old
+            .last()
+            .map(|last| last.0)
+            .filter(|last| old.len() > 1 || *last == off);
+        let mut new = rebalanced(&old, &wanted, rest);
+        match (before.rollout(), &new[..]) {
+            (Some(same), _) if new == old => {
+                rollout.weights.clone_from(&same.weights);
+                return Ok(rollout.into());
+            }
+            (Some(_), _) => {}
+            (None, [(only, _)]) => return Ok(Serve::Variant((*only).into())),
+            (None, _) => rollout.bucketing.salt = rollout.bucketing.salt.or(salt),
+        }
+        let is_dropped =
+            |name: &str| old.iter().any(|one| one.0 == name) && new.iter().all(|one| one.0 != name);
+        // A variant that drops to 0% is not served to subjects without a key either.
+        rollout.if_missing.take_if(|name| is_dropped(name));
+        if rollout.experiment.is_some() {
+            let emptied = Vec::from_iter(
+                before
+                    .percentages()
+                    .into_keys()
+                    .filter(|name| is_dropped(name)),
+            );
+            new.extend(emptied.into_iter().map(|name| (name, 0)));
+        }
+        let divisor = match has_fixed_total {
+            true => 1,
+            false => new
+                .iter()
+                .fold(total(&new) / gcd(total(&new), 100), |all, range| {
+                    gcd(all, range.1)
+                }),
+        };
+        let weights = new
+            .iter()
+            .map(|(variant, length)| (*variant, (length / divisor) as u32));
+        rollout.weights = Rollout::new(weights).weights;
+        Ok(rollout.into())
+    }
+
+    /// The number of buckets for each percentage.
+    fn buckets<'a>(
+        &self,
+        percentages: BTreeMap<&'a str, f64>,
+        count: u64,
+    ) -> Result<Ranges<'a>, EditError> {
+        let step = 100.0 / count as f64;
+        let mut ranges = Ranges::new();
+        let mut reached = 0.0;
+        for (variant, percent) in percentages {
+            reached += percent;
+            let length = ((reached / step).round() as u64).saturating_sub(total(&ranges));
+            if self.percentages.contains_key(variant)
+                && (length as f64 * step - percent).abs() > 0.001
+            {
+                return Err(invalid(format!(
+                    "this rollout uses Unleash's bucketing, so percentages must be multiples \
+                     of {step}"
+                )));
+            }
+            ranges.push((variant, length));
+        }
+        let drift = count as i64 - total(&ranges) as i64;
+        if let Some(largest) = ranges.iter_mut().max_by_key(|range| range.1) {
+            largest.1 = largest.1.saturating_add_signed(drift);
+        }
+        Ok(ranges)
+    }
+
+    /// All percentages. The [`rest_variant`] takes up the difference if it can; else the others do, in proportion.
+    fn complete<'a>(
+        &'a self,
+        serve: &'a Serve,
+        flag: &'a Flag,
+    ) -> Result<BTreeMap<&'a str, f64>, EditError> {
+        let mut all = BTreeMap::new();
+        let mut others = serve.percentages();
+        let known = Vec::from_iter(flag.variants.keys().map(String::as_str));
+        for (name, &percent) in &self.percentages {
+            if !flag.variants.contains_key(name) {
+                let known = known.join(", ");
+                return Err(invalid(format!(
+                    "unknown variant {name:?}; the flag has {known}"
+                )));
+            }
+            if percent != 0.0 && !(0.001..=100.0).contains(&percent) {
+                return Err(invalid(format!(
+                    "the percentage of {name} must be 0, or from 0.001 to 100"
+                )));
+            }
+            all.insert(name.as_str(), percent);
+            others.remove(name.as_str());
+        }
+        let rest = 100.0 - all.values().sum::<f64>();
+        let had = others.values().sum::<f64>();
+        let can_grow = |name: &&str| !flag.is_caller_default(name) || others.contains_key(name);
+        let unnamed = known.into_iter().filter(|name| !all.contains_key(name));
+        let unnamed = Vec::from_iter(unnamed.filter(can_grow));
+        let buffer = unnamed
+            .iter()
+            .find(|name| rest_variant(serve, flag) == **name || unnamed.len() == 1);
+        match buffer.map(|name| (*name, rest - had + others.get(name).unwrap_or(&0.0))) {
+            _ if rest.abs() < 1e-6 => {}
+            Some((name, left)) if left >= 0.0 => {
+                all.extend(others.into_iter().chain([(name, left)]))
+            }
+            _ if rest > 0.0 && had > 0.0 => all.extend(
+                others
+                    .into_iter()
+                    .map(|(name, share)| (name, share * rest / had)),
+            ),
+            _ if rest > 0.0 && !unnamed.is_empty() => {
+                return Err(invalid(format!(
+                    "no variant is given for the other {}%; add a percentage for one of: {}",
+                    rounded(rest),
+                    unnamed.join(", ")
+                )));
+            }
+            _ => {
+                let sum = rounded(100.0 - rest);
+                return Err(invalid(format!("the percentages add up to {sum}, not 100")));
+            }
+        }
+        Ok(all)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pennon_evaluator::Scheme;
+    use pennon_evaluator::document::Document;
+    use proptest::prelude::*;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn roll(serve: &Serve, given: &Value) -> Result<Serve, EditError> {
+        let flag =
+            json!({"type": "number", "variants": {"a": 1, "b": 2, "off": 0}, "off_variant": "off"});
+        let split = Split {
+            percentages: serde_json::from_value(given.clone()).map_err(invalid)?,
+            bucket_by: None,
+        };
+        split.apply(serve, &Flag::from_json(&flag)?, None)
+    }
+
+    fn variant(serve: &Serve, scheme: Scheme, subject: u32) -> &str {
+        let (ranges, mut end) = (serve.ranges(), 0);
+        let bucket = scheme.bucket("s", &subject.to_string(), total(&ranges) as u32);
+        ranges
+            .iter()
+            .find(|range| {
+                end += range.1;
+                end > bucket.into()
+            })
+            .unwrap()
+            .0
+    }
+
+    #[test]
+    fn unnamed_variants_keep_their_share_and_ramping_down_retraces() {
+        let mut serve = Serve::Variant("off".into());
+        for (given, expected) in [
+            (json!({"a": 10}), vec![("a", 10), ("off", 90)]),
+            (json!({"a": 100}), vec![("a", 100)]),
+            (json!({"a": 10}), vec![("a", 10), ("off", 90)]),
+            (json!({"b": 10}), vec![("a", 10), ("b", 10), ("off", 80)]),
+            (
+                json!({"a": 20}),
+                vec![("a", 10), ("b", 10), ("a", 10), ("off", 70)],
+            ),
+            (json!({"a": 10}), vec![("a", 10), ("b", 10), ("off", 80)]),
+        ] {
+            serve = roll(&serve, &given).unwrap();
+            assert_eq!(serve.ranges(), expected);
+        }
+        for bad in [
+            json!({"c": 1}),
+            json!({"a": -1}),
+            json!({"a": 60, "b": 50}),
+            json!({"a": 1, "b": 1, "off": 1}),
+            json!([]),
+        ] {
+            assert!(roll(&serve, &bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn nobody_is_moved_to_the_callers_default() {
+        let boolean = json!({"on": true, "off": false, "code": null});
+        let letters = json!({"a": 1, "b": 2, "c": 3, "code": null});
+        let fixed = |name: &str| Serve::Variant(name.into());
+        let thirds = Serve::from(Rollout::new([("a", 34), ("b", 33), ("c", 33)]));
+        for (variants, before, given, expected) in [
+            (
+                &boolean,
+                fixed("on"),
+                json!({"on": 50}),
+                Some(vec![("on", 50), ("off", 50)]),
+            ),
+            (
+                &boolean,
+                fixed("off"),
+                json!({"on": 10}),
+                Some(vec![("on", 10), ("off", 90)]),
+            ),
+            (
+                &boolean,
+                fixed("code"),
+                json!({"on": 10}),
+                Some(vec![("on", 10), ("code", 90)]),
+            ),
+            (
+                &letters,
+                fixed("c"),
+                json!({"a": 20}),
+                Some(vec![("a", 20), ("c", 80)]),
+            ),
+            (
+                &letters,
+                thirds,
+                json!({"a": 20}),
+                Some(vec![("a", 20), ("b", 7), ("c", 7), ("b", 33), ("c", 33)]),
+            ),
+            (&letters, fixed("a"), json!({"a": 20}), None),
+        ] {
+            let flag = json!({"type": "json", "variants": variants, "off_variant": "code"});
+            let split = Split {
+                percentages: serde_json::from_value(given.clone()).unwrap(),
+                bucket_by: None,
+            };
+            let after = split
+                .apply(&before, &Flag::from_json(&flag).unwrap(), None)
+                .ok();
+            assert_eq!(
+                after.as_ref().map(Serve::ranges),
+                expected,
+                "{given} on {before:?}"
+            );
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_series_of_rollouts_moves_the_minimum(
+            scheme in prop::sample::select(Scheme::ALL),
+            weight in prop_oneof![1..10_u64, 1..2_000_000_000_u64],
+            steps in prop::collection::vec((0..=1_000_u32, 0..=1_000_u32), 1..8),
+        ) {
+            check_series(scheme, weight, steps);
+        }
+    }
+
+    fn check_series((scheme, name): (Scheme, &str), weight: u64, steps: Vec<(u32, u32)>) {
+        let weight = if name.starts_with("unleash") {
+            998
+        } else {
+            weight
+        };
+        let weights = json!([{"variant": "b", "weight": 2}, {"variant": "a", "weight": weight}]);
+        let before = json!({"rollout": {"algorithm": name, "weights": weights}});
+        let mut before = Serve::from_json(&before).unwrap();
+        for (x, y) in steps {
+            let wanted = [
+                ("a", x.min(y)),
+                ("b", x.abs_diff(y)),
+                ("off", 1_000 - x.max(y)),
+            ]
+            .map(|(name, share)| (name, f64::from(share) / 10.0));
+            let after = roll(&before, &Value::from_iter(wanted)).unwrap();
+            let share =
+                |serve: &Serve, name: &str| serve.percentages().get(name).copied().unwrap_or(0.0);
+            let growth = |name: &str| share(&after, name) - share(&before, name);
+            assert!(
+                wanted
+                    .iter()
+                    .all(|(name, percent)| (share(&after, name) - percent).abs() < 1e-4)
+            );
+            let least: f64 = wanted.iter().map(|(name, _)| growth(name).max(0.0)).sum();
+            assert!((moved_percent(&before, &after, "s") - least).abs() < 1e-6);
+            for subject in 0..100 {
+                let (was, is) = (
+                    variant(&before, scheme, subject),
+                    variant(&after, scheme, subject),
+                );
+                assert!(
+                    was == is || growth(was) < 0.0 && growth(is) > 0.0,
+                    "{before:?} to {after:?}"
+                );
+            }
+            before = after;
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! The edits of one policy. They leave the rules of rollouts and experiments to their owners.
+
+use std::collections::BTreeSet;
+
+use pennon_evaluator::Target;
+use pennon_evaluator::document::{Clause, Flag, Policy, Prerequisite, Rule, Serve};
+use pennon_evaluator::lint::Warning;
+
+use super::percentages::{self, Split};
+use super::{EditError, note};
+use crate::managed::{Owner, Owners};
+use crate::present::words;
+
+/// A rule is named by its id or by its position. Positions count from 1.
+#[derive(Clone, Debug)]
+pub enum Edit {
+    AddRule {
+        id: Option<String>,
+        when: Vec<Clause>,
+        serve: Choice,
+        position: Option<usize>,
+    },
+    /// Replaces the given parts of a rule.
+    ChangeRule {
+        rule: String,
+        id: Option<String>,
+        when: Option<Vec<Clause>>,
+        serve: Option<Choice>,
+    },
+    MoveRule {
+        rule: String,
+        position: usize,
+    },
+    RemoveRule(String),
+    /// Changes the percentages of a rule, or else of the default.
+    Rollout {
+        rule: Option<String>,
+        split: Split,
+    },
+    /// Without a variant, stops targeting the subjects.
+    Target {
+        subjects: Vec<String>,
+        variant: Option<String>,
+    },
+    Require(Prerequisite),
+    RemovePrerequisite(String),
+}
+
+/// What a new rule serves.
+#[derive(Clone, Debug)]
+pub enum Choice {
+    Variant(String),
+    Split(Split),
+}
+
+/// A policy that is being edited.
+pub struct Targeting {
+    pub key: String,
+    pub flag: Flag,
+    pub policy: Policy,
+    pub owners: Owners,
+    /// Whether a segment has the flag's key, and so its default salt.
+    pub shares_salt: bool,
+    /// Whether no version of the policy was ever enabled.
+    pub is_unlaunched: bool,
+}
+
+/// The policy from which editing starts: disabled, so that a flag is targeted before anyone gets it.
+pub fn initial_policy(flag: &Flag) -> Policy {
+    Policy::serving(&flag.off_variant, false)
+}
+
+/// Where a new rule belongs: after the other targeted rules, and before any that is managed or has no clauses.
+pub(super) fn insertion_point(rules: &[Rule], owners: &Owners) -> usize {
+    let is_general = |rule: &Rule| rule.when.is_empty() || owners.of_rule(rule).is_some();
+    rules.iter().position(is_general).unwrap_or(rules.len())
+}
+
+impl Targeting {
+    /// Applies an edit, and returns what the user should know beyond the review of the new policy.
+    pub fn apply(&mut self, edit: Edit) -> Result<Vec<Warning>, EditError> {
+        let was_parked = self.is_unlaunched && self.serves_on_by_default_only();
+        match edit {
+            Edit::AddRule {
+                id,
+                when,
+                serve,
+                position,
+            } => {
+                let mut rule = Rule::new(when, self.serve(serve)?);
+                rule.id = id;
+                let last = insertion_point(&self.policy.rules, &self.owners) + 1;
+                self.insert(rule, position.unwrap_or(last))?;
+            }
+            Edit::ChangeRule {
+                rule,
+                id,
+                when,
+                serve,
+            } => {
+                let at = self.find(&rule)?;
+                refuse(
+                    format!("rule {}", at + 1),
+                    self.owners.of_rule(&self.policy.rules[at]),
+                )?;
+                match serve {
+                    Some(Choice::Variant(name)) => {
+                        self.policy.rules[at].serve = Serve::Variant(name)
+                    }
+                    Some(Choice::Split(split)) => self.split_rule(at, &split)?,
+                    None => {}
+                }
+                let rule = &mut self.policy.rules[at];
+                rule.id = id.or(rule.id.take());
+                if let Some(when) = when {
+                    rule.when = when;
+                }
+            }
+            Edit::MoveRule { rule, position } => {
+                let rule = self.policy.rules.remove(self.find(&rule)?);
+                self.insert(rule, position)?;
+            }
+            Edit::RemoveRule(rule) => {
+                let at = self.find(&rule)?;
+                let owner = self.owners.of_rule(&self.policy.rules[at]);
+                refuse(format!("rule {}", at + 1), owner)?;
+                self.policy.rules.remove(at);
+            }
+            Edit::Rollout { rule, split } => match self.find_serve(rule.as_deref())? {
+                Some(at) => self.split_rule(at, &split)?,
+                None => return self.split_default(&split),
+            },
+            Edit::Target { subjects, variant } => self.target(&subjects, variant),
+            Edit::Require(new) => {
+                self.policy.prerequisites.retain(|one| one.flag != new.flag);
+                self.policy.prerequisites.push(new);
+            }
+            Edit::RemovePrerequisite(flag) => {
+                self.policy
+                    .prerequisites
+                    .retain(|one| one.flag.as_str() != flag);
+            }
+        }
+        Ok(Vec::from_iter(
+            was_parked.then(|| self.narrow_default()).flatten(),
+        ))
+    }
+
+    /// Whether the default, and nothing else, serves what enabling a flag without a policy would.
+    pub fn serves_on_by_default_only(&self) -> bool {
+        let on = self.flag.on_variant();
+        self.policy.default.variant() == Some(on) && self.sources_of(on).is_empty()
+    }
+
+    /// Disabling a flag without a policy stores a default that serves it to everyone. A first rule or target that
+    /// serves the same variant can only mean that the other subjects must not get it.
+    fn narrow_default(&mut self) -> Option<Warning> {
+        let on = self.flag.on_variant();
+        let off = &self.flag.off_variant;
+        if on == off || self.sources_of(on).is_empty() {
+            return None;
+        }
+        self.policy.default = Serve::Variant(off.clone());
+        Some(note(format!(
+            "the flag was never on here and this limits who gets {on}, so its default changes \
+             from {on} to {off}"
+        )))
+    }
+
+    /// The targets and rules that serve a variant.
+    pub(super) fn sources_of(&self, variant: &str) -> Vec<String> {
+        let is_targeted = self.policy.targets.iter().any(|one| one.variant == variant);
+        let rules = self.policy.rules.iter().zip(1..);
+        let rules = rules.filter(|(rule, _)| rule.serve.variants().any(|one| one == variant));
+        let rules = rules.map(|(rule, position)| match self.owners.of_rule(rule) {
+            Some(owner) => owner.to_string(),
+            None => format!("rule {position}"),
+        });
+        let targets = is_targeted.then(|| "individual targets".into());
+        targets.into_iter().chain(rules).collect()
+    }
+
+    fn find(&self, wanted: &str) -> Result<usize, EditError> {
+        let rules = &self.policy.rules;
+        let by_id = (0..rules.len()).find(|at| rules[*at].name(*at) == wanted);
+        let by_position = (0..rules.len()).find(|at| wanted.parse() == Ok(at + 1));
+        let found = by_id.or(by_position);
+        found.ok_or_else(|| EditError::UnknownRule(wanted.into()))
+    }
+
+    /// The index of a rule, or `None` for the default, which may be named `default`.
+    pub(super) fn find_serve(&self, wanted: Option<&str>) -> Result<Option<usize>, EditError> {
+        match wanted.map(|name| self.find(name)).transpose() {
+            Err(_) if wanted == Some("default") => Ok(None),
+            found => found,
+        }
+    }
+
+    fn insert(&mut self, rule: Rule, position: usize) -> Result<(), EditError> {
+        let last = self.policy.rules.len() + 1;
+        if !(1..=last).contains(&position) {
+            return Err(EditError::Position(last));
+        }
+        self.policy.rules.insert(position - 1, rule);
+        Ok(())
+    }
+
+    fn unused_salt(&self) -> Option<String> {
+        let rollouts = self.policy.rollouts();
+        let taken = rollouts.filter_map(|(_, one)| one.bucketing.salt.clone());
+        percentages::salts(&self.key, taken.collect()).next()
+    }
+
+    fn serve(&self, choice: Choice) -> Result<Serve, EditError> {
+        match choice {
+            Choice::Variant(variant) => Ok(Serve::Variant(variant)),
+            Choice::Split(split) => {
+                let rest = percentages::rest_variant(&self.policy.default, &self.flag);
+                split.apply(&Serve::Variant(rest.into()), &self.flag, self.unused_salt())
+            }
+        }
+    }
+
+    /// An experiment may get other weights, which begins a new phase.
+    fn split_rule(&mut self, at: usize, split: &Split) -> Result<(), EditError> {
+        let rule = &self.policy.rules[at];
+        let rollout = self.owners.of_rule(rule).filter(|owner| owner.is_rollout());
+        refuse(format!("rule {}", at + 1), rollout)?;
+        self.policy.rules[at].serve = split.apply(&rule.serve, &self.flag, self.unused_salt())?;
+        Ok(())
+    }
+
+    fn split_default(&mut self, split: &Split) -> Result<Vec<Warning>, EditError> {
+        refuse("the default".into(), self.owners.rollout())?;
+        // The flag's own salt is independent, unless a segment has the same.
+        let salt = self.unused_salt().filter(|_| self.shares_salt);
+        self.policy.default = split.apply(&self.policy.default, &self.flag, salt)?;
+        let mut notes = Vec::new();
+        for (rule, position) in self.policy.rules.iter().zip(1..) {
+            if rule.when.is_empty() {
+                notes.push(note(format!(
+                    "rule {position} has no conditions and comes before the default; it serves {}. \
+                     Change that rule to affect its subjects",
+                    words::serve(&rule.serve)
+                )));
+            }
+        }
+        for (variant, percent) in &split.percentages {
+            let sources = self.sources_of(variant).join(", ");
+            if *percent == 0.0 && !sources.is_empty() {
+                notes.push(note(format!("{variant} is still served by {sources}")));
+            }
+        }
+        Ok(notes)
+    }
+
+    fn target(&mut self, subjects: &[String], variant: Option<String>) {
+        let given = BTreeSet::from_iter(subjects);
+        let targets = &mut self.policy.targets;
+        for target in targets.iter_mut() {
+            target.subjects.retain(|key| !given.contains(key));
+        }
+        if let Some(variant) = variant {
+            let subjects = Vec::from_iter(given.into_iter().cloned());
+            match targets.iter_mut().find(|one| one.variant == variant) {
+                Some(target) => target.subjects.extend(subjects),
+                None => targets.push(Target { variant, subjects }),
+            }
+        }
+        targets.retain(|target| !target.subjects.is_empty());
+    }
+}
+
+/// Refuses to edit a part that has an owner.
+pub(super) fn refuse(part: String, owner: Option<&Owner>) -> Result<(), EditError> {
+    match owner.cloned() {
+        Some(owner) => Err(EditError::Managed { part, owner }),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,25 @@
+//! Edits, reviews and descriptions of the configuration, for the server and the CLI alike. No IO.
+
+#![allow(
+    missing_docs,
+    reason = "items are public only for the node's other crates"
+)]
+
+#[macro_use(build)]
+extern crate pennon_evaluator;
+
+pub mod bookkeeping;
+pub mod caller;
+pub mod cleanup;
+pub mod duration;
+pub mod edits;
+pub mod host_values;
+pub mod kinds;
+pub mod lifecycle;
+pub mod lint;
+pub mod managed;
+pub mod openfeature;
+pub mod present;
+pub mod projects;
+pub mod releases;
+pub mod stored;

@@ -1,0 +1,414 @@
+//! The policy edits that start, stop and ship an experiment. Pure.
+
+use std::collections::BTreeSet;
+
+use pennon_client::api::ExperimentStart;
+use pennon_evaluator::document::{Document, Flag, Policy, Rollout, Rule, Serve};
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::state::ExperimentState;
+use pennon_evaluator::{
+    EvaluationState, Experiment, Fault, KeyError, LAYER_SLOTS, Layer, StateKind,
+};
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::values::{ExperimentConfig, ExperimentDesign, RemovedRule, require};
+use serde_json::Value;
+
+use crate::managed::{self, Owner};
+use crate::present::words;
+use crate::{lint, stored};
+
+/// A flag's policy, being edited for one experiment.
+pub struct Edit<'a> {
+    view: &'a Machine,
+    key: &'a str,
+    pub object: ObjectId,
+    written: Value,
+    policy: Policy,
+    notes: Vec<Warning>,
+}
+
+impl<'a> Edit<'a> {
+    /// `object` is the flag's policy. A missing one starts as one that serves the control.
+    pub fn new(
+        view: &'a Machine,
+        object: ObjectId,
+        key: &'a str,
+        config: &ExperimentConfig,
+    ) -> Self {
+        let written = stored::value(view, &object);
+        let policy = Policy::from_json(&written);
+        Self {
+            view,
+            key,
+            object,
+            written,
+            policy: policy.unwrap_or_else(|_| Policy::serving(&config.control, true)),
+            notes: Vec::new(),
+        }
+    }
+
+    pub fn text(&self) -> String {
+        self.policy.to_json_like(&self.written).to_string()
+    }
+
+    pub fn note(&mut self, warning: Warning) {
+        self.notes.push(warning);
+    }
+
+    /// What the user should know about the edit.
+    pub fn warnings(&self) -> impl Iterator<Item = Warning> {
+        let message = format!(
+            "flag {} is disabled, so every subject gets its off variant until it is enabled",
+            self.object.key()
+        );
+        let disabled = (!self.policy.enabled).then(|| Warning::new("flag-disabled", message));
+        self.notes.iter().cloned().chain(disabled)
+    }
+
+    /// The positions of the experiment's rules.
+    fn positions(&self) -> Vec<usize> {
+        let rules = &self.policy.rules;
+        (0..rules.len())
+            .filter(|at| rules[*at].has_experiment(self.key))
+            .collect()
+    }
+
+    /// The position of the first rule that no subject gets past, or else of the default.
+    fn end(&self) -> usize {
+        let rules = &self.policy.rules;
+        rules
+            .iter()
+            .position(Rule::matches_everyone)
+            .unwrap_or(rules.len())
+    }
+
+    /// Refuses to serve variants beside a rollout: its guard would not watch them, and its rollback would leave them.
+    fn check_no_rollout(&self, pointer: &str) -> Result<(), Fault> {
+        match managed::rollout(self.view, &self.object) {
+            Some(owner) => Err(Fault::new(
+                pointer,
+                format!("the flag is managed by {owner}; cancel it or wait for its end"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds the experiment's rule after the targeted ones, unless the policy has it. Returns whether it was added.
+    pub fn start(&mut self, flag: &Flag, request: &ExperimentStart) -> Result<bool, Fault> {
+        self.check_no_rollout("/flag")?;
+        let is_new = self.positions().is_empty();
+        let others = self.other_experiments();
+        if is_new {
+            self.insert(self.rollout(flag, request, &others)?)?;
+            // This default was stored by disabling the flag, and would serve everyone outside the experiment.
+            if !self.policy.enabled
+                && Policy::from_json(&self.written).is_ok_and(|old| old.is_untargeted(flag))
+            {
+                self.policy.default = Serve::Variant(request.control.clone());
+                let message = format!(
+                    "this is the flag's first targeting, so its default is now {}",
+                    request.control
+                );
+                self.notes.push(Warning::new("note", message));
+            }
+        } else {
+            let ExperimentStart {
+                weights,
+                traffic,
+                layer,
+                holdout,
+                salt,
+                bucket_by,
+                breakdowns,
+                ..
+            } = request;
+            let is_plain = weights.is_none()
+                && traffic.is_none()
+                && breakdowns.is_none()
+                && [layer, holdout, salt, bucket_by]
+                    .iter()
+                    .all(|one| one.is_none());
+            require(
+                is_plain,
+                "",
+                "the policy already has this experiment; omit the options of its rule, such as weights, or edit the policy",
+            )?;
+            let rules = Vec::from_iter(
+                self.positions()
+                    .into_iter()
+                    .map(|at| self.policy.rules[at].clone()),
+            );
+            if ExperimentDesign::of(&rules).has_unequal_splits {
+                let message = "its rules have different weights, so it cannot have a winner; give them the same weights";
+                self.note(Warning::new("note", message.into()));
+            }
+        }
+        self.positions()
+            .into_iter()
+            .try_for_each(|at| self.check_salt(at, flag, &others))?;
+        Ok(is_new)
+    }
+
+    fn insert(&mut self, rollout: Rollout) -> Result<(), Fault> {
+        let at = self.end();
+        let displaced = self.policy.rules.get(at);
+        if let Some(Experiment { key, .. }) = displaced.and_then(Rule::experiment) {
+            let message =
+                format!("experiment {key} already has all subjects of this flag; stop it first");
+            return Err(Fault::new("/flag", message));
+        }
+        let before = displaced.map_or(&self.policy.default, |rule| &rule.serve);
+        let rule = Rule::new(Vec::new(), rollout.into());
+        if before.rollout().is_some() {
+            let message = format!(
+                "the flag served {}; it now serves {} ahead of that",
+                words::serve(before),
+                words::serve(&rule.serve)
+            );
+            self.notes.push(Warning::new("note", message));
+        }
+        self.policy.rules.insert(at, rule);
+        Ok(())
+    }
+
+    fn rollout(
+        &self,
+        flag: &Flag,
+        request: &ExperimentStart,
+        others: &[ExperimentState],
+    ) -> Result<Rollout, Fault> {
+        let weights: Vec<(&str, u32)> = match &request.weights {
+            Some(weights) => weights
+                .iter()
+                .map(|one| (one.variant.as_str(), one.weight))
+                .collect(),
+            None => {
+                // An imported flag has the caller's default only as its off variant, not as a treatment.
+                let is_arm = |name: &&String| {
+                    **name == request.control
+                        || **name != flag.off_variant
+                        || !flag.is_caller_default(name)
+                };
+                let names = BTreeSet::from_iter(flag.variants.keys().filter(is_arm));
+                names.into_iter().map(|name| (name.as_str(), 1)).collect()
+            }
+        };
+        self.check_variant(flag, &request.control, "/control")?;
+        weights
+            .iter()
+            .try_for_each(|(name, _)| self.check_variant(flag, name, "/weights"))?;
+        require(
+            weights
+                .iter()
+                .any(|(name, weight)| *name != request.control && *weight > 0),
+            "/weights",
+            "must serve a variant other than the control",
+        )?;
+        let holdout = request.holdout.as_deref().map(|key| parse(key, "/holdout"));
+        let mut experiment = Experiment {
+            key: parse(self.key, "")?,
+            layer: None,
+            holdout: holdout.transpose()?,
+        };
+        let traffic = request.traffic.unwrap_or(100.0);
+        require(
+            (0.01..=100.0).contains(&traffic),
+            "/traffic",
+            "must be a percentage from 0.01 to 100",
+        )?;
+        if traffic < 100.0 || request.layer.is_some() {
+            let layer = request.layer.as_deref().unwrap_or(self.key);
+            let [start, end] = free_range(layer, traffic, others)?;
+            let key = parse(layer, "/layer")?;
+            experiment.layer = Some(Layer { key, start, end });
+        }
+        let salt = request.salt.clone();
+        let mut rollout = Rollout::new(weights);
+        rollout.bucketing.salt = salt.or_else(|| Some(format!("experiment={}", self.key)));
+        rollout
+            .bucketing
+            .bucket_by
+            .extend(request.bucket_by.clone());
+        rollout.breakdowns = request.breakdowns.clone().unwrap_or_default();
+        rollout.experiment = Some(experiment);
+        Ok(rollout)
+    }
+
+    fn check_variant(&self, flag: &Flag, name: &str, pointer: &str) -> Result<(), Fault> {
+        let known = words::names(flag.variants.keys());
+        let message = format!(
+            "flag {} has no variant {name:?}; it has {known}",
+            self.object.key()
+        );
+        require(flag.variants.contains_key(name), pointer, message)
+    }
+
+    fn other_experiments(&self) -> Vec<ExperimentState> {
+        let compiled = self
+            .object
+            .environment()
+            .and_then(|key| self.view.compiled(key));
+        let states = compiled.into_iter().flat_map(|here| here.states());
+        let mut found = Vec::new();
+        for (_, state) in states.filter(|(_, state)| {
+            state
+                .uses
+                .iter()
+                .any(|used| used.kind() == StateKind::Experiment)
+        }) {
+            if let Ok(EvaluationState::Flag(flag)) =
+                state.encoded.decode_extended().map(|state| state.base)
+            {
+                found.extend(flag.experiments().map(|(_, one)| one.clone()));
+            }
+        }
+        found.retain(|one| one.key.as_str() != self.key);
+        found
+    }
+
+    /// Refuses a salt that also selects the experiment's audience, or assigns its subjects in another experiment.
+    fn check_salt(&self, at: usize, flag: &Flag, others: &[ExperimentState]) -> Result<(), Fault> {
+        let collision = |why: String| Err(Fault::new("/salt", format!("salt collision: {why}")));
+        let text = self.text();
+        let write = lint::Write::over(self.view, &self.object, &text);
+        let mut warnings = write.warnings(self.view).into_iter();
+        if let Some(found) = warnings.find(|one| {
+            one.code == "shared-salt" && one.pointer.starts_with(&format!("/rules/{at}/"))
+        }) {
+            return collision(found.message);
+        }
+        let rule = &self.policy.rules[at];
+        let Some(Rollout { bucketing, .. }) = rule.serve.rollout() else {
+            return Ok(());
+        };
+        let salt = bucketing.salt.as_ref().or(flag.salt.as_ref());
+        let salt = salt.map_or(self.object.key(), String::as_str);
+        let by = bucketing.attribute();
+        let layer = rule
+            .experiment()
+            .and_then(|one| Some(one.layer.as_ref()?.key.as_str()));
+        if layer.is_some() && salt.strip_prefix("layer=") == layer {
+            return collision(format!("the layer also uses {salt:?}; choose another salt"));
+        }
+        // Experiments in one layer, or in one policy, never share a subject.
+        let is_disjoint = |other: &ExperimentState| {
+            other
+                .layer
+                .as_ref()
+                .is_some_and(|theirs| Some(theirs.key.as_str()) == layer)
+                || self
+                    .policy
+                    .rules
+                    .iter()
+                    .any(|rule| rule.has_experiment(other.key.as_str()))
+        };
+        match others.iter().find(|other| {
+            other.rollout.salt == salt && other.rollout.bucket_by == by && !is_disjoint(other)
+        }) {
+            Some(other) => collision(format!(
+                "experiment {} also uses {salt:?}, so their effects could not be told apart; choose another salt",
+                other.key
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes the experiment's rules, so that its subjects continue with the next rule.
+    pub fn stop(&mut self) -> Result<Vec<RemovedRule>, Fault> {
+        if let Some(Owner::Rollout { key, rule_id }) = managed::rollout(self.view, &self.object)
+            && rule_id == self.key
+        {
+            let message =
+                format!("this experiment is the guard of rollout {key}; cancel that instead");
+            return Err(Fault::new("", message));
+        }
+        let removed = self.positions().into_iter().filter_map(|index| {
+            let rule = self.policy.rules[index].to_json().as_object()?.clone();
+            Some(RemovedRule { index, rule })
+        });
+        let removed = removed.collect();
+        self.policy
+            .rules
+            .retain(|rule| !rule.has_experiment(self.key));
+        Ok(removed)
+    }
+
+    /// A stop writes the experiment and the policy at one version. The final sums are a later write of the experiment.
+    fn was_edited_since_stop(&self, config: &ExperimentConfig) -> bool {
+        let stored = Policy::from_json(&self.written)
+            .into_iter()
+            .flat_map(|one| one.rules);
+        let is_running = Vec::from_iter(stored)
+            .iter()
+            .any(|rule| rule.has_experiment(self.key));
+        let environment = self.object.environment().cloned();
+        let experiment = environment.map(|key| ObjectId::experiment(key, self.key));
+        let version = |id: &ObjectId| Some(self.view.object(id)?.version.get());
+        // A restore into another cluster can lower the versions.
+        let written = experiment.as_ref().and_then(version);
+        let stopped = written.into_iter().chain(config.stopped_version).min();
+        !is_running && version(&self.object) > stopped
+    }
+
+    /// Serves a variant to everyone who reaches the removed rules, including the holdout.
+    pub fn ship(
+        &mut self,
+        flag: &Flag,
+        config: &ExperimentConfig,
+        variant: &str,
+    ) -> Result<(), Fault> {
+        self.check_variant(flag, variant, "/variant")?;
+        self.check_no_rollout("")?;
+        // Rules that were added since the stop have served their subjects, and keep their precedence.
+        let was_edited = self.was_edited_since_stop(config);
+        if was_edited {
+            let message =
+                "the policy changed after the stop, so the variant comes after its targeted rules";
+            self.notes.push(Warning::new("note", message.into()));
+        }
+        for RemovedRule { index, rule } in &config.removed_rules {
+            let mut rule = Rule::from_json(&rule.clone().into())
+                .map_err(|mut faults| faults.swap_remove(0))?;
+            rule.serve = Serve::Variant(variant.into());
+            let at = match was_edited {
+                true => self.end(),
+                false => self.end().min(*index),
+            };
+            match at == self.policy.rules.len() && rule.matches_everyone() {
+                true => self.policy.default = rule.serve,
+                false => self.policy.rules.insert(at, rule),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn parse<K: std::str::FromStr<Err = KeyError>>(key: &str, pointer: &str) -> Result<K, Fault> {
+    key.parse()
+        .map_err(|why: KeyError| Fault::new(pointer, why.to_string()))
+}
+
+/// The first unclaimed slots of a layer for a percentage of the subjects.
+fn free_range(layer: &str, traffic: f64, others: &[ExperimentState]) -> Result<[u32; 2], Fault> {
+    let len = (traffic / 100.0 * f64::from(LAYER_SLOTS)).round() as u32;
+    let taken = others
+        .iter()
+        .filter_map(|one| one.layer.as_ref())
+        .filter(|one| one.key.as_str() == layer);
+    let starts = taken.clone().map(|one| one.end).chain([0]);
+    let fits = |start: &u32| {
+        start + len <= LAYER_SLOTS
+            && taken
+                .clone()
+                .all(|one| one.end <= *start || start + len <= one.start)
+    };
+    let start = starts.filter(fits).min().ok_or_else(|| {
+        let message = format!(
+            "layer {layer} has no free range of {traffic}%; lower the traffic or stop another \
+             experiment"
+        );
+        Fault::new("/traffic", message)
+    })?;
+    Ok([start, start + len])
+}

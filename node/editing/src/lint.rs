@@ -1,0 +1,302 @@
+//! The warnings of a write, for every path: write responses, reviews, pending changes and the CLI's plans.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy, Segment};
+use pennon_evaluator::lint::{self, Documents, Warning};
+use pennon_evaluator::{
+    EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, StateKey, Version, parse_json,
+};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::machine::{Machine, Object};
+use pennon_raft_store::plan::{Operation, RequestedWrite};
+use pennon_raft_store::values::{ExperimentConfig, StoredValue, Webhook};
+
+use crate::managed::{self, Owner, Owners};
+use crate::stored;
+
+/// The maximum number of flags that one warning names.
+const NAMED_MAX: usize = 100;
+
+/// The configuration as it is after a write.
+pub trait Objects {
+    /// The JSON text of an object.
+    fn text(&self, object: &ObjectId) -> Option<&str>;
+    /// At least the flags that use a segment, directly or not.
+    fn dependents(&self, environment: &EnvironmentKey, segment: &SegmentKey) -> Vec<FlagKey>;
+}
+
+/// A new value of an object.
+pub struct Write<'a> {
+    pub object: &'a ObjectId,
+    pub value: &'a str,
+    pub previous: Option<&'a str>,
+    /// The rollout that managed the object before the write.
+    pub rollout: Option<Owner>,
+}
+
+impl<'a> Write<'a> {
+    /// A write over what `before` has.
+    pub(crate) fn over(before: &'a Machine, object: &'a ObjectId, value: &'a str) -> Self {
+        Self {
+            object,
+            value,
+            previous: before.text(object),
+            rollout: managed::rollout(before, object),
+        }
+    }
+
+    /// An invalid value has none: it is refused.
+    pub fn warnings(&self, after: &dyn Objects) -> Vec<Warning> {
+        [
+            lint::key(self.object.key()),
+            self.of_value(after).unwrap_or_default(),
+        ]
+        .concat()
+    }
+
+    fn of_value(&self, after: &dyn Objects) -> Option<Vec<Warning>> {
+        let key = self.object.key();
+        match (self.object.kind(), self.object.environment()) {
+            (ObjectKind::Flag, _) => {
+                let config = Extended::<FlagConfig>::parse(&key.parse().ok()?, self.value).ok()?;
+                Some([lint::config(&config.base), self.of_visibility(after)].concat())
+            }
+            (ObjectKind::Policy, Some(environment)) => self.of_policy(&Scope(after, environment)),
+            (ObjectKind::Segment, Some(environment)) => {
+                let key = key.parse().ok()?;
+                let segment = Segment::parse(self.value).ok()?;
+                let dependents = std::iter::once_with(|| after.dependents(environment, &key));
+                let scope = Scope(after, environment);
+                Some(lint::check_segment(
+                    &key,
+                    &segment,
+                    dependents.flatten(),
+                    &scope,
+                ))
+            }
+            (ObjectKind::Webhook, _) => {
+                let names = Webhook::parse(self.value).ok()?.environments.into_iter();
+                let exists = |name: &str| after.text(&ObjectId::environment_object(name)).is_some();
+                let unknown = names.filter(|name| !exists(name)).map(|name| {
+                    let message = format!("there is no environment {name:?}, so it has no events");
+                    Warning::new("unknown-environment", message)
+                });
+                Some(unknown.collect())
+            }
+            _ => None,
+        }
+    }
+
+    /// Replacing a definition with one that lacks `server_only` publishes the flag, so every path says so.
+    fn of_visibility(&self, after: &dyn Objects) -> Vec<Warning> {
+        let key = self.object.key();
+        let may_be_hidden = |text: &str| text.contains("server_only") || text.contains("\\u");
+        if !may_be_hidden(self.value) && !self.previous.is_some_and(may_be_hidden) {
+            return Vec::new();
+        }
+        let is_hidden = |text: &str| Some(Flag::parse(text).ok()?.server_only);
+        let now = is_hidden(self.value);
+        let mut found = Vec::new();
+        match (self.previous.and_then(is_hidden), now) {
+            (Some(true), Some(false)) => found.push(visible_to_browsers(key)),
+            (Some(false), Some(true)) => found.push(Warning::new(
+                "hidden-from-browsers",
+                format!("pages that use {key} now get the default in their code"),
+            )),
+            _ => {}
+        }
+        let variants = ObjectId::flag(stored::variant_flag_key(key).as_str());
+        if now == Some(true) && after.text(&variants).and_then(is_hidden) == Some(false) {
+            let message = format!(
+                "browser tokens can still read {}; make it server-only too",
+                variants.key()
+            );
+            found.push(Warning::new("visible-to-browsers", message));
+        }
+        found
+    }
+
+    fn of_policy(&self, scope: &Scope<'_>) -> Option<Vec<Warning>> {
+        let config = scope.config(&self.object.key().parse().ok()?)?;
+        let policy = Policy::parse(self.value).ok()?;
+        let previous = self.previous.and_then(|text| Policy::parse(text).ok());
+        let rules = previous.iter().chain([&policy]).flat_map(|one| &one.rules);
+        let owners = Owners::find(self.rollout.clone(), self.object, rules, |id| {
+            scope.0.text(id)
+        });
+        let mut found = owners.warnings(previous.as_ref(), &policy);
+        found.truncate(lint::WARNINGS_MAX);
+        found.extend(lint::check_policy(
+            &config,
+            &policy,
+            previous.as_ref(),
+            scope,
+        ));
+        found.extend(previous.and_then(|previous| self.of_variants(scope, &previous, &policy)));
+        Some(found)
+    }
+
+    /// `FLAG/variant` repeats the conditions of Unleash's strategies, and does not follow an edit of the flag's own.
+    fn of_variants(&self, scope: &Scope<'_>, before: &Policy, after: &Policy) -> Option<Warning> {
+        let key = stored::variant_flag_key(self.object.key());
+        let text = scope
+            .0
+            .text(&ObjectId::policy(scope.1.clone(), key.as_str()))?;
+        let variants = Policy::parse(text).ok()?;
+        let record = |text: &str| Some(parse_json(text).ok()?.get(IMPORTED)?.clone());
+        let is_edit = record(self.value) == self.previous.and_then(record);
+        let is_retargeted = (&before.targets, &before.rules, &before.default)
+            != (&after.targets, &after.rules, &after.default);
+        let has_gap = !variants.rules.is_empty() && variants.default.variant() == Some("disabled");
+        let message = format!(
+            "{key} has its own rules, and serves disabled to the subjects that they do not match; \
+             edit it too"
+        );
+        (is_edit && is_retargeted && has_gap).then(|| Warning::new("variants-not-updated", message))
+    }
+}
+
+pub(crate) fn visible_to_browsers(flag: &str) -> Warning {
+    let message = format!("{flag} was server-only; any browser token can now read its values");
+    Warning::new("visible-to-browsers", message)
+}
+
+/// The objects that these writes may archive or delete, with their values so far.
+pub fn retired(before: &Machine, writes: &[RequestedWrite]) -> Vec<(ObjectId, Arc<Object>)> {
+    let retired = writes.iter().filter(|write| match &write.operation {
+        Operation::Put(value) => {
+            write.object.kind() == ObjectKind::Flag
+                && (value.contains("archived") || value.contains("\\u"))
+                && before.object(&write.object).is_some()
+                && Flag::parse(value).is_ok_and(|flag| flag.archived)
+        }
+        other => *other == Operation::Delete,
+    });
+    retired
+        .filter_map(|write| Some((write.object.clone(), before.object(&write.object)?.clone())))
+        .collect()
+}
+
+/// What archiving a flag, or deleting a policy or an experiment, leaves running. `previous` is the replaced value.
+pub fn left_running(after: &Machine, object: &ObjectId, previous: &str) -> Vec<Warning> {
+    let messages = match (object.kind(), after.object(object)) {
+        (ObjectKind::Flag, Some(now)) => {
+            let is_archived = |text| Flag::parse(text).is_ok_and(|flag| flag.archived);
+            let environments = after
+                .environments()
+                .filter(|_| is_archived(&now.value) && !is_archived(previous));
+            let policies = environments.map(|key| ObjectId::policy(key.clone(), object.key()));
+            let owners = policies.flat_map(|id| {
+                let rules = stored::document::<Policy>(after, &id).map(|policy| policy.rules);
+                Owners::of(after, &id, &rules.unwrap_or_default()).0
+            });
+            owners
+                .map(|owner| {
+                    format!(
+                        "{owner} gets no subjects while the flag is archived, and \
+                     continues if it is restored"
+                    )
+                })
+                .collect()
+        }
+        (ObjectKind::Policy, None) => ended_experiments(after, object, previous),
+        (ObjectKind::Experiment, None) => Vec::from_iter(orphaned_rule(after, object, previous)),
+        _ => Vec::new(),
+    };
+    let warning = |message| Warning::new("left-running", message);
+    messages.into_iter().map(warning).collect()
+}
+
+/// The experiments that lost their rule with a deleted policy, without having been stopped.
+fn ended_experiments(after: &Machine, policy: &ObjectId, previous: &str) -> Vec<String> {
+    let rules = Policy::parse(previous).map_or(Vec::new(), |policy| policy.rules);
+    let owners = Owners::of(after, policy, &rules).0.into_iter();
+    owners
+        .filter(|owner| !owner.is_rollout())
+        .map(|owner| format!("{owner} was not stopped, and gets no more subjects"))
+        .collect()
+}
+
+fn orphaned_rule(after: &Machine, experiment: &ObjectId, previous: &str) -> Option<String> {
+    let flag = ExperimentConfig::parse(previous).ok()?.flag;
+    let id = ObjectId::policy(experiment.environment()?.clone(), flag.as_str());
+    let rules = stored::document::<Policy>(after, &id)?.rules;
+    let position = 1 + rules
+        .iter()
+        .position(|rule| rule.has_experiment(experiment.key()))?;
+    Some(format!(
+        "rule {position} of {flag} still splits subjects for this experiment; remove it"
+    ))
+}
+
+/// Warns if disabling this policy leaves the result to the callers, whose default may be "on".
+pub fn off_is_caller_default(view: &Machine, policy: &ObjectId) -> Option<Warning> {
+    let flag: Flag = stored::document(view, &ObjectId::flag(policy.key()))?;
+    let flag = flag.under(stored::document(view, policy).as_ref());
+    let message = format!(
+        "the off variant of {} is {}, so callers get the default in their code; to force a \
+         value, change the flag's off variant",
+        policy.key(),
+        flag.off_variant
+    );
+    let is_null = flag.is_caller_default(&flag.off_variant);
+    is_null.then(|| Warning::new("off-is-caller-default", message))
+}
+
+/// Names the flags changed since `version` that clients of state format 1 cannot evaluate.
+pub fn withheld(view: &Machine, environment: &EnvironmentKey, version: Version) -> Option<Warning> {
+    let flags = view.downgrade(environment)?.withheld(version);
+    let mut names = Vec::from_iter(flags.iter().take(NAMED_MAX).map(|key| key.key().to_owned()));
+    if flags.len() > names.len() {
+        names.push(format!("and {} more", flags.len() - names.len()));
+    }
+    let message = format!(
+        "clients without state format 2 serve the default in their code for these flags in \
+         {environment}: {}",
+        names.join(", ")
+    );
+    (!flags.is_empty()).then(|| Warning::new("needs-newer-client", message))
+}
+
+struct Scope<'a>(&'a dyn Objects, &'a EnvironmentKey);
+
+impl Scope<'_> {
+    fn config(&self, key: &FlagKey) -> Option<FlagConfig> {
+        Extended::<FlagConfig>::parse(key, self.0.text(&ObjectId::flag(key.shared()))?)
+            .ok()
+            .map(|config| config.base)
+    }
+}
+
+impl Documents for Scope<'_> {
+    fn segment(&self, key: &SegmentKey) -> Option<Segment> {
+        let object = ObjectId::segment(self.1.clone(), key.shared());
+        stored::segment_rules(self.0.text(&object)?)
+    }
+
+    fn flag(&self, key: &FlagKey) -> Option<(FlagConfig, Policy)> {
+        let object = ObjectId::policy(self.1.clone(), key.shared());
+        self.config(key)
+            .zip(Policy::parse(self.0.text(&object)?).ok())
+    }
+}
+
+impl Objects for Machine {
+    fn text(&self, object: &ObjectId) -> Option<&str> {
+        self.object(object).map(|found| &*found.value)
+    }
+
+    fn dependents(&self, environment: &EnvironmentKey, segment: &SegmentKey) -> Vec<FlagKey> {
+        let (mut seen, mut queue) = (BTreeSet::new(), vec![StateKey::segment(segment)]);
+        while let Some(key) = queue.pop() {
+            queue.extend(
+                self.users_of(environment, &key)
+                    .filter(|user| seen.insert((*user).clone()))
+                    .cloned(),
+            );
+        }
+        seen.iter().filter_map(StateKey::as_flag).collect()
+    }
+}

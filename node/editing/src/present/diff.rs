@@ -1,0 +1,307 @@
+//! The differences between two values of an object, as lines that start with `+`, `-` or a space.
+
+use std::time::Instant;
+
+use foldhash::HashSet;
+use pennon_client::api::ObjectDiff;
+use pennon_evaluator::document::{Document, IMPORTED, Policy, Segment};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
+
+use super::named;
+use super::words::{self, condition, exact_serve, name, names};
+
+const SHOWN_MAX: usize = 20;
+/// With more lines, a diff lists additions and removals without their order.
+const ORDERED_MAX: usize = 2_000;
+
+/// An object in words. An absent one is empty.
+#[derive(Default)]
+pub(crate) struct Outline {
+    /// In evaluation order.
+    lines: Vec<String>,
+    /// Lists of subject keys, with their labels.
+    subjects: Vec<(String, Vec<String>)>,
+}
+
+/// The diff of an object. Null is an absent one.
+pub fn of(object: &ObjectId, before: &Value, after: &Value) -> ObjectDiff {
+    let [old, new] = [before, after].map(|value| Outline::of(object.kind(), value));
+    let mut lines = old.diff(&new);
+    match (before, after) {
+        _ if before == after || has_changes(&lines) => {}
+        (Value::Null, _) => lines.push("+ Created".into()),
+        (_, Value::Null) => lines.push("- Deleted".into()),
+        _ if before[IMPORTED] != after[IMPORTED] => {
+            lines.push("+ Only the import record differs".into())
+        }
+        _ => lines.push("+ Only the notation differs".into()),
+    }
+    with_lines(object, lines)
+}
+
+pub(crate) fn with_lines(object: &ObjectId, lines: Vec<String>) -> ObjectDiff {
+    build!(ObjectDiff {
+        object: named(object),
+        lines
+    })
+}
+
+pub fn has_changes(lines: &[String]) -> bool {
+    lines.iter().any(|line| !line.starts_with(' '))
+}
+
+impl From<Policy> for Outline {
+    fn from(policy: Policy) -> Self {
+        let mut lines = vec![format!(
+            "State: {}",
+            if policy.enabled { "on" } else { "off" }
+        )];
+        for one in &policy.prerequisites {
+            let not = if one.negate { "not " } else { "" };
+            let variants = names(&one.variants);
+            lines.push(format!("Prerequisite: {} is {not}{variants}", one.flag));
+        }
+        for rule in &policy.rules {
+            let id = rule.id.as_deref().map(|id| format!(" {}", name(id)));
+            let id = id.unwrap_or_default();
+            let serve = exact_serve(&rule.serve);
+            lines.push(format!(
+                "Rule{id}: {} → serve {serve}",
+                condition(&rule.when)
+            ));
+        }
+        lines.push(format!("Default: serve {}", exact_serve(&policy.default)));
+        lines.extend(
+            policy
+                .off_variant
+                .iter()
+                .map(|off| format!("When off: serve {}", name(off))),
+        );
+        let targets = policy.targets.into_iter();
+        let subjects = targets.map(|one| {
+            (
+                format!("Targeted with {}", name(&one.variant)),
+                one.subjects,
+            )
+        });
+        Self {
+            lines,
+            subjects: subjects.collect(),
+        }
+    }
+}
+
+impl From<Segment> for Outline {
+    fn from(segment: Segment) -> Self {
+        let rules = segment.rules.iter().map(|rule| {
+            let share = rule.rollout.as_ref().map_or("all".into(), words::share);
+            format!("Rule: {} → include {share}", condition(&rule.when))
+        });
+        let project = segment.project.iter();
+        let project = project.map(|name| format!("Project: {name}"));
+        Self {
+            lines: project.chain(rules).collect(),
+            subjects: vec![
+                ("Included".into(), segment.included),
+                ("Excluded".into(), segment.excluded),
+            ],
+        }
+    }
+}
+
+impl From<ExperimentConfig> for Outline {
+    fn from(config: ExperimentConfig) -> Self {
+        let mut fields = json!(config);
+        fields["metrics"] = names(&config.metrics).into();
+        if let Some(fields) = fields.as_object_mut() {
+            // The cluster's own records, which the lines below sum up.
+            let own = ["phases", "removed_rules", "stopped_version"];
+            fields.retain(|name, _| !own.contains(&name.as_str()));
+        }
+        let mut outline = Self::of_fields(&fields);
+        outline.lines.extend(config.phases.iter().map(phase));
+        outline
+    }
+}
+
+fn phase(phase: &ExperimentPhase) -> String {
+    let total: f64 = phase.weights.iter().map(|weight| *weight as f64).sum();
+    let shares = phase.variants.iter().zip(&phase.weights);
+    let shares = shares.map(|(variant, weight)| {
+        let percent = words::rounded(100.0 * *weight as f64 / total);
+        format!("{percent}% {}", name(variant))
+    });
+    let state = match (phase.ended_ms, &phase.sums, phase.final_sums()) {
+        (None, ..) => "running",
+        (_, None, _) => "ended",
+        (_, _, None) => "ended, with provisional results",
+        _ => "ended, with final results",
+    };
+    let shares = Vec::from_iter(shares).join(" / ");
+    format!("phase {}: {shares}, {state}", phase.number)
+}
+
+impl Outline {
+    pub(crate) fn of(kind: ObjectKind, value: &Value) -> Self {
+        let document = match kind {
+            ObjectKind::Policy => Policy::from_json(value).ok().map(Self::from),
+            ObjectKind::Segment => Segment::from_json(value).ok().map(Self::from),
+            ObjectKind::Experiment => ExperimentConfig::deserialize(value).ok().map(Self::from),
+            _ => None,
+        };
+        document.unwrap_or_else(|| Self::of_fields(value))
+    }
+
+    /// A line for each field, and for each entry of a map. A token's hash is not shown.
+    fn of_fields(object: &Value) -> Self {
+        let mut lines = Vec::new();
+        for (field, value) in object.as_object().into_iter().flatten() {
+            let label = field.replace('_', " ");
+            match value {
+                _ if field == "sha256" || field == IMPORTED => {}
+                Value::Object(entries) => {
+                    let label = label.trim_end_matches('s');
+                    let entry = |(key, value)| format!("{label} {key}: {value}");
+                    lines.extend(entries.iter().map(entry));
+                }
+                Value::String(text) => lines.push(format!("{label}: {text}")),
+                other => lines.push(format!("{label}: {other}")),
+            }
+        }
+        let subjects = Vec::new();
+        Self { lines, subjects }
+    }
+
+    pub(crate) fn diff(&self, after: &Self) -> Vec<String> {
+        let mut shown = match self.lines.len() + after.lines.len() <= ORDERED_MAX {
+            true => ordered(&self.lines, &after.lines, None),
+            false => unordered(&self.lines, &after.lines),
+        };
+        shown.extend(self.subject_lines(after, '-'));
+        shown.extend(after.subject_lines(self, '+'));
+        shown
+    }
+
+    /// Unchanged lines for the subject keys that both list.
+    pub(crate) fn subjects_shared_with(&self, other: &Self) -> Vec<String> {
+        self.subject_lines(other, ' ')
+    }
+
+    /// The keys that `other` lacks or, with a space as the sign, those that it has too.
+    fn subject_lines(&self, other: &Self, sign: char) -> Vec<String> {
+        let lists = other.subjects.iter();
+        let known = lists.flat_map(|(label, keys)| keys.iter().map(move |key| (label, key)));
+        let known = HashSet::from_iter(known);
+        let lines = self.subjects.iter().filter_map(|(label, keys)| {
+            let only = Vec::from_iter(
+                keys.iter()
+                    .filter(|key| known.contains(&(label, key)) == (sign == ' ')),
+            );
+            let count = only.len();
+            let more = if count > SHOWN_MAX { ", …" } else { "" };
+            let keys = names(only.into_iter().take(SHOWN_MAX));
+            (count > 0).then(|| format!("{sign} {label} ({count}): {keys}{more}"))
+        });
+        lines.collect()
+    }
+}
+
+/// After the deadline the diff is still correct, but no longer minimal.
+pub fn ordered(old: &[String], new: &[String], deadline: Option<Instant>) -> Vec<String> {
+    let ops = capture_diff_slices_deadline(Algorithm::Myers, old, new, deadline);
+    let changes = ops.iter().flat_map(|op| op.iter_changes(old, new));
+    let signed = changes.map(|line| match line.tag() {
+        ChangeTag::Equal => format!("  {}", line.value()),
+        ChangeTag::Delete => format!("- {}", line.value()),
+        ChangeTag::Insert => format!("+ {}", line.value()),
+    });
+    signed.collect()
+}
+
+fn unordered(old: &[String], new: &[String]) -> Vec<String> {
+    let [in_old, in_new] = [old, new].map(HashSet::from_iter);
+    let (kept, removed): (Vec<_>, Vec<_>) = old.iter().partition(|line| in_new.contains(line));
+    let (stayed, added): (Vec<_>, Vec<_>) = new.iter().partition(|line| in_old.contains(line));
+    let mut shown = Vec::from_iter(removed.iter().map(|line| format!("- {line}")));
+    shown.extend(added.iter().map(|line| format!("+ {line}")));
+    shown.extend((kept != stayed).then(|| "+ The order of the other rules changed".into()));
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn split(weights: &[(&str, u32)], more: Value) -> Value {
+        let weights = weights
+            .iter()
+            .map(|(variant, weight)| json!({"variant": variant, "weight": weight}));
+        let mut rollout = more;
+        rollout["weights"] = weights.collect();
+        json!({"enabled": true, "rules": [{"when": [], "serve": {"rollout": rollout}}], "default": {"variant": "off"}})
+    }
+
+    fn lines(before: &Value, after: &Value) -> Vec<String> {
+        Outline::of(ObjectKind::Policy, before).diff(&Outline::of(ObjectKind::Policy, after))
+    }
+
+    #[test]
+    fn every_change_of_audience_is_a_changed_line() {
+        let tenth = [("off", 90), ("on", 10)];
+        let layer =
+            |range| json!({"experiment": {"key": "x", "layer": {"key": "l", "range": range}}});
+        let policies = [
+            split(&tenth, json!({})),
+            split(&[("on", 10), ("off", 90)], json!({})),
+            split(&[("off", 45), ("on", 10), ("off", 45)], json!({})),
+            split(&[("off", 40), ("on", 10), ("off", 50)], json!({})),
+            split(&[("off", 90_000_001), ("on", 9_999_999)], json!({})),
+            split(&tenth, json!({"algorithm": "unleash"})),
+            split(
+                &[("off", 900), ("on", 100)],
+                json!({"algorithm": "unleash"}),
+            ),
+            split(&tenth, json!({"salt": "s"})),
+            split(&tenth, json!({"bucket_by": "org"})),
+            split(&tenth, json!({"bucket_by": ["org", "team"]})),
+            split(&tenth, json!({"bucket_by": "org, team"})),
+            split(&tenth, json!({"if_missing": "on"})),
+            split(&tenth, layer([0, 1000])),
+            split(&tenth, layer([1000, 2000])),
+        ];
+        for (at, before) in policies.iter().enumerate() {
+            for after in &policies[..at] {
+                assert!(has_changes(&lines(before, after)), "{before} to {after}");
+            }
+        }
+    }
+
+    #[test]
+    fn another_notation_is_no_changed_line() {
+        let before = split(
+            &[("off", 9), ("on", 1)],
+            json!({"bucket_by": "subject_key"}),
+        );
+        let after = split(
+            &[("off", 90), ("on", 10)],
+            json!({"algorithm": "murmur3-v1"}),
+        );
+        assert!(!has_changes(&lines(&before, &after)));
+    }
+
+    #[test]
+    fn a_long_diff_reports_a_new_order() {
+        let old = Vec::from_iter((0..ORDERED_MAX).map(|n| n.to_string()));
+        let mut new = old.clone();
+        new.swap(0, 1);
+        new.pop();
+        assert_eq!(
+            unordered(&old, &new),
+            ["- 1999", "+ The order of the other rules changed"]
+        );
+    }
+}

@@ -1,0 +1,242 @@
+//! What a flag does in one environment, and what is happening to it.
+
+use std::collections::BTreeSet;
+
+use pennon_client::api::{FlagActivity, FlagDescription, ObjectDiff, RuleDescription};
+use pennon_evaluator::EnvironmentKey;
+use pennon_evaluator::document::{Flag, Policy, Rule};
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::RuleShare;
+use pennon_raft_store::values::{Obstacle, PendingChange, PendingState, PendingWrite, Ramp};
+
+use super::diff::{self, Outline};
+use super::words::{self, name};
+use crate::caller::Caller;
+use crate::managed::{Owner, Owners};
+use crate::stored::{self, document};
+
+/// Describes the flag of the policy `object`, which need not exist. `None` for an unknown flag.
+pub fn describe(
+    view: &Machine,
+    caller: &Caller,
+    object: &ObjectId,
+    detailed: bool,
+    now_ms: u64,
+) -> Option<FlagDescription> {
+    let definition = ObjectId::flag(object.key());
+    let flag: Flag = document(view, &definition)?;
+    let stored: Option<Policy> = document(view, object);
+    let enabled = stored.as_ref().map(|policy| policy.enabled);
+    let policy = stored.unwrap_or_else(|| Policy::serving(flag.on_variant(), false));
+    let owners = Owners::of(view, object, &policy.rules);
+    let state = match enabled {
+        _ if flag.archived => "archived",
+        Some(true) => "on",
+        Some(false) => "off",
+        None => "unconfigured",
+    };
+    let pending = view.pending_on(object).chain(view.pending_on(&definition));
+    let lapsed = view.lapsed().filter(|(_, change)| {
+        let is_here = |write: &PendingWrite| {
+            write.key == object.key()
+                && write
+                    .object()
+                    .is_some_and(|id| id == *object || id == definition)
+        };
+        // An earlier one was about a deleted flag with the same key.
+        let began = change.timeline.first().zip(view.creation(object.key()));
+        let is_earlier = began.is_some_and(|(began, flag)| began.at_ms < flag.at_ms);
+        !is_earlier && change.obstacle(now_ms).is_some() && change.writes.iter().any(is_here)
+    });
+    let mut pending = Vec::from_iter(pending.chain(lapsed));
+    pending.sort_by_key(|(_, change)| (change.started_rollout().is_none(), change.due_ms));
+    let mut seen = BTreeSet::new();
+    let activity = pending
+        .into_iter()
+        .filter(|(key, _)| seen.insert(*key) && caller.may_see_pending(view, key)) // I12
+        .map(|(key, change)| {
+            build!(FlagActivity {
+                text: match change.obstacle(now_ms) {
+                    Some((Obstacle::Overdue, _)) => progress(change) + " (overdue)",
+                    _ => progress(change),
+                },
+                obstacle: change
+                    .obstacle(now_ms)
+                    .map(|(obstacle, _)| obstacle.as_str().into()),
+                reason: change.obstacle(now_ms).map(|(_, why)| why.into()),
+                pending: Some(key.to_string())
+            })
+        })
+        .chain(owners.0.iter().filter_map(experiment));
+    let rules = policy.rules.iter().enumerate().take_while(|_| detailed);
+    let shares = RuleShare::stored(view, object, &policy);
+    let rules = rules.map(|(at, one)| {
+        let mut described = rule(at, one, &owners);
+        if let Some(share) = shares.iter().find(|share| share.rule == at) {
+            described.condition += &format!(" ({}% of subjects)", words::rounded(share.percent()));
+        }
+        described
+    });
+    Some(build!(FlagDescription {
+        key: object.key().into(),
+        project: flag.project,
+        owner: flag.owner,
+        remove_by: flag.remove_by,
+        state: state.into(),
+        enabled,
+        summary: summary(&policy, &owners, &shares, enabled.is_some()),
+        activity: activity.collect(),
+        rules: rules.collect(),
+        default: words::serve(&policy.default)
+    }))
+}
+
+fn rule(at: usize, rule: &Rule, owners: &Owners) -> RuleDescription {
+    let mut described = build!(RuleDescription {
+        id: rule.name(at),
+        condition: words::condition(&rule.when),
+        serves: words::serve(&rule.serve)
+    });
+    match owners.of_rule(rule) {
+        Some(Owner::Rollout { key, .. }) => {
+            described.rollout = Some(key.clone());
+            // The other subjects get the control, whether or not the guard measures them.
+            let shares = words::shares(&rule.serve);
+            let shown = if Ramp::has_written(rule) {
+                1
+            } else {
+                shares.len()
+            };
+            described.serves = shares[..shown].join(" / ");
+        }
+        Some(Owner::Experiment { key }) => described.experiment = Some(key.clone()),
+        None => {}
+    }
+    described
+}
+
+/// `2 rules, 5% on, else off`. A rule without clauses is spelled out, since it concerns all subjects.
+fn summary(policy: &Policy, owners: &Owners, shares: &[RuleShare], exists: bool) -> String {
+    if !exists {
+        return format!(
+            "no targeting; enabling serves {}",
+            words::serve(&policy.default)
+        );
+    }
+    let end = policy.rules.iter().position(Rule::matches_everyone);
+    let reached = &policy.rules[..end.unwrap_or(policy.rules.len())];
+    let (general, targeted): (Vec<_>, Vec<_>) =
+        reached.iter().partition(|rule| rule.when.is_empty());
+    let is_general = |one: &&RuleShare| one.is_general && one.rule < reached.len();
+    let shares = Vec::from_iter(shares.iter().filter(is_general));
+    let counts = [
+        (policy.prerequisites.len(), "prerequisite"),
+        (
+            policy.targets.iter().map(|one| one.subjects.len()).sum(),
+            "target",
+        ),
+        (targeted.len() - shares.len(), "rule"),
+    ];
+    let counts = counts.into_iter().filter_map(|(count, noun)| match count {
+        0 => None,
+        1 => Some(format!("1 {noun}")),
+        _ => Some(format!("{count} {noun}s")),
+    });
+    let mut parts = Vec::from_iter(counts);
+    let share =
+        |one: &RuleShare| format!("{}% {}", words::rounded(one.percent()), name(&one.variant));
+    parts.extend(shares.into_iter().map(share));
+    parts.extend(general.into_iter().map(|one| rule(0, one, owners).serves));
+    let rest = words::serve(end.map_or(&policy.default, |at| &policy.rules[at].serve));
+    match parts.is_empty() {
+        true => rest,
+        false => format!("{}, else {rest}", parts.join(", ")),
+    }
+}
+
+fn experiment(owner: &Owner) -> Option<FlagActivity> {
+    let Owner::Experiment { key } = owner else {
+        return None;
+    };
+    Some(build!(FlagActivity {
+        text: format!("Running experiment {key}"),
+        experiment: Some(key.clone())
+    }))
+}
+
+/// Where an open or lapsed pending change stands.
+fn progress(change: &PendingChange) -> String {
+    let state = change.state.words();
+    if let Some(ramp) = change.started_rollout() {
+        let (variant, percent) = (name(&ramp.variant), ramp.steps[change.step - 1]);
+        let hindrance = match change.state {
+            PendingState::Lapsed => return format!("Lapsed: rollout of {variant} at {percent}%"),
+            _ if change.blind.is_some() => ", and its guard is blind".into(),
+            PendingState::Active if change.held.is_none() => String::new(),
+            PendingState::Active => ", held by its guard".into(),
+            _ => format!(", {state}"),
+        };
+        return format!("Rolling out {variant}: {percent}%{hindrance}");
+    }
+    let time = change
+        .at_ms
+        .and_then(|ms| jiff::Timestamp::from_millisecond(ms as i64).ok());
+    let time = time.map(|time| format!(" at {}", time.strftime("%Y-%m-%d %H:%MZ")));
+    let what = change.summary() + &time.unwrap_or_default();
+    match change.state {
+        PendingState::Active if change.held.is_some() => format!("Held by its guard: {what}"),
+        PendingState::Active if change.at_ms.is_none() => {
+            format!("Due, but not applied yet: {what}")
+        }
+        PendingState::Active => format!("Scheduled: {what}"),
+        _ => format!("{}{}: {what}", state[..1].to_uppercase(), &state[1..]),
+    }
+}
+
+/// The diff from the policy in `other` to the policy `object`, then those that differ of `FLAG/variant` and of the
+/// segments that either uses.
+pub fn compare(view: &Machine, object: &ObjectId, other: &EnvironmentKey) -> Vec<ObjectDiff> {
+    let counterpart = |id: &ObjectId| ObjectId::new(id.kind(), Some(other.clone()), id.key()).ok();
+    let diff = |id: &ObjectId| {
+        let theirs = counterpart(id)?;
+        let [old, new] = [&theirs, id].map(|id| Outline::of(id.kind(), &stored::value(view, id)));
+        let mut lines = old.diff(&new);
+        lines.extend(old.subjects_shared_with(&new));
+        match (view.object(&theirs), view.object(id)) {
+            (None, Some(_)) => lines.insert(0, format!("- Does not exist in {other}")),
+            (Some(_), None) => {
+                lines.insert(0, format!("+ Does not exist in {}", id.environment()?))
+            }
+            _ => {}
+        }
+        Some(diff::with_lines(&theirs, lines))
+    };
+    let sides = [Some(object.clone()), counterpart(object)]
+        .into_iter()
+        .flatten();
+    let keys = BTreeSet::from_iter(sides.flat_map(|id| stored::segments_below(view, &id)));
+    let segments = keys
+        .into_iter()
+        .filter_map(|key| diff(&ObjectId::segment(object.environment()?.clone(), key)));
+    let variants = stored::variant_policy(view, object).and_then(|id| diff(&id));
+    let differing = variants
+        .into_iter()
+        .chain(segments)
+        .filter(|one| diff::has_changes(&one.lines));
+    diff(object).into_iter().chain(differing).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_with_a_time_is_called_scheduled() {
+        let mut change = PendingChange::default();
+        change.state = PendingState::Active;
+        assert!(progress(&change).starts_with("Due, but not applied yet: "));
+        change.at_ms = Some(1_000);
+        assert!(progress(&change).starts_with("Scheduled: "));
+    }
+}

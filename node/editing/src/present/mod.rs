@@ -1,0 +1,18 @@
+//! Policies, diffs and explanations in words. The CLI, the console and approval reviews only draw the lines. Pure.
+
+pub mod diff;
+pub mod explanation;
+pub mod flag;
+pub mod words;
+
+use pennon_client::api::ObjectName;
+use pennon_raft_store::command::ObjectId;
+
+/// An object's name as JSON: `{kind, environment?, key}`.
+pub fn named(object: &ObjectId) -> ObjectName {
+    build!(ObjectName {
+        kind: object.kind().as_str().into(),
+        environment: object.environment().map(ToString::to_string),
+        key: object.key().into()
+    })
+}

@@ -1,0 +1,169 @@
+//! The parts of a policy in words.
+//!
+//! [`condition`] and [`exact_serve`] give different text for parts that treat any subject differently, so a diff of the
+//! text hides nothing.
+
+use std::borrow::Cow;
+
+use pennon_client::api::FlagEffect;
+use pennon_evaluator::document::{Bucketing, Clause, Serve, Share};
+use pennon_evaluator::{LAYER_SLOTS, Scheme};
+use serde_json::Value;
+
+pub(crate) fn rounded(percent: f64) -> f64 {
+    (percent * 1e3).round() / 1e3
+}
+
+/// Cuts a text to a number of characters.
+pub fn cut(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max {
+        return text.to_owned();
+    }
+    let kept: String = text.chars().take(chars_max.saturating_sub(1)).collect();
+    format!("{}…", kept.trim_end())
+}
+
+/// A name that a user chose. It is quoted if it could be read as several words.
+pub(crate) fn name(text: &str) -> Cow<'_, str> {
+    let is_plain = |c: char| c.is_alphanumeric() || "_-.$:/@#=|+".contains(c);
+    match !text.is_empty() && text.chars().all(is_plain) {
+        true => text.into(),
+        false => Value::from(text).to_string().into(),
+    }
+}
+
+pub(crate) fn names(all: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let all = all.into_iter().map(|one| name(one.as_ref()).into_owned());
+    Vec::from_iter(all).join(", ")
+}
+
+pub(crate) fn condition(when: &[Clause]) -> String {
+    match when {
+        [] => "all subjects".into(),
+        clauses => Vec::from_iter(clauses.iter().map(clause)).join(" and "),
+    }
+}
+
+fn clause(clause: &Clause) -> String {
+    let values = Vec::from_iter(clause.values.iter().map(Value::to_string)).join(", ");
+    let mut words = Vec::from_iter(clause.attribute.as_deref().map(name));
+    words.extend(clause.negate.then(|| "not".into()));
+    words.push(clause.op.as_str().into());
+    words.extend((!values.is_empty()).then(|| values.into()));
+    words.extend(clause.options().map(|option| format!("({option})").into()));
+    words.join(" ")
+}
+
+/// The number of layer slots that take part, or all of them.
+fn slots(serve: &Serve) -> u32 {
+    let experiment = serve.rollout().and_then(|one| one.experiment.as_ref());
+    let layer = experiment.and_then(|one| one.layer.as_ref());
+    layer.map_or(LAYER_SLOTS, |layer| layer.end - layer.start)
+}
+
+/// `10% on` for each variant. In a layer, the percentages add up to the share that takes part.
+pub(crate) fn shares(serve: &Serve) -> Vec<String> {
+    let traffic = f64::from(slots(serve)) / f64::from(LAYER_SLOTS);
+    let mut percentages = serve.percentages();
+    let shares = serve.ranges().into_iter().filter_map(|(variant, _)| {
+        let percent = rounded(percentages.remove(variant)? * traffic);
+        Some(format!("{percent}% {}", name(variant)))
+    });
+    shares.collect()
+}
+
+/// A variant, or the percentage of each.
+pub(crate) fn serve(serve: &Serve) -> String {
+    if let Some(variant) = serve.variant() {
+        return name(variant).into();
+    }
+    let mut text = shares(serve).join(" / ");
+    let experiment = serve.rollout().and_then(|one| one.experiment.as_ref());
+    if let Some(experiment) = experiment {
+        text += &format!(" in experiment {}", experiment.key);
+        let holdout = experiment.holdout.iter();
+        text.extend(holdout.map(|key| format!(", except holdout {key}")));
+    }
+    text
+}
+
+/// As [`serve`], with everything else that decides who gets which variant and what is recorded.
+pub(crate) fn exact_serve(served: &Serve) -> String {
+    let mut text = serve(served);
+    let Some(rollout) = served.rollout() else {
+        return text;
+    };
+    let layer = (rollout.experiment.as_ref()).and_then(|one| one.layer.as_ref());
+    let ranges = rollout.ranges();
+    let percentages = served.percentages();
+    let total: u64 = ranges.iter().map(|(_, length)| length).sum();
+    // Three decimals of a percentage are ten steps for each slot.
+    let is_exact = |length: u64| (length * u64::from(slots(served)) * 10).is_multiple_of(total);
+    let percentages_suffice = ranges.len() == percentages.len()
+        && ranges.iter().all(|(_, length)| is_exact(*length))
+        && !rollout.bucketing.has_fixed_total();
+    if !percentages_suffice {
+        let range = |(variant, length): &(&str, u64)| format!("{} {length}", name(variant));
+        let ranges = Vec::from_iter(ranges.iter().map(range)).join(", ");
+        text += &format!(" (weights {ranges})");
+    }
+    if let Some(layer) = layer {
+        text += &format!(
+            " (slots {} to {} of layer {})",
+            layer.start, layer.end, layer.key
+        );
+    }
+    text += &bucketing(&rollout.bucketing);
+    let fallback = rollout.if_missing.iter();
+    text.extend(fallback.map(|variant| format!(" (if_missing {})", name(variant))));
+    if !rollout.breakdowns.is_empty() {
+        text += &format!(" (breakdowns {})", names(&rollout.breakdowns));
+    }
+    text
+}
+
+pub(crate) fn share(share: &Share) -> String {
+    let missing = if share.if_missing {
+        " (if_missing)"
+    } else {
+        ""
+    };
+    let bucketing = bucketing(&share.bucketing);
+    format!("{} of {}{bucketing}{missing}", share.share, share.of)
+}
+
+fn bucketing(bucketing: &Bucketing) -> String {
+    let mut text = String::new();
+    if !bucketing.bucket_by.is_empty() {
+        text += &format!(" (bucket_by {})", names(&bucketing.bucket_by));
+    }
+    if bucketing.algorithm != Scheme::default() {
+        text += &format!(" (algorithm {})", bucketing.algorithm.as_str());
+    }
+    text.extend(
+        bucketing
+            .salt
+            .iter()
+            .map(|salt| format!(" (salt {})", name(salt))),
+    );
+    text
+}
+
+/// Who moves. Sample subjects have no attributes, so a share of zero does not mean that the change is harmless.
+pub(crate) fn effect(effect: &FlagEffect, stays_off: bool) -> Vec<String> {
+    let moved = match effect.moved_percent {
+        0.0 if stays_off => "the flag is off, so no result changes until it is enabled".into(),
+        0.0 => "only subjects with particular keys or attributes can get another result".into(),
+        ..1.0 => "less than 1% of subjects without attributes get another result".into(),
+        percent => format!("about {percent:.0}% of subjects without attributes get another result"),
+    };
+    let mut lines = vec![format!(
+        "{} in {}: {moved}",
+        effect.flag, effect.environment
+    )];
+    let audiences = effect.audiences.iter();
+    lines.extend(
+        audiences.map(|one| format!("{}% move within {}", one.moved_percent, one.audience)),
+    );
+    lines
+}

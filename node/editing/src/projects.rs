@@ -1,0 +1,163 @@
+//! The warnings about what a write does to projects. The leader enforces their rights.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::machine::{Machine, project_in};
+use pennon_raft_store::plan::{Operation, Rejection, Request, RequestedWrite, check_projects};
+
+use crate::bookkeeping;
+use crate::caller::Caller;
+
+/// The maximum number of flags that one warning names.
+const NAMED_MAX: usize = 5;
+
+/// Refuses a request as the leader would for its projects, or else returns the warnings about them.
+pub fn review(
+    view: &Machine,
+    caller: &Caller,
+    mut request: Request,
+) -> Result<Vec<Warning>, Rejection> {
+    request.writes.extend(caller.relies_on(view));
+    check_projects(view, &request)?; // I12
+    let written = request
+        .changes()
+        .filter(|write| !bookkeeping::is_write(view, write));
+    let mut warnings = dependents(view, caller, written.map(|write| &write.object));
+    warnings.extend(request.changes().filter_map(|write| left(view, write)));
+    Ok(warnings)
+}
+
+/// Names each other project with a flag that uses one of these objects, directly or not.
+pub fn dependents<'a>(
+    view: &Machine,
+    caller: &Caller,
+    written: impl IntoIterator<Item = &'a ObjectId>,
+) -> Vec<Warning> {
+    let mut by_project = BTreeMap::<Option<String>, BTreeMap<ObjectId, Use<'_>>>::new();
+    for object in written {
+        let mut users = Vec::new();
+        for environment in view.served_by(object) {
+            users.extend(users_of(view, &environment, object));
+        }
+        users.retain(|(policy, _)| caller.may_see(policy)); // I12
+        if users.is_empty() {
+            continue;
+        }
+        let own = view.project_of(object);
+        for (policy, pending) in users {
+            let project = view.project_of(&policy);
+            if project != own {
+                let flags = by_project.entry(project).or_default();
+                let pending = pending.map(|key| match caller.may_see_pending(view, &key) {
+                    true => format!("pending change {key}"),
+                    false => "a pending change".into(), // I12
+                });
+                flags.entry(policy).or_insert(Use {
+                    used: object,
+                    pending,
+                });
+            }
+        }
+    }
+    let warnings = by_project.into_iter().map(|(project, flags)| {
+        let mut uses = Vec::from_iter(flags.iter().take(NAMED_MAX).map(use_in_words));
+        if flags.len() > NAMED_MAX {
+            uses.push(format!("and {} more", flags.len() - NAMED_MAX));
+        }
+        let whom = project.map_or("flags without a project".into(), |name| {
+            format!("project {name}")
+        });
+        let message = format!("this affects {whom}: {}", uses.join("; "));
+        Warning::new("other-project", message)
+    });
+    warnings.collect()
+}
+
+/// What a policy depends on, and the pending change that will make it so.
+struct Use<'a> {
+    used: &'a ObjectId,
+    pending: Option<String>,
+}
+
+fn use_in_words((policy, Use { used, pending }): (&ObjectId, &Use<'_>)) -> String {
+    let kind = match used.kind() {
+        ObjectKind::Segment => "segment",
+        _ => "prerequisite",
+    };
+    let environment = policy.environment().map_or("", |key| key.as_str());
+    let (flag, used) = (policy.key(), used.key());
+    match pending {
+        None => format!("{flag} uses the {kind} {used} in {environment}"),
+        Some(pending) => {
+            format!("{flag} will use the {kind} {used} in {environment} after {pending}")
+        }
+    }
+}
+
+/// Whether any policy depends on an object, now or after a pending change.
+pub fn is_used(view: &Machine, object: &ObjectId) -> bool {
+    let mut environments = view.served_by(object).into_iter();
+    environments.any(|environment| !users_of(view, &environment, object).is_empty())
+}
+
+/// The policies in an environment that depend on a flag, a policy or a segment, directly or not. Those that do so only
+/// after a pending change have its key.
+pub(crate) fn users_of(
+    view: &Machine,
+    environment: &EnvironmentKey,
+    object: &ObjectId,
+) -> BTreeMap<ObjectId, Option<Arc<str>>> {
+    let of_state = |state: &StateKey| match state.kind() {
+        StateKind::Flag => ObjectId::policy(environment.clone(), state.shared()),
+        _ => ObjectId::segment(environment.clone(), state.shared()),
+    };
+    let used = match object.kind() {
+        ObjectKind::Flag => ObjectId::policy(environment.clone(), object.key_arc()),
+        ObjectKind::Policy | ObjectKind::Segment => object.clone(),
+        _ => return BTreeMap::new(),
+    };
+    let mut users = BTreeMap::new();
+    // Stored dependencies go to the front, so that all of them are found before any that is only pending.
+    let mut unvisited = VecDeque::from([(used, None)]);
+    while let Some((used, pending)) = unvisited.pop_front() {
+        if users.contains_key(&used) {
+            continue;
+        }
+        let kind = match used.kind() {
+            ObjectKind::Policy => StateKind::Flag,
+            _ => StateKind::Segment,
+        };
+        if let Ok(state) = StateKey::new(kind, used.key()) {
+            for user in view.users_of(environment, &state) {
+                unvisited.push_front((of_state(user), pending.clone()));
+            }
+        }
+        let future = view.future_users_of(&used);
+        unvisited.extend(future.map(|(user, key)| (user.clone(), Some(key.clone()))));
+        users.insert(used, pending);
+    }
+    let is_start =
+        |user: &ObjectId| object.kind() != ObjectKind::Segment && user.key() == object.key();
+    users.retain(|user, _| user.kind() == ObjectKind::Policy && !is_start(user));
+    users
+}
+
+/// A value without the field `project` takes its object out of the project, which a replacement can do by mistake.
+pub fn left(before: &Machine, write: &RequestedWrite) -> Option<Warning> {
+    let object = &write.object;
+    let (ObjectKind::Flag | ObjectKind::Segment, Operation::Put(text)) =
+        (object.kind(), &write.operation)
+    else {
+        return None;
+    };
+    let project = before.project_of(object)?;
+    let message =
+        format!("the {object} leaves project {project}, whose editors can no longer change it");
+    project_in(text)
+        .is_none()
+        .then(|| Warning::new("leaves-project", message))
+}

@@ -1,0 +1,479 @@
+//! The warnings about what a write does to pending changes and to other flags. Pure.
+
+use std::collections::BTreeSet;
+
+use pennon_evaluator::document::{Document, Flag, Policy, is_enabled};
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{StateKey, StateKind, Version};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{Draft, Operation, RequestedWrite};
+use pennon_raft_store::values::{
+    PendingChange, PendingOp, PendingState, PendingWrite, Ramp, StoredValue,
+};
+use serde_json::Value;
+
+use crate::caller::Caller;
+use crate::lint;
+use crate::managed::{self, Owners};
+use crate::projects;
+use crate::stored::{document, segments_named};
+
+const WARNINGS_MAX: usize = 100;
+
+/// The CLI's review shows this many writes.
+pub const REVIEWED_WRITES_MAX: usize = 50;
+
+fn warning(message: String) -> Warning {
+    Warning::new("pending-change", message)
+}
+
+/// Which of these pending changes were suspended, lapsed or lost their approval at `version` or later.
+pub fn interrupted<'a>(
+    after: &Machine,
+    caller: &Caller,
+    version: Version,
+    objects: impl IntoIterator<Item = &'a ObjectId>,
+) -> Vec<Warning> {
+    let visible = objects
+        .into_iter()
+        .filter(|id| id.kind() == ObjectKind::Pending && caller.may_see_pending(after, id.key())); // I12
+    let warnings = BTreeSet::from_iter(visible).into_iter().filter_map(|id| {
+        if after.version() < version && after.object(id)?.version < version {
+            return Some(format!(
+                "this may have interrupted pending change {}",
+                id.key()
+            ));
+        }
+        let change = match after.pending(id.key()) {
+            Some(open) => open.clone(),
+            None => PendingChange::parse(&after.object(id)?.value).ok()?.into(),
+        };
+        let mut events = change
+            .timeline
+            .iter()
+            .rev()
+            .take_while(|event| event.version >= version.get());
+        events.find_map(|event| {
+            let what = match event.event.as_str() {
+                "suspended" => "is suspended",
+                "lapsed" => "lapses",
+                "requested" => "needs a new approval",
+                _ => return None,
+            };
+            Some(format!(
+                "pending change {} ({}) {what}: {}",
+                id.key(),
+                change.summary(),
+                event.detail
+            ))
+        })
+    });
+    warnings.take(WARNINGS_MAX).map(warning).collect()
+}
+
+/// The flags that require a policy not to be on, and so may be served once it is disabled.
+pub(crate) fn turned_on(view: &Machine, policy: &ObjectId) -> Vec<Warning> {
+    let (Some(environment), Ok(key)) = (
+        policy.environment(),
+        StateKey::new(StateKind::Flag, policy.key()),
+    ) else {
+        return Vec::new();
+    };
+    let users = view.users_of(environment, &key).filter(|user| {
+        let user = document::<Policy>(view, &ObjectId::policy(environment.clone(), user.key()));
+        let mut prerequisites = user
+            .iter()
+            .filter(|user| user.enabled)
+            .flat_map(|user| &user.prerequisites);
+        prerequisites.any(|one| one.negate && one.flag.as_str() == policy.key())
+    });
+    let warnings = users.take(WARNINGS_MAX).map(|user| {
+        let (off, on) = (policy.key(), user.key());
+        let message = format!(
+            "disabling {off} turns {on} on for more subjects: \
+             it has {off} as a negated prerequisite"
+        );
+        Warning::new("negated-prerequisite", message)
+    });
+    warnings.collect()
+}
+
+/// The visible changes that are going to enable a policy, each as the subject of a sentence.
+fn enables<'a>(
+    view: &'a Machine,
+    caller: &'a Caller,
+    policy: &'a ObjectId,
+) -> impl Iterator<Item = String> {
+    let open = view.pending_on(policy).filter(move |(key, change)| {
+        let mut writes = change.writes.iter();
+        change.step == 0
+            && caller.may_see_pending(view, key) // I12
+            && writes.any(|write| write.key == policy.key() && write.enables())
+    });
+    open.map(|(key, change)| subject(key, change))
+}
+
+/// Names an open change and what it waits for, ahead of "will ...".
+fn subject(key: &str, change: &PendingChange) -> String {
+    match change.state {
+        state @ (PendingState::Suspended | PendingState::Paused) => format!(
+            "pending change {key} is {}; if it is resumed, it",
+            state.words()
+        ),
+        PendingState::AwaitingApproval => {
+            format!("pending change {key} awaits approval; if it is approved, it")
+        }
+        _ => format!("pending change {key}"),
+    }
+}
+
+/// The flags that the open change `key` would enable for everyone today, where its author may count on targeting: that
+/// may have been deleted while the change was suspended, or be pending itself.
+pub fn untargeted(view: &Machine, key: &str) -> Vec<Warning> {
+    let Some(change) = view.pending(key).filter(|change| change.step == 0) else {
+        return Vec::new();
+    };
+    let was_suspended = change.latest("suspended").is_some();
+    let awaits_edit = |policy: &ObjectId| {
+        let mut others = view
+            .pending_on(policy)
+            .filter(|(other, _)| ***other != *key);
+        others.any(|(_, other)| other.writes.iter().any(|write| write.op == PendingOp::Put))
+    };
+    let enables = change.writes.iter().filter(|write| switches_on(write));
+    let policies = enables
+        .filter_map(PendingWrite::object)
+        .filter(|policy| was_suspended || awaits_edit(policy));
+    let warnings = policies.filter_map(|policy| {
+        let flag = document::<Flag>(view, &ObjectId::flag(policy.key_arc()))?;
+        let is_bare = document::<Policy>(view, &policy).is_none_or(|mut found| {
+            found.off_variant = None;
+            found == Policy::serving(flag.on_variant(), false)
+        });
+        let (flag, environment) = (policy.key(), policy.environment()?);
+        is_bare.then(|| {
+            warning(format!(
+                "{flag} has no targeting in {environment}; \
+                 unless it gets some first, this change excludes no subject"
+            ))
+        })
+    });
+    warnings.take(WARNINGS_MAX).collect()
+}
+
+/// Whether it enables whatever targeting it finds.
+pub(super) fn switches_on(write: &PendingWrite) -> bool {
+    matches!(write.op, PendingOp::Enable | PendingOp::Rollout)
+}
+
+/// The pending enables whose audience depends on a segment or a prerequisite. Their approval covers only their own policy.
+pub(super) fn widened(view: &Machine, caller: &Caller, object: &ObjectId) -> Vec<Warning> {
+    let has_pending = view.unfinished().next().is_some();
+    let Some(environment) = object.environment().filter(|_| has_pending) else {
+        return Vec::new();
+    };
+    let mut found = Vec::new();
+    for policy in projects::users_of(view, environment, object).keys() {
+        found.extend(enables(view, caller, policy).map(|change| {
+            warning(format!(
+                "{change} will enable {}, which depends on the {object}; \
+                 this changes who gets it then",
+                policy.key()
+            ))
+        }));
+    }
+    found
+}
+
+/// The pending changes of the segments and prerequisites that a new value of a policy begins to use, directly or not.
+pub(super) fn inherited(
+    view: &Machine,
+    caller: &Caller,
+    object: &ObjectId,
+    text: &str,
+) -> Vec<Warning> {
+    let is_relevant = object.kind() == ObjectKind::Policy && view.unfinished().next().is_some();
+    let Some(environment) = object.environment().filter(|_| is_relevant) else {
+        return Vec::new();
+    };
+    let dependencies = |policy: Option<Policy>| {
+        let mut found = BTreeSet::new();
+        if let Some(policy) = policy {
+            let flags = policy.prerequisites.iter().map(|one| one.flag.as_str());
+            found.extend(flags.map(|key| ObjectId::policy(environment.clone(), key)));
+            let segments = policy.segments();
+            found.extend(segments.map(|key| ObjectId::segment(environment.clone(), key)));
+        }
+        found
+    };
+    let old = dependencies(document(view, object));
+    let mut new = &dependencies(Policy::parse(text).ok()) - &old;
+    let mut unvisited = Vec::from_iter(new.iter().cloned());
+    while let Some(used) = unvisited.pop() {
+        let below = match used.kind() {
+            ObjectKind::Policy => dependencies(document(view, &used)),
+            _ => {
+                let named = view
+                    .object(&used)
+                    .map(|found| segments_named(used.kind(), &found.value));
+                let named = named.into_iter().flatten();
+                named
+                    .map(|key| ObjectId::segment(environment.clone(), key))
+                    .collect()
+            }
+        };
+        unvisited.extend(below.into_iter().filter(|one| new.insert(one.clone())));
+    }
+    let pending = new.iter().flat_map(|used| view.pending_on(used));
+    let visible = pending.filter(|(key, _)| caller.may_see_pending(view, key)); // I12
+    let warnings = visible.map(|(key, change)| {
+        let (flag, summary) = (object.key(), change.summary());
+        warning(format!(
+            "pending change {key} ({summary}) will then also affect {flag}"
+        ))
+    });
+    warnings.take(WARNINGS_MAX).collect()
+}
+
+/// What only a restore warns of, because its writes get no review.
+pub fn restored(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
+    let mut found = unguarded(before, writes);
+    found.extend(unhidden(before, writes));
+    let experiments = writes
+        .iter()
+        .flat_map(|one| altered_experiments(before, one));
+    found.extend(experiments.take(WARNINGS_MAX));
+    found
+}
+
+/// The running experiments whose rule a write changes or removes.
+fn altered_experiments(before: &Machine, write: &RequestedWrite) -> Vec<Warning> {
+    let object = &write.object;
+    let current = before.object(object).filter(|found| {
+        object.kind() == ObjectKind::Policy && found.value.contains("\"experiment\"")
+    });
+    let Some(Ok(current)) = current.map(|found| Policy::parse(&found.value)) else {
+        return Vec::new();
+    };
+    let after = match &write.operation {
+        Operation::Put(text) => Policy::parse(text).ok(),
+        Operation::Delete => {
+            let mut without_rules = current.clone();
+            without_rules.rules.clear();
+            Some(without_rules)
+        }
+        _ => None,
+    };
+    // A rollout lapses, which has its own warning.
+    let owners = Owners::of(before, object, &current.rules);
+    let experiments = owners.0.iter().filter(|owner| !owner.is_rollout());
+    let warnings = experiments.filter_map(|owner| {
+        let mut warning = managed::altered(owner, &current, after.as_ref()?)?;
+        warning.message = format!("{object}: {}", warning.message);
+        Some(warning)
+    });
+    warnings.collect()
+}
+
+/// The rules of ended rollouts that a restore brings back.
+fn unguarded(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
+    let warnings = writes.iter().filter_map(|write| {
+        let Operation::Put(text) = &write.operation else {
+            return None;
+        };
+        let may_have_rule = write.object.kind() == ObjectKind::Policy && text.contains("rollout-");
+        let restored = may_have_rule.then(|| Policy::parse(text).ok())??;
+        let current =
+            document::<Policy>(before, &write.object).map_or(Vec::new(), |policy| policy.rules);
+        let mut new = restored.rules.iter().filter(|rule| !current.contains(rule));
+        new.any(Ramp::has_written).then(|| {
+            warning(format!(
+                "the {} gets the rule of a rollout that has moved on or ended, \
+                 so no guard will roll it back; remove the rule and start a rollout",
+                write.object
+            ))
+        })
+    });
+    warnings.take(WARNINGS_MAX).collect()
+}
+
+/// The server-only flags that a restore shows to browsers again.
+fn unhidden(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
+    let warnings = writes.iter().filter_map(|write| {
+        let Operation::Put(text) = &write.operation else {
+            return None;
+        };
+        let key = write.object.key();
+        let was_hidden = write.object.kind() == ObjectKind::Flag && before.is_server_only(key);
+        let is_shown = was_hidden && !Flag::parse(text).ok()?.server_only;
+        is_shown.then(|| lint::visible_to_browsers(key))
+    });
+    warnings.take(WARNINGS_MAX).collect()
+}
+
+/// Names the disabled flags that a restore or a large change set enables, because its review cannot show every write.
+/// The latest edit comes first, since that may be a kill switch.
+pub fn enabled_in_bulk(before: &Machine, writes: &[RequestedWrite]) -> Option<Warning> {
+    let enabled = writes.iter().filter(|write| match &write.operation {
+        Operation::Put(text) if write.object.kind() == ObjectKind::Policy => {
+            before.object(&write.object).is_some() && is_enabled(text) == Some(true)
+        }
+        _ => false,
+    });
+    turns_on(before, enabled.map(|write| &write.object))
+}
+
+/// The same for a large pending change.
+pub(super) fn enabled_later(view: &Machine, change: &PendingChange) -> Option<Warning> {
+    if change.writes.len() <= REVIEWED_WRITES_MAX {
+        return None;
+    }
+    let enabled = change.writes.iter().filter(|write| write.enables());
+    turns_on(
+        view,
+        &Vec::from_iter(enabled.filter_map(PendingWrite::object)),
+    )
+}
+
+fn turns_on<'a>(
+    before: &Machine,
+    policies: impl IntoIterator<Item = &'a ObjectId>,
+) -> Option<Warning> {
+    const NAMED_MAX: usize = 5;
+    let disabled = policies.into_iter().filter_map(|policy| {
+        let (found, environment) = (before.object(policy)?, policy.environment()?);
+        let is_off = is_enabled(&found.value) == Some(false);
+        is_off.then_some((found.version, environment, policy.key()))
+    });
+    let mut disabled = Vec::from_iter(disabled);
+    disabled.sort_by_key(|(version, ..)| std::cmp::Reverse(*version));
+    let names = disabled.iter().take(NAMED_MAX);
+    let mut names = Vec::from_iter(names.map(|(version, environment, flag)| {
+        format!("{flag} in {environment} (last changed at version {version})")
+    }));
+    if disabled.len() > NAMED_MAX {
+        names.push(format!("and {} more", disabled.len() - NAMED_MAX));
+    }
+    let message = format!("this enables disabled flags: {}", names.join(", "));
+    (!names.is_empty()).then(|| Warning::new("turns-on", message))
+}
+
+/// What follows from writes, as far as the state before them tells.
+pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) -> Vec<Warning> {
+    let mut found = Vec::new();
+    for RequestedWrite {
+        object, operation, ..
+    } in writes
+    {
+        let was_on = || {
+            before
+                .object(object)
+                .and_then(|found| is_enabled(&found.value))
+                == Some(true)
+        };
+        let is_visible = |key: &str| caller.may_see_pending(before, key); // I12
+        if *operation != Operation::Enable(false) {
+            found.extend(widened(before, caller, object));
+        }
+        if let Operation::Put(text) = operation {
+            found.extend(inherited(before, caller, object, text));
+        }
+        if matches!(operation, Operation::Put(text) if object.kind() == ObjectKind::Policy && is_enabled(text) == Some(false))
+        {
+            let enables = enables(before, caller, object);
+            found.extend(enables.map(|change| {
+                warning(format!(
+                    "{change} will enable {} with this targeting",
+                    object.key()
+                ))
+            }));
+        }
+        match (object.kind(), operation) {
+            (ObjectKind::Environment, Operation::Put(text))
+                if !before.requires_approval(object.key()) =>
+            {
+                let is_gated = serde_json::from_str::<Value>(text)
+                    .is_ok_and(|value| value["require_approval"] == true);
+                let stalled = before.unfinished().filter(|(key, change)| {
+                    is_gated
+                        && change.state.is_open()
+                        && !change.needs_approval
+                        && !change.only_disables()
+                        && change.environments.iter().any(|name| name == object.key())
+                        && is_visible(key)
+                });
+                found.extend(stalled.map(|(key, change)| {
+                    warning(format!(
+                        "pending change {key} ({}) will wait for an approval when it is due",
+                        change.summary()
+                    ))
+                }));
+            }
+            (ObjectKind::Policy, Operation::Enable(true)) => {
+                let open = before.pending_on(object).filter(|(key, _)| is_visible(key));
+                let suspended = open.filter(|(_, change)| change.state == PendingState::Suspended);
+                found.extend(suspended.map(|(key, change)| {
+                    warning(format!(
+                        "pending change {key} ({}) stays suspended until it is resumed",
+                        change.summary()
+                    ))
+                }));
+            }
+            (ObjectKind::Policy, _) => {
+                let turned_on = turned_on(before, object);
+                let stays_on =
+                    || matches!(operation, Operation::Put(text) if is_enabled(text) == Some(true));
+                if !turned_on.is_empty() && was_on() && !stays_on() {
+                    found.extend(turned_on);
+                }
+            }
+            (ObjectKind::Metric, _) => {
+                let users = before.unfinished().filter(|(key, change)| {
+                    change.state.is_open()
+                        && change.definitions.contains_key(object.key())
+                        && is_visible(key)
+                });
+                found.extend(users.map(|(key, _)| {
+                    warning(format!(
+                        "rollout {key} keeps the definition of {} that it was requested with",
+                        object.key()
+                    ))
+                }));
+            }
+            _ => {}
+        }
+    }
+    found.truncate(WARNINGS_MAX);
+    found
+}
+
+/// Whether a write can remove something that a pending change needs.
+pub fn can_break(before: &Machine, write: &RequestedWrite) -> bool {
+    let is_contested = matches!(write.operation, Operation::Put(_))
+        && before.pending_on(&write.object).next().is_some();
+    write.operation == Operation::Delete || write.object.kind() == ObjectKind::Flag || is_contested
+}
+
+/// The pending changes that name one of these objects, and can no longer be applied.
+pub fn broken(after: &Machine, caller: &Caller, objects: &[ObjectId]) -> Vec<Warning> {
+    let keys = BTreeSet::from_iter(objects.iter().map(ObjectId::key));
+    let names_one = |key: &str| {
+        let text = after
+            .object(&ObjectId::pending(key))
+            .map_or("", |found| &found.value);
+        text.split('"').any(|word| keys.contains(word))
+    };
+    let draft = Draft::on(after);
+    let candidates = after
+        .unfinished()
+        .filter(|(key, _)| caller.may_see_pending(after, key) && names_one(key)); // I12
+    let warnings = candidates.take(WARNINGS_MAX).filter_map(|(key, change)| {
+        let why = draft.why_inapplicable(key)?;
+        Some(format!(
+            "pending change {key} ({}) can no longer be applied: {why}",
+            change.summary()
+        ))
+    });
+    warnings.map(warning).collect()
+}

@@ -1,0 +1,105 @@
+//! Reads the objects of a view as JSON or as documents.
+
+use std::collections::BTreeSet;
+
+use pennon_evaluator::document::{Document, Policy, Segment};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::values::{Metric, StoredValue};
+use serde_json::Value;
+
+/// An object's value, or null.
+pub fn value(view: &Machine, object: &ObjectId) -> Value {
+    view.object(object)
+        .and_then(|found| serde_json::from_str(&found.value).ok())
+        .unwrap_or_default()
+}
+
+/// A flag, policy or segment, if it exists.
+pub fn document<D: Document>(view: &Machine, object: &ObjectId) -> Option<D> {
+    D::parse(&view.object(object)?.value).ok()
+}
+
+/// A metric, if it exists.
+pub fn metric(view: &Machine, key: &str) -> Option<Metric> {
+    Metric::parse(&view.object(&ObjectId::metric(key))?.value).ok()
+}
+
+/// A segment without its subject keys. Skipping a million keys is much faster than reading them.
+pub(crate) fn segment_rules(text: &str) -> Option<Segment> {
+    #[derive(serde::Deserialize, serde::Serialize)]
+    struct Rules {
+        rules: Option<Value>,
+    }
+    let rules: Rules = serde_json::from_str(text).ok()?;
+    Segment::from_json(&serde_json::json!(rules)).ok()
+}
+
+/// The segments that a policy or a segment names.
+pub fn segments_named(kind: ObjectKind, text: &str) -> Vec<String> {
+    let named = match kind {
+        ObjectKind::Segment => {
+            segment_rules(text).map(|one| one.segments().map(Into::into).collect())
+        }
+        _ => Policy::parse(text)
+            .ok()
+            .map(|one| one.segments().map(Into::into).collect()),
+    };
+    named.unwrap_or_default()
+}
+
+/// The objects that a policy or a segment with this value cannot exist without.
+pub fn used_by(object: &ObjectId, text: &str) -> Vec<ObjectId> {
+    let Some(environment) = object.environment() else {
+        return Vec::new();
+    };
+    let mut used = vec![ObjectId::environment_object(environment.shared())];
+    let segments = segments_named(object.kind(), text).into_iter();
+    used.extend(segments.map(|key| ObjectId::segment(environment.clone(), key)));
+    if object.kind() == ObjectKind::Policy {
+        used.push(ObjectId::flag(object.key()));
+        let prerequisites = Policy::parse(text).map(|policy| policy.prerequisites);
+        for one in prerequisites.into_iter().flatten() {
+            used.push(ObjectId::flag(one.flag.as_str()));
+            used.push(ObjectId::policy(environment.clone(), one.flag.as_str()));
+        }
+    }
+    used
+}
+
+/// The segments that a stored policy uses, directly or not.
+pub(crate) fn segments_below(view: &Machine, policy: &ObjectId) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    let mut queue = vec![policy.clone()];
+    while let Some(id) = queue.pop() {
+        let (Some(object), Some(environment)) = (view.object(&id), id.environment()) else {
+            continue;
+        };
+        for key in segments_named(id.kind(), &object.value) {
+            if found.insert(key.clone()) {
+                queue.push(ObjectId::segment(environment.clone(), key));
+            }
+        }
+    }
+    found
+}
+
+/// The key under which an import from Unleash keeps the variants of a flag.
+pub(crate) fn variant_flag_key(flag: &str) -> String {
+    format!("{flag}/variant")
+}
+
+/// The policy of `FLAG/variant` beside a flag's policy, if it has the flag as a prerequisite.
+///
+/// Any project can use that key. Its flag is then only a dependent, which must not hold up the owner of `FLAG`.
+pub(crate) fn variant_policy(view: &Machine, policy: &ObjectId) -> Option<ObjectId> {
+    let key = variant_flag_key(policy.key());
+    let object = ObjectId::policy(policy.environment()?.clone(), key.as_str());
+    let prerequisites = document::<Policy>(view, &object)?.prerequisites;
+    let project = view.project_of(&object);
+    if project.is_some() && project != view.project_of(policy) {
+        return None;
+    }
+    let mut required = prerequisites.iter().map(|one| one.flag.as_str());
+    required.any(|flag| flag == policy.key()).then_some(object)
+}
