@@ -31,9 +31,10 @@ const ARROWS: &[(&str, &str)] = &[
     ("pennon-client", "evaluator client-core"),
     ("pennon-import", "evaluator"),
     ("pennon-editing", "evaluator raft-store client import"),
+    ("pennon-analysis", "evaluator raft-store client editing"),
     (
         "pennon-node",
-        "evaluator raft-store client client-core import editing",
+        "evaluator raft-store client client-core import editing analysis",
     ),
     ("jepsen-like-tests", "evaluator raft-store client"),
     (
@@ -46,7 +47,7 @@ const ARROWS: &[(&str, &str)] = &[
 ];
 
 /// The folders of the crates that make up the binary.
-const NODE_CRATES: &[&str] = &["node/import", "node/editing", "node"];
+const NODE_CRATES: &[&str] = &["node/import", "node/editing", "node/analysis", "node"];
 
 /// Libraries that these crates alone may name. The client has an example with axum; that it does not
 /// link it is a test of its own.

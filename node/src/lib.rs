@@ -34,7 +34,6 @@ pub mod cli;
 pub mod clock;
 mod cluster;
 pub mod core;
-pub mod experiments;
 pub mod exposures;
 pub mod http;
 mod metrics;
@@ -57,3 +56,8 @@ pub use net::tls;
 use store::verify;
 pub use store::{read_index as confirm, space, writer};
 pub use streams::{delivery, hub};
+
+/// The statistics of experiments.
+pub mod experiments {
+    pub use pennon_analysis::statistics;
+}

@@ -32,6 +32,7 @@ CRATES = (
     "client",
     "import",
     "editing",
+    "analysis",
     "node",
 )
 # The changelog of 0.2.0 documents this break. The list of 0.2.0 has the enum frozen.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use pennon_analysis::index::Indexes;
 use pennon_client::api::{EventStatus, SinkStatus};
 use pennon_evaluator::{Environment, EnvironmentKey, Snapshot, Version};
 use pennon_raft_store::changes::Changes;
@@ -22,7 +23,6 @@ use crate::cluster::failover::Failover;
 use crate::cluster::health::Probe;
 use crate::cluster::membership::{Membership, MembershipError};
 use crate::cluster::status::{ClusterView, cluster_view};
-use crate::experiments::index::Indexes;
 use crate::exposures::recorder::Recorder;
 use crate::exposures::sharing::Sharing;
 use crate::exposures::usage::Usage;

@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_analysis::index::Index;
+use pennon_analysis::local;
+use pennon_analysis::query::{Query, final_ms};
+use pennon_analysis::sums::{Summed, time};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::Exposures;
 use pennon_raft_store::level::ANALYSIS;
@@ -11,10 +15,6 @@ use pennon_raft_store::values::{ExperimentConfig, PhaseSums};
 
 use super::Core;
 use crate::clock::Clock;
-use crate::experiments::index::Index;
-use crate::experiments::local;
-use crate::experiments::query::{Query, final_ms};
-use crate::experiments::sums::{Summed, time};
 use crate::exposures::ExposureError;
 
 /// How long final sums wait for ClickHouse when it is behind or unreachable.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_analysis::query::final_ms;
 use pennon_evaluator::Version;
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Machine, Object};
@@ -15,7 +16,6 @@ use tokio::time::sleep;
 use super::scheduler::{origin, write};
 use crate::core::Core;
 use crate::core::results::{Experiment, SumsError};
-use crate::experiments::query::final_ms;
 
 const TICK: Duration = Duration::from_secs(1);
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);

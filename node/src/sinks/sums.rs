@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use pennon_analysis::query::Query;
+use pennon_analysis::sums::{Summed, describe};
 use pennon_raft_store::exposures::Exposures;
 use tokio::time::{Instant, sleep};
 
@@ -9,8 +11,6 @@ use super::clickhouse::RowCounts;
 use super::counts::{Counts, Series};
 use super::ledger::Ledger;
 use super::{ATTEMPT_MAX, CATCH_UP_MAX, PAUSE, Sinks};
-use crate::experiments::query::Query;
-use crate::experiments::sums::{Summed, describe};
 use crate::outbound::attempt;
 
 /// How often the queries are repeated for a replica that may only be behind.

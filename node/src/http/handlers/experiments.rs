@@ -4,6 +4,9 @@
 
 use std::time::Duration;
 
+use pennon_analysis::query;
+use pennon_analysis::report::Report;
+use pennon_analysis::sums::time;
 use pennon_client::api;
 use pennon_editing::lifecycle::Edit;
 use pennon_evaluator::document::{Document, Flag};
@@ -20,9 +23,6 @@ use serde::de::DeserializeOwned;
 use super::ingest;
 use super::write::{self, Submitted};
 use crate::core::results::{Backend, Experiment, SumsError};
-use crate::experiments::query;
-use crate::experiments::report::Report;
-use crate::experiments::sums::time;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;

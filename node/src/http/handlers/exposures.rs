@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::StatusCode;
+use pennon_analysis::sums::describe;
 use pennon_client::api;
 use pennon_evaluator::{EnvironmentKey, FlagKey};
 use pennon_raft_store::exposures::{Counted, Cursor, Event, EventPage, Exposures, Select};
@@ -11,7 +12,6 @@ use serde::Serialize;
 
 use super::ingest::refused;
 use crate::core::Core;
-use crate::experiments::sums::describe;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;

@@ -8,11 +8,11 @@ mod simulation;
 
 use std::cmp::Ordering;
 
+use pennon_analysis::statistics::{self, Sample, sequential_errors};
 use pennon_editing::releases::wording::amount;
 use pennon_raft_store::values::{MetricDirection, MetricKind, Tolerance};
 
 use super::GuardVerdict;
-use crate::experiments::statistics::{self, Sample, sequential_errors};
 
 /// The total sample size at which the bound is tightest. It is below that of experiments, for the sake of early steps.
 const TUNING: f64 = 2_000.0;

@@ -3,6 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_analysis::moments::{self, Pair};
+use pennon_analysis::query::{self, Query};
+use pennon_analysis::report::Report;
+use pennon_analysis::statistics::{MISMATCH_P, SUBJECTS_MIN, sample_ratio_p};
+use pennon_analysis::sums::Summed;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::Exposures;
 use pennon_raft_store::machine::View;
@@ -16,11 +21,6 @@ use super::metric::{Arms, Observed, Terms, combined};
 use super::{GuardVerdict, Reading};
 use crate::core::Core;
 use crate::core::results::SumsError;
-use crate::experiments::moments::{self, Pair};
-use crate::experiments::query::{self, Query};
-use crate::experiments::report::Report;
-use crate::experiments::statistics::{MISMATCH_P, SUBJECTS_MIN, sample_ratio_p};
-use crate::experiments::sums::Summed;
 
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 

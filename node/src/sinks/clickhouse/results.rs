@@ -1,13 +1,13 @@
-//! The queries that give the same sums as [`crate::experiments::local`].
+//! The queries that give the same sums as [`pennon_analysis::local`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pennon_analysis::moments::pairs;
+use pennon_analysis::query::{JUST_EARLY_MS, Measure, Query, SKEW_MS};
+use pennon_analysis::sums::{self, Cell, DAY_MS, MULTIPLE, SAMPLES_MAX, Summed};
 use pennon_raft_store::values::{MetricKind, OutcomeSums};
 
 use super::{ClickHouse, RowCounts, SinkError, from_hex, list, literal, unexpected};
-use crate::experiments::moments::pairs;
-use crate::experiments::query::{JUST_EARLY_MS, Measure, Query, SKEW_MS};
-use crate::experiments::sums::{self, Cell, DAY_MS, MULTIPLE, SAMPLES_MAX, Summed};
 use crate::sinks::counts::Series;
 
 /// The largest groups of a breakdown that are fetched, of which the most frequent values are shown.
@@ -309,7 +309,7 @@ impl Select<'_> {
         value
     }
 
-    /// A subject's [values](crate::experiments::moments::Values) of each metric, and whether it has matured.
+    /// A subject's [values](pennon_analysis::moments::Values) of each metric, and whether it has matured.
     fn values(&self) -> String {
         let mut values = String::new();
         for (n, column) in self.query.columns().iter().enumerate() {

@@ -1,5 +1,6 @@
 //! Two weeks of simulated events for the sample experiment.
 
+use pennon_analysis::sums::DAY_MS;
 use pennon_evaluator::Subject;
 use pennon_raft_store::exposures::{Body, Event};
 use rand::rngs::StdRng;
@@ -9,7 +10,6 @@ use smol_str::format_smolstr;
 use super::READY_MAX;
 use crate::cli::failure::Failure;
 use crate::core::Core;
-use crate::experiments::sums::DAY_MS;
 
 const ENVIRONMENT: &str = "production";
 const FLAG: &str = "search.similar-items";

@@ -9,31 +9,31 @@ use pennon_raft_store::values::{BreakdownSums, CohortSums, OutcomeSums, PhaseSum
 use super::moments::pairs;
 use super::query::Query;
 
-pub(crate) const DAY_MS: u64 = 86_400_000;
+pub const DAY_MS: u64 = 86_400_000;
 /// Earlier days are merged into the first of these.
 const DAYS_MAX: u32 = 366;
 /// The values of an attribute that a breakdown shows.
 const GROUPS_MAX: usize = 20;
 /// The number of subject keys that a warning shows.
-pub(crate) const SAMPLES_MAX: usize = 3;
+pub const SAMPLES_MAX: usize = 3;
 /// In place of a variant's index.
 pub(crate) const UNKNOWN: i32 = -1;
-pub(crate) const MULTIPLE: i32 = -2;
+pub const MULTIPLE: i32 = -2;
 
 /// The sums of a phase, and what is shown with them but never stored.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Summed {
-    pub(crate) sums: PhaseSums,
+pub struct Summed {
+    pub sums: PhaseSums,
     /// Some keys of the subjects.
-    pub(crate) exposed_keys: Vec<String>,
+    pub exposed_keys: Vec<String>,
     /// By metric, some keys of its unmatched outcomes, if [`has_many_unmatched`].
-    pub(crate) unmatched_keys: BTreeMap<String, Vec<String>>,
+    pub unmatched_keys: BTreeMap<String, Vec<String>>,
     /// Whether events were evicted that the sums need.
-    pub(crate) lacks_events: bool,
+    pub lacks_events: bool,
     /// Whether earlier outcomes were evicted that would make them more precise.
-    pub(crate) lacks_history: bool,
+    pub lacks_history: bool,
     /// Whether ClickHouse is behind or unreachable, so that they may be more complete later.
-    pub(crate) awaits_clickhouse: bool,
+    pub awaits_clickhouse: bool,
 }
 
 impl From<PhaseSums> for Summed {
@@ -71,11 +71,11 @@ impl Sum {
 
 /// The subjects of one variant that share a day, or a value of an attribute.
 #[derive(Clone, Default)]
-pub(crate) struct Cell {
-    pub(crate) subjects: u64,
-    pub(crate) units: u64,
+pub struct Cell {
+    pub subjects: u64,
+    pub units: u64,
     /// For each metric in turn: the sum of the subjects' values, that of their squares, and the moments.
-    pub(crate) numbers: Vec<f64>,
+    pub numbers: Vec<f64>,
 }
 
 impl Cell {
@@ -108,7 +108,7 @@ impl Cell {
 }
 
 /// `cells` are by day and variant index.
-pub(crate) fn by_day(query: &Query, cells: BTreeMap<(u32, i32), Cell>) -> PhaseSums {
+pub fn by_day(query: &Query, cells: BTreeMap<(u32, i32), Cell>) -> PhaseSums {
     let last_day = cells.keys().next_back().map_or(0, |(day, _)| *day);
     let mut merged = BTreeMap::<_, Cell>::new();
     for ((day, variant), cell) in &cells {
@@ -149,7 +149,7 @@ pub(crate) fn most_frequent<'a>(counts: impl Iterator<Item = (&'a str, u64)>) ->
 }
 
 /// `cells` are by value and variant index.
-pub(crate) fn by_value(
+pub fn by_value(
     query: &Query,
     attribute: &str,
     cells: &BTreeMap<(String, usize), Cell>,
@@ -172,13 +172,13 @@ pub(crate) fn by_value(
 }
 
 /// A time in RFC 3339, to the second.
-pub(crate) fn time(ms: u64) -> String {
+pub fn time(ms: u64) -> String {
     let time = jiff::Timestamp::from_second((ms / 1_000) as i64);
     time.map_or_else(|_| ms.to_string(), |time| time.to_string())
 }
 
 /// What a loss means for results.
-pub(crate) fn describe(loss: &Loss) -> String {
+pub fn describe(loss: &Loss) -> String {
     let span = match loss.since_ms {
         0 => format!("before {}", time(loss.until_ms)),
         since_ms => format!("from {} to {}", time(since_ms), time(loss.until_ms)),

@@ -3,7 +3,7 @@
 use pennon_client::api::ExperimentResults;
 
 use super::Report;
-use crate::experiments::sums::has_many_unmatched;
+use crate::sums::has_many_unmatched;
 
 pub(super) fn warnings(report: Report<'_>, results: &ExperimentResults) -> Vec<String> {
     let (sums, subjects) = (report.sums(), report.subjects());

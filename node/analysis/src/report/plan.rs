@@ -4,8 +4,8 @@ use pennon_client::api::ExperimentPlan;
 
 use super::Report;
 use super::table::Table;
-use crate::experiments::statistics::Test;
-use crate::experiments::sums::DAY_MS;
+use crate::statistics::Test;
+use crate::sums::DAY_MS;
 
 /// The days before today over which the rate of new units is measured.
 const RATE_DAYS: u64 = 7;

@@ -9,7 +9,7 @@ use pennon_raft_store::values::{CohortSums, MetricKind, PhaseSums};
 use super::statistics::Sample;
 
 /// `[y, d, x, w]`.
-pub(crate) type Values = [f64; 4];
+pub type Values = [f64; 4];
 
 const ONE: usize = 0;
 const Y: usize = 1;
@@ -18,13 +18,13 @@ const X: usize = 3;
 const W: usize = 4;
 
 /// The pairs of `[1, y, d, x, w]` whose products are summed, in the stored order, if so many of the values are used.
-pub(crate) fn pairs(width: usize) -> impl Iterator<Item = (usize, usize)> {
+pub fn pairs(width: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..=width).flat_map(|row| (0..=row).map(move |column| (row, column)))
 }
 
 /// The sums of the products of [`pairs`].
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Moments(Vec<f64>);
+pub struct Moments(Vec<f64>);
 
 impl Moments {
     /// Those of one metric over some cohorts.
@@ -134,7 +134,7 @@ impl Moments {
 }
 
 /// The control and a variant.
-pub(crate) struct Pair<'a> {
+pub struct Pair<'a> {
     arms: [&'a Moments; 2],
     kind: MetricKind,
     pooled: Moments,
@@ -145,7 +145,7 @@ pub(crate) struct Pair<'a> {
 impl<'a> Pair<'a> {
     /// Both get the same covariate and coefficient, estimated from them together. Randomization then gives the adjustment the
     /// same expectation on both sides, so it adds no bias.
-    pub(crate) fn new(arms: [&'a Moments; 2], kind: MetricKind) -> Self {
+    pub fn new(arms: [&'a Moments; 2], kind: MetricKind) -> Self {
         let mut pooled = arms[0].clone();
         pooled.add(&arms[1].0);
         let (after, before) = (pooled.linearized(Y, D), pooled.linearized(X, W));
@@ -171,7 +171,7 @@ impl<'a> Pair<'a> {
 
     /// What decisions use. A very large unit pulls its variant's mean to its own, and so hides its distance from it. Its
     /// distance from the mean of both variants shows how much depends on that one unit.
-    pub(crate) fn cautious(&self) -> [Sample; 2] {
+    pub fn cautious(&self) -> [Sample; 2] {
         let covariate = self.covariate.unwrap_or_default();
         self.arms
             .map(|arm| arm.sample(self.kind, covariate, self.pooled.mean()))
@@ -179,7 +179,7 @@ impl<'a> Pair<'a> {
 }
 
 /// The moments of one metric in the variant with this index.
-pub(crate) fn of_variant(sums: &PhaseSums, variant: Option<usize>, column: usize) -> Moments {
+pub fn of_variant(sums: &PhaseSums, variant: Option<usize>, column: usize) -> Moments {
     let cohorts = sums.cohorts.iter();
     Moments::of(cohorts.filter(|one| Some(one.variant) == variant), column)
 }

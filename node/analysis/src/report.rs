@@ -23,12 +23,12 @@ use super::sums::Summed;
 
 /// A phase with its sums.
 #[derive(Clone, Copy)]
-pub(crate) struct Report<'a> {
-    pub(crate) config: &'a ExperimentConfig,
-    pub(crate) phase: &'a ExperimentPhase,
-    pub(crate) design: &'a ExperimentDesign,
-    pub(crate) summed: &'a Summed,
-    pub(crate) now_ms: u64,
+pub struct Report<'a> {
+    pub config: &'a ExperimentConfig,
+    pub phase: &'a ExperimentPhase,
+    pub design: &'a ExperimentDesign,
+    pub summed: &'a Summed,
+    pub now_ms: u64,
 }
 
 impl<'a> Report<'a> {
@@ -41,7 +41,7 @@ impl<'a> Report<'a> {
     }
 
     /// Why the variants cannot be compared, however much data there is.
-    pub(crate) fn flaw(self) -> Option<String> {
+    pub fn flaw(self) -> Option<String> {
         if self.design.has_unequal_splits {
             return Some(
                 "its rules have different weights, so the variants have different audiences; \
@@ -60,7 +60,7 @@ impl<'a> Report<'a> {
     }
 
     /// The caller fills in the experiment's key and the backend.
-    pub(crate) fn results(self) -> ExperimentResults {
+    pub fn results(self) -> ExperimentResults {
         let (config, sums) = (self.config, self.sums());
         let all = Table::new(self, sums.cohorts.iter(), 1);
         let variants = all.variants();

@@ -15,64 +15,64 @@ use pennon_raft_store::values::{
 /// An outcome this long before its exposure still counts: its time may be in whole seconds, or from a slower clock.
 const GRACE_MS: u64 = 5_000;
 /// A larger difference between two times is not put down to clocks.
-pub(crate) const SKEW_MS: u64 = 60_000;
+pub const SKEW_MS: u64 = 60_000;
 /// An outcome this long before its exposure suggests a slow clock.
-pub(crate) const JUST_EARLY_MS: u64 = 300_000;
+pub const JUST_EARLY_MS: u64 = 300_000;
 /// Later than any event, and small enough to be added to.
 pub(crate) const NEVER_MS: u64 = 1 << 60;
 
 /// The events that belong to a phase.
 #[derive(Clone, Debug)]
-pub(crate) struct Query {
-    pub(crate) environment: String,
-    pub(crate) experiment: String,
-    pub(crate) flag: String,
+pub struct Query {
+    pub environment: String,
+    pub experiment: String,
+    pub flag: String,
     /// The snapshot versions of its exposures.
-    pub(crate) versions: Range<u64>,
+    pub versions: Range<u64>,
     /// The times of its exposures. The first phase includes imported history.
-    pub(crate) times: RangeInclusive<u64>,
-    pub(crate) started_ms: u64,
+    pub times: RangeInclusive<u64>,
+    pub started_ms: u64,
     /// The start of the next phase, which may give the subjects other variants.
-    pub(crate) next_ms: u64,
-    pub(crate) now_ms: u64,
-    pub(crate) variants: Vec<String>,
-    pub(crate) design: ExperimentDesign,
-    pub(crate) metrics: Vec<(String, Metric)>,
-    pub(crate) denominators: BTreeMap<String, Metric>,
-    pub(crate) cuped_ms: Option<u64>,
+    pub next_ms: u64,
+    pub now_ms: u64,
+    pub variants: Vec<String>,
+    pub design: ExperimentDesign,
+    pub metrics: Vec<(String, Metric)>,
+    pub denominators: BTreeMap<String, Metric>,
+    pub cuped_ms: Option<u64>,
     /// A guard cannot wait for windows to close, and needs no account of the outcomes.
-    pub(crate) is_for_guard: bool,
-    pub(crate) skips_browsers: bool,
+    pub is_for_guard: bool,
+    pub skips_browsers: bool,
     /// Whether to leave out the subjects of earlier phases.
-    pub(crate) skips_earlier_subjects: bool,
+    pub skips_earlier_subjects: bool,
 }
 
 /// A metric, or the denominator of one, with its times relative to a subject's first exposure.
 #[derive(Clone, Copy)]
-pub(crate) struct Measure<'a> {
-    pub(crate) key: &'a str,
-    pub(crate) metric: &'a Metric,
-    pub(crate) event: &'a str,
+pub struct Measure<'a> {
+    pub key: &'a str,
+    pub metric: &'a Metric,
+    pub event: &'a str,
     /// Outcomes count from here. It is negative by the grace if there is no delay.
-    pub(crate) opens_ms: i64,
+    pub opens_ms: i64,
     /// And up to here.
-    pub(crate) closes_ms: u64,
+    pub closes_ms: u64,
     /// Whatever the exposure, no later outcome counts.
-    pub(crate) until_ms: u64,
+    pub until_ms: u64,
     /// A subject that was first exposed after this time has not matured.
     pub(crate) matured_ms: u64,
 }
 
 /// One metric of the results.
-pub(crate) struct Column<'a> {
-    pub(crate) value: Measure<'a>,
-    pub(crate) denominator: Option<Measure<'a>>,
+pub struct Column<'a> {
+    pub value: Measure<'a>,
+    pub denominator: Option<Measure<'a>>,
     /// How many of a unit's [values](super::moments::Values) it needs.
-    pub(crate) width: usize,
+    pub width: usize,
 }
 
 impl Column<'_> {
-    pub(crate) fn matured_ms(&self) -> u64 {
+    pub fn matured_ms(&self) -> u64 {
         let denominator = self.denominator.map_or(NEVER_MS, |one| one.matured_ms);
         self.value.matured_ms.min(denominator)
     }
@@ -83,19 +83,19 @@ fn ms(seconds: u32) -> u64 {
 }
 
 /// How long after its first exposure a subject matures.
-pub(crate) fn wait_ms(metric: &Metric) -> u64 {
+pub fn wait_ms(metric: &Metric) -> u64 {
     metric.delay_seconds.map_or(0, ms) + metric.window_seconds.map_or(0, ms)
 }
 
 /// When the sums of an experiment that ended at this time become final.
-pub(crate) fn final_ms(config: &ExperimentConfig, sums: &PhaseSums, ended_ms: u64) -> u64 {
+pub fn final_ms(config: &ExperimentConfig, sums: &PhaseSums, ended_ms: u64) -> u64 {
     let metrics = sums.definitions.iter().chain(sums.denominators.values());
     let windowed = metrics.filter(|metric| metric.window_seconds.is_some());
     ended_ms + windowed.map(wait_ms).max().unwrap_or(0) + config.late_seconds.map_or(0, ms)
 }
 
 /// The design of a phase. If it began below feature level 9, only the experiment's rules tell.
-pub(crate) fn design(
+pub fn design(
     view: &Machine,
     object: &ObjectId,
     config: &ExperimentConfig,
@@ -118,7 +118,7 @@ pub(crate) fn design(
 
 impl Query {
     /// Selects the phase at index `at`, without metrics.
-    pub(crate) fn new(
+    pub fn new(
         view: &Machine,
         object: &ObjectId,
         config: &ExperimentConfig,
@@ -157,7 +157,7 @@ impl Query {
     }
 
     /// The same with the experiment's metrics, or names one that is missing. A stopped one keeps those that it had.
-    pub(crate) fn of(
+    pub fn of(
         view: &Machine,
         object: &ObjectId,
         config: &ExperimentConfig,
@@ -179,7 +179,7 @@ impl Query {
     }
 
     /// Sets the metrics and their denominators, or names one that is missing.
-    pub(crate) fn set_metrics(
+    pub fn set_metrics(
         &mut self,
         keys: &[String],
         find: impl Fn(&str) -> Option<Metric>,
@@ -229,7 +229,7 @@ impl Query {
         }
     }
 
-    pub(crate) fn columns(&self) -> Vec<Column<'_>> {
+    pub fn columns(&self) -> Vec<Column<'_>> {
         let columns = self.metrics.iter().map(|(key, metric)| {
             let denominator = metric.denominator.as_ref();
             let denominator = denominator.and_then(|key| self.denominators.get_key_value(key));
@@ -247,7 +247,7 @@ impl Query {
     }
 
     /// The metrics and their denominators, each once.
-    pub(crate) fn measures(&self) -> Vec<Measure<'_>> {
+    pub fn measures(&self) -> Vec<Measure<'_>> {
         let metrics = self.metrics.iter().map(|(key, metric)| (key, metric));
         let all = BTreeMap::from_iter(metrics.chain(&self.denominators));
         Vec::from_iter(
@@ -257,13 +257,13 @@ impl Query {
     }
 
     /// The times at which an outcome should match a subject, if the first exposure was at `first_ms`.
-    pub(crate) fn span(&self, first_ms: Option<u64>) -> RangeInclusive<u64> {
+    pub fn span(&self, first_ms: Option<u64>) -> RangeInclusive<u64> {
         let since_ms = first_ms.map_or(self.started_ms, |ms| ms.min(self.started_ms));
         since_ms.saturating_sub(GRACE_MS)..=*self.times.end()
     }
 
     /// The losses that overlap the phase or its windows.
-    pub(crate) fn losses(&self, store: &Exposures) -> Vec<Loss> {
+    pub fn losses(&self, store: &Exposures) -> Vec<Loss> {
         let ended_ms = *self.times.end();
         let ends = self.measures().into_iter();
         let until_ms = ends
@@ -289,12 +289,7 @@ impl Query {
     }
 
     /// Whether evicted events with times up to `until_ms` may belong to the phase, whose first exposure was at `first_ms`.
-    pub(crate) fn lacks_events(
-        &self,
-        store: &Exposures,
-        first_ms: Option<u64>,
-        until_ms: u64,
-    ) -> bool {
+    pub fn lacks_events(&self, store: &Exposures, first_ms: Option<u64>, until_ms: u64) -> bool {
         let evicted = store.evicted(&self.environment);
         let until_ms = until_ms.min(evicted.until_ms);
         let follows_exposure = first_ms.is_some_and(|first_ms| until_ms >= first_ms);

@@ -7,9 +7,9 @@ use pennon_raft_store::values::{CohortSums, Metric, MetricDirection, MetricKind}
 use serde_json::json;
 
 use super::Report;
-use crate::experiments::moments::{Moments, Pair};
-use crate::experiments::query::wait_ms;
-use crate::experiments::statistics::{Difference, SUBJECTS_MIN, Sample, Test, check_conversions};
+use crate::moments::{Moments, Pair};
+use crate::query::wait_ms;
+use crate::statistics::{Difference, SUBJECTS_MIN, Sample, Test, check_conversions};
 
 /// The totals of one variant.
 pub(super) struct Arm {

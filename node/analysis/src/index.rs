@@ -25,13 +25,13 @@ pub(crate) struct Exposure {
     pub(crate) is_from_browser: bool,
 }
 
-pub(crate) struct Outcome {
-    pub(crate) time_ms: u64,
+pub struct Outcome {
+    pub time_ms: u64,
     pub(crate) value: f64,
     pub(crate) subject: u32,
     /// 1, or -1 to take back an outcome whose time was corrected.
     pub(crate) times: i8,
-    pub(crate) is_from_browser: bool,
+    pub is_from_browser: bool,
 }
 
 /// Distinct values, numbered in the order of their arrival.
@@ -81,7 +81,7 @@ pub(crate) struct Exposed {
 }
 
 #[derive(Default)]
-pub(crate) struct Index {
+pub struct Index {
     /// Subjects are identified by 96 bits of their key's hash.
     subjects: HashMap<[u32; 3], u32>,
     /// For each subject, the sequence number of an event that has its key.
@@ -97,7 +97,7 @@ impl Index {
         self.exposed.get(experiment)?.get(flag)
     }
 
-    pub(crate) fn outcomes(&self, event: &str) -> &[Outcome] {
+    pub fn outcomes(&self, event: &str) -> &[Outcome] {
         self.outcomes.get(event).map_or(&[], Vec::as_slice)
     }
 
@@ -111,7 +111,7 @@ impl Index {
     }
 
     /// Adds the event with this sequence number.
-    pub(crate) fn add(&mut self, number: u64, event: &Event<&str>) {
+    pub fn add(&mut self, number: u64, event: &Event<&str>) {
         let is_from_browser = event.is_from_browser();
         match event.body {
             Body::Exposure {
@@ -166,11 +166,11 @@ struct Cached {
 
 /// The indexes of the environments whose results were read lately.
 #[derive(Default)]
-pub(crate) struct Indexes(BTreeMap<String, Cached>);
+pub struct Indexes(BTreeMap<String, Cached>);
 
 impl Indexes {
     /// The index of the events that are stored now. After an eviction, it is built again.
-    pub(crate) fn current(
+    pub fn current(
         &mut self,
         store: &Arc<Exposures>,
         environment: &str,
@@ -199,7 +199,7 @@ impl Indexes {
         Ok(&self.0.entry(environment.into()).or_insert(cached).index)
     }
 
-    pub(crate) fn drop_idle(&mut self, now: Duration) {
+    pub fn drop_idle(&mut self, now: Duration) {
         self.0.retain(|_, cached| now < cached.used + IDLE_MAX);
     }
 }

@@ -18,7 +18,7 @@ use super::sums::{self, Cell, DAY_MS, MULTIPLE, SAMPLES_MAX, Sum, Summed, UNKNOW
 const NONE: u32 = u32::MAX;
 
 /// Sums a phase, and says what the store lacks of it.
-pub(crate) fn summed(store: &Exposures, index: &Index, query: &Query) -> io::Result<Summed> {
+pub fn summed(store: &Exposures, index: &Index, query: &Query) -> io::Result<Summed> {
     let phase = Phase::new(index, query);
     let mut summed = Summed::from(phase.sums());
     let keys = |subjects: Vec<u32>| {

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::table::Table;
 use super::tests::{START_MS, Trial};
-use crate::experiments::moments::{Values, pairs};
-use crate::experiments::sums::DAY_MS;
+use crate::moments::{Values, pairs};
+use crate::sums::DAY_MS;
 
 const TESTS: usize = 2_000;
 const LOOKS: u64 = 100;

@@ -6,10 +6,10 @@ use pennon_raft_store::values::{CohortSums, Metric, StoredValue};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::experiments::index::Index;
-use crate::experiments::local::Phase;
-use crate::experiments::query::{NEVER_MS, Query};
-use crate::experiments::sums::DAY_MS;
+use crate::index::Index;
+use crate::local::Phase;
+use crate::query::{NEVER_MS, Query};
+use crate::sums::DAY_MS;
 
 pub(super) const START_MS: u64 = 20_000 * DAY_MS;
 const HOUR_MS: u64 = 3_600_000;

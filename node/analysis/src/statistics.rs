@@ -4,7 +4,7 @@
 //! "Time-uniform central limit theory and asymptotic confidence sequences". Relative lift uses the delta method.
 //!
 //! ```
-//! use pennon_node::experiments::statistics::{Difference, Sample};
+//! use pennon_analysis::statistics::{Difference, Sample};
 //! let lift = Difference::relative(Sample::proportion(1_000, 100), Sample::proportion(1_000, 120)).unwrap();
 //! assert!((lift.summary().estimate - 0.2).abs() < 1e-12);
 //! assert!(Difference::absolute(Sample::proportion(0, 0), Sample::proportion(10, 5)).is_none());
@@ -60,7 +60,8 @@ impl Sample {
     }
 
     /// A sample that has this mean, and this variance of one subject's value.
-    pub(crate) fn with(subjects: u64, mean: f64, variance: f64) -> Self {
+    #[doc(hidden)]
+    pub fn with(subjects: u64, mean: f64, variance: f64) -> Self {
         let n = subjects as f64;
         Self {
             subjects,
@@ -71,7 +72,8 @@ impl Sample {
     }
 
     /// Both as one sample, of this one's kind.
-    pub(crate) fn merged(self, other: Self) -> Self {
+    #[doc(hidden)]
+    pub fn merged(self, other: Self) -> Self {
         Self {
             subjects: self.subjects + other.subjects,
             sum: self.sum + other.sum,
@@ -81,7 +83,8 @@ impl Sample {
     }
 
     /// A sample of another size with the same distribution.
-    pub(crate) fn resized(self, subjects: u64) -> Self {
+    #[doc(hidden)]
+    pub fn resized(self, subjects: u64) -> Self {
         let scaled = |sum: f64| sum * subjects as f64 / self.n().max(1.0);
         Self {
             subjects,
@@ -92,7 +95,8 @@ impl Sample {
     }
 
     /// The variance of one subject's value.
-    pub(crate) fn variance(self) -> f64 {
+    #[doc(hidden)]
+    pub fn variance(self) -> f64 {
         self.uncertainty() * self.n()
     }
 
@@ -196,7 +200,8 @@ fn sequential_p(subjects: f64, z: f64) -> f64 {
 }
 
 /// Half the width of a sequential interval, in standard errors.
-pub(crate) fn sequential_errors(subjects: f64, tuning: f64) -> f64 {
+#[doc(hidden)]
+pub fn sequential_errors(subjects: f64, tuning: f64) -> f64 {
     errors_at(mixture(subjects, tuning), ALPHA)
 }
 
