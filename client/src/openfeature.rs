@@ -25,7 +25,7 @@
 //! ```
 //!
 //! What must hold: the SDK is told what a node tells the SDKs of other languages
-//! (`node/src/http/handlers/openfeature.rs`), in the same words, and exposures are recorded as if the client itself
+//! (`node/server/src/http/handlers/openfeature.rs`), in the same words, and exposures are recorded as if the client itself
 //! had been asked.
 //!
 //! | asked | OpenFeature is told |

@@ -33,13 +33,17 @@ const ARROWS: &[(&str, &str)] = &[
     ("pennon-editing", "evaluator raft-store client import"),
     ("pennon-analysis", "evaluator raft-store client editing"),
     (
-        "pennon-node",
+        "pennon-server",
         "evaluator raft-store client client-core import editing analysis",
+    ),
+    (
+        "pennon-node",
+        "evaluator raft-store client client-core import editing analysis server",
     ),
     ("jepsen-like-tests", "evaluator raft-store client"),
     (
         "pennon-simulation",
-        "evaluator raft-store client node jepsen-like-tests",
+        "evaluator raft-store client server jepsen-like-tests",
     ),
     ("pennon-between", ""),
     ("pennon-shared-build", ""),
@@ -47,45 +51,54 @@ const ARROWS: &[(&str, &str)] = &[
 ];
 
 /// The folders of the crates that make up the binary.
-const NODE_CRATES: &[&str] = &["node/import", "node/editing", "node/analysis", "node"];
+const NODE_CRATES: &[&str] = &[
+    "node/import",
+    "node/editing",
+    "node/analysis",
+    "node/server",
+    "node",
+];
 
 /// Libraries that these crates alone may name. The client has an example with axum; that it does not
 /// link it is a test of its own.
 const OWNED: [(&str, &[&str]); 3] = [
     ("openraft", &["pennon-raft-store"]),
     ("sled", &["pennon-raft-store"]),
-    ("axum", &["pennon-node", "pennon-client"]),
+    ("axum", &["pennon-server", "pennon-client"]),
 ];
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
 /// rest on it; above all not how old a state is (I5).
 const TIME_OF_DAY: [(&str, &str); 26] = [
-    ("node/src/clock/agreed.rs", "checks it against the voters"),
+    (
+        "node/server/src/clock/agreed.rs",
+        "checks it against the voters",
+    ),
     (
         "node/src/cli/commands/pending/print.rs",
         "says whether a change is overdue",
     ),
-    ("node/src/http/handlers/preview.rs", "the same"),
+    ("node/server/src/http/handlers/preview.rs", "the same"),
     (
         "node/src/cli/commands/replay.rs",
         "supplies $now to lines without a time",
     ),
     (
-        "node/src/releases/watcher.rs",
+        "node/server/src/releases/watcher.rs",
         "the same, and how long a step is held",
     ),
-    ("node/src/server/scrape.rs", "counts overdue changes"),
+    ("node/server/src/server/scrape.rs", "counts overdue changes"),
     (
-        "node/src/releases/scheduler.rs",
+        "node/server/src/releases/scheduler.rs",
         "decides when a scheduled change is due",
     ),
-    ("node/src/releases/webhooks.rs", "stamps deliveries"),
+    ("node/server/src/releases/webhooks.rs", "stamps deliveries"),
     (
-        "node/src/http/handlers/pending.rs",
+        "node/server/src/http/handlers/pending.rs",
         "refuses a time that has passed",
     ),
     (
-        "node/src/http/handlers/sign_in.rs",
+        "node/server/src/http/handlers/sign_in.rs",
         "says when a sign-in ends",
     ),
     ("client/core/src/evaluation.rs", "supplies $now"),
@@ -95,19 +108,22 @@ const TIME_OF_DAY: [(&str, &str); 26] = [
         "supplies the times of events",
     ),
     (
-        "node/src/exposures/sharing.rs",
+        "node/server/src/exposures/sharing.rs",
         "timestamps events that have no time",
     ),
-    ("node/src/clock.rs", "hands it in"),
-    ("node/src/auth.rs", "expires tokens"),
+    ("node/server/src/clock.rs", "hands it in"),
+    ("node/server/src/auth.rs", "expires tokens"),
     (
         "node/src/cli/commands/token.rs",
         "turns --expires into a time",
     ),
-    ("node/src/store/writer.rs", "stamps entries, for people"),
-    ("node/src/store/writer/large.rs", "the same"),
     (
-        "node/src/streams/hub.rs",
+        "node/server/src/store/writer.rs",
+        "stamps entries, for people",
+    ),
+    ("node/server/src/store/writer/large.rs", "the same"),
+    (
+        "node/server/src/streams/hub.rs",
         "a number that differs from one start to the next; the propagation metric",
     ),
     ("node/src/cli/commands/watch.rs", "shows it"),
@@ -123,7 +139,10 @@ const TIME_OF_DAY: [(&str, &str); 26] = [
         "node/src/cli/commands/backup.rs",
         "has a second recovery begin beyond the first one's versions",
     ),
-    ("node/src/net/tls.rs", "sees whether a certificate is valid"),
+    (
+        "node/server/src/net/tls.rs",
+        "sees whether a certificate is valid",
+    ),
     (
         "client/src/cache/file.rs",
         "says when a file was written, for people",

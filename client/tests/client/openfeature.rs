@@ -196,7 +196,7 @@ fn flag(key: &str, policy: &serde_json::Value) -> EncodedState {
     EncodedState::new(&environment(), &state)
 }
 
-/// The words are those of `node/src/http/handlers/openfeature.rs`.
+/// The words are those of `node/server/src/http/handlers/openfeature.rs`.
 #[tokio::test(start_paused = true)]
 async fn reasons_and_metadata_are_those_that_nodes_tell_other_languages() {
     let off_for = |subject: &str| json!({"targets": [{"variant": "off", "subjects": [subject]}]});

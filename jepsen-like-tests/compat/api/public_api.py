@@ -33,6 +33,7 @@ CRATES = (
     "import",
     "editing",
     "analysis",
+    "server",
     "node",
 )
 # The changelog of 0.2.0 documents this break. The list of 0.2.0 has the enum frozen.

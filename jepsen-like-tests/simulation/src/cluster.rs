@@ -10,12 +10,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use jepsen_like_tests::Result;
 use pennon_evaluator::Digest;
-use pennon_node::http::App;
-use pennon_node::server::{Extensions, Node, NodeOptions, Storage, Surroundings};
 use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::disk::{Disk, MemoryDisk};
 use pennon_raft_store::level::Features;
 use pennon_raft_store::raft::Role;
+use pennon_server::http::App;
+use pennon_server::server::{Extensions, Node, NodeOptions, Storage, Surroundings};
 use tokio_util::sync::CancellationToken;
 
 use super::control::Control;

@@ -2,8 +2,8 @@
 //!
 //! What must hold: the same seed without the control is valid; a release build has no control.
 
-use pennon_node::broken::Broken;
 use pennon_raft_store::level::Planted;
+use pennon_server::broken::Broken;
 
 /// What is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -220,7 +220,7 @@ fn top_level_modules_form_no_cycle() {
         "client/core",
         "client",
         "node/editing",
-        "node",
+        "node/server",
         "jepsen-like-tests",
     ] {
         let source = root.join(name).join("src");

@@ -1,4 +1,4 @@
-//! Aliases that keep `--log` filters written for release 0.1.0 working.
+//! Aliases that keep `--log` filters written for earlier releases working.
 
 /// The crate, the released module path, and the current one.
 const ALIASES: &[(&str, &str, &str)] = &[
@@ -28,12 +28,26 @@ pub(crate) fn resolve(directive: &str) -> String {
         let rest = directive.strip_prefix(&format!("pennon_{name}::{alias}"))?;
         Some(format!("pennon_{name}::{current}{rest}"))
     });
-    resolved.unwrap_or_else(|| directive.to_owned())
+    let directive = resolved.unwrap_or_else(|| directive.to_owned());
+    // `pennon_node` stands for the server's crate too.
+    match directive.strip_prefix("pennon_node") {
+        Some(rest) => format!("{directive},pennon_server{rest}"),
+        None => directive,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::resolve;
+
+    #[test]
+    fn a_filter_for_the_node_selects_the_server() {
+        assert_eq!(
+            resolve("pennon_node=debug"),
+            "pennon_node=debug,pennon_server=debug"
+        );
+        assert!(resolve("pennon_node::hub=off").ends_with(",pennon_server::streams::hub=off"));
+    }
 
     #[test]
     fn released_and_current_paths_select_the_same_module() {

@@ -19,17 +19,18 @@ mod signals;
 
 use std::pin::pin;
 use std::process::ExitCode;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use pennon_raft_store::level::FEATURE_LEVEL;
 
 use self::commands::pending::{PendingKind, PendingVerb};
-pub(crate) use self::commands::tls;
 use self::commands::{
     audit, backup, cluster, completions, delivery, dev, doctor, edit, evaluate, events, explain,
-    login, objects, pending, replay, repository, schema, serve, usage, watch, write,
+    login, objects, pending, replay, repository, schema, serve, tls, usage, watch, write,
 };
 use self::failure::{Exit, Failure};
 use self::remote::connection::ConnectionArgs;
@@ -38,10 +39,19 @@ use self::remote::hints;
 /// How long threads that still work may take once everything else has ended.
 const THREADS_GRACE: Duration = Duration::from_secs(2);
 
+/// What `pennon --version` prints after the program's name.
+static DESCRIPTION: LazyLock<String> = LazyLock::new(|| {
+    let version = env!("CARGO_PKG_VERSION");
+    match env!("PENNON_BUILD_COMMIT") {
+        "" => format!("{version} (feature level {FEATURE_LEVEL})"),
+        commit => format!("{version} (commit {commit}, feature level {FEATURE_LEVEL})"),
+    }
+});
+
 #[derive(Debug, Parser)]
 #[command(
     name = "pennon",
-    version = crate::version::DESCRIPTION.as_str(),
+    version = DESCRIPTION.as_str(),
     about = "Feature flags and A/B tests with built-in Raft replication",
     arg_required_else_help = true,
     max_term_width = 100,

@@ -1,12 +1,12 @@
 //! Generates `docs/cli.md` from the command definitions, and checks that it is up to date.
 
 use clap::{Arg, Args, Command};
+use pennon_server::settings::Additional;
 
 use super::commands::edit::ReviewArgs;
 use super::commands::objects::past::{DiffCommand, RevertCommand};
 use super::commands::write::{DeleteCommand, PutCommand, WriteArgs};
 use super::input::values::AttributeArgs;
-use crate::settings::Additional;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md");
 const REGENERATE: &str = "PENNON_FREEZE=1 cargo test --workspace --lib cli::reference";

@@ -14,6 +14,7 @@ use clap::{Args, Subcommand};
 use pennon_client::Version;
 use pennon_client::api::{ObjectName, Restored, RestoredObject, ops};
 use pennon_editing::kinds::KindSpec;
+use pennon_editing::present::named;
 use pennon_editing::stored;
 use pennon_raft_store::backup::{self, Backup, FirstNode, MAGIC, Recovered, Source};
 use pennon_raft_store::command::{ClusterId, ObjectId, ObjectKind};
@@ -21,6 +22,10 @@ use pennon_raft_store::disk::{Disk, RealDisk};
 use pennon_raft_store::identity::DirectoryLock;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::raft::Member;
+use pennon_server::clock::{Clock, SystemClock};
+use pennon_server::server::NODE_ID_MAX;
+use pennon_server::settings::{LISTEN_DEFAULT, PEER_LISTEN_DEFAULT};
+use pennon_server::verify;
 use rand::RngExt;
 use serde_json::{Value, json};
 
@@ -33,11 +38,6 @@ use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Joined, Paint, SHOWN_MAX, Terminal, agree, counted};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::Asking;
-use crate::clock::{Clock, SystemClock};
-use crate::http::named;
-use crate::server::NODE_ID_MAX;
-use crate::settings::{LISTEN_DEFAULT, PEER_LISTEN_DEFAULT};
-use crate::verify;
 
 #[derive(Args, Debug)]
 #[command(
@@ -118,7 +118,7 @@ pub(crate) struct RecoverCommand {
     survivor: Option<PathBuf>,
 
     /// Name of the new node
-    #[arg(long, default_value = crate::settings::NAME_DEFAULT)]
+    #[arg(long, default_value = pennon_server::settings::NAME_DEFAULT)]
     name: String,
 }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use pennon_client::api::{Change, ChangesWritten, DryRun, PendingWritten, ops};
+use pennon_editing::present::named;
 use pennon_editing::stored::segments_named;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{DEPTH_MAX, Version};
@@ -17,7 +18,6 @@ use crate::cli::compact::Compact;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::Asking;
-use crate::http::named;
 
 /// The most JSON bytes that are sent as the only change set.
 const SINGLE_BYTES_MAX: usize = 15 << 20;

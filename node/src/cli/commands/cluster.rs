@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use pennon_client::api::{Cluster, Member, MemberChanged, Operation, Role, ops};
+use pennon_editing::version::{mixed_releases, release, with_true_releases};
 use serde_json::json;
 
 use super::write::{DRY_RUN, DryRunArgs};
@@ -14,7 +15,6 @@ use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::terminal::{Cell, Paint, age, json_name, or_dash, shown};
 use crate::cli::remote::connection::{Asking, parse_duration};
 use crate::cli::signals::Signals;
-use crate::version::{mixed_releases, release, with_true_releases};
 
 /// Digits of a digest in the table: enough to see that two differ.
 const DIGEST_CHARS: usize = 8;

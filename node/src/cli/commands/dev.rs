@@ -19,6 +19,9 @@ use clap::Args;
 use futures_util::future::{join_all, select_all};
 use pennon_client::api::{WriteOperation, ops};
 use pennon_raft_store::command::ObjectKind;
+use pennon_server::net::TcpConnect;
+use pennon_server::server::{Extensions, Node, NodeOptions};
+use pennon_server::settings::{Additional, LogFormat};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::net::TcpListener;
@@ -29,9 +32,6 @@ use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Terminal, counted};
 use crate::cli::remote::connection::Asking;
 use crate::cli::signals::Signals;
-use crate::net::TcpConnect;
-use crate::server::{Extensions, Node, NodeOptions};
-use crate::settings::{Additional, LogFormat};
 
 /// Nodes of a dev cluster at most.
 const NODES_MAX: u16 = 9;

@@ -3,10 +3,10 @@
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use pennon_editing::kinds::{KINDS, KindSpec};
+use pennon_server::http::json_schema;
 
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::Terminal;
-use crate::http::json_schema;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -12,27 +12,28 @@ use std::time::Duration;
 
 use clap::Args;
 use pennon_raft_store::raft::RaftOptions;
+use pennon_server::auth::AdminTokens;
+use pennon_server::broken::{Broken, VARIABLE};
+use pennon_server::clock::SystemClock;
+use pennon_server::net::tls::{self, Identity, TlsConnect, TlsListener};
+use pennon_server::net::{self, Connect, Listen, TcpConnect};
+use pennon_server::oidc::Provider;
+use pennon_server::outbound;
+use pennon_server::releases::webhooks::Webhooks;
+use pennon_server::releases::{Integrations, Prometheus};
+use pennon_server::server::{Extensions, Node, NodeOptions, Storage, Surroundings};
+use pennon_server::settings::{self, Additional, Given, LogFormat, Settings, SettingsError};
+use pennon_server::sinks::{self, Sink};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::net::TcpListener;
 use tracing_subscriber::EnvFilter;
 
-use crate::auth::AdminTokens;
-use crate::broken::{Broken, VARIABLE};
 use crate::cli::failure::Failure;
 use crate::cli::log_targets;
 use crate::cli::output::terminal::may_colour;
 use crate::cli::signals::Signals;
-use crate::clock::SystemClock;
-use crate::net::tls::{self, Identity, TlsConnect, TlsListener};
-use crate::net::{self, Connect, Listen, TcpConnect};
-use crate::oidc::Provider;
-use crate::outbound;
-use crate::releases::{Integrations, Prometheus, webhooks::Webhooks};
-use crate::server::{Extensions, Node, NodeOptions, Storage, Surroundings};
-use crate::settings::{self, Additional, Given, LogFormat, Settings, SettingsError};
-use crate::sinks::{self, Sink};
 
 /// Between two lines about what is still waited for.
 const STILL_WAITING: Duration = Duration::from_secs(5);
@@ -203,7 +204,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         (None, None) => None,
     };
     let webhooks = Webhooks::new(&webhook_allow.unwrap_or_default());
-    let extensions = Extensions {
+    let extensions = build!(Extensions {
         allowed_hosts: settings::allowed_hosts(&allowed_host)?,
         cors_origins: settings::cors_origins(&cors_origin)?,
         autopilot: autopilot.unwrap_or(false),
@@ -215,7 +216,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
             prometheus,
             webhooks: webhooks.map_err(invalid("--webhook-allow"))?,
         },
-    };
+    });
     Ok((extensions, log_format.unwrap_or_default()))
 }
 

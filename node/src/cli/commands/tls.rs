@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
+use pennon_server::net::tls::{Files, Identity};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
@@ -20,7 +21,6 @@ use serde_json::json;
 
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::{Terminal, shown};
-use crate::net::tls::{Files, Identity};
 
 /// The name of an authority, before what tells it from others.
 const AUTHORITY: &str = "Pennon cluster authority";

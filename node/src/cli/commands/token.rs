@@ -18,7 +18,6 @@ use crate::cli::input::values::{seconds, set_given};
 use crate::cli::output::terminal::shown;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::hints;
-use crate::clock::{Clock, SystemClock};
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
@@ -107,7 +106,7 @@ fn parse_kind(word: &str) -> Result<TokenKind, String> {
 }
 
 fn parse_expiry(text: &str) -> Result<String, &'static str> {
-    let now = (SystemClock.unix_ms() / 1_000) as i64;
+    let now = jiff::Timestamp::now().as_second();
     let time = text
         .parse()
         .ok()

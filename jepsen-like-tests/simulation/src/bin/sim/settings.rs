@@ -54,7 +54,7 @@ pub(crate) struct Settings {
     /// Writes everything that happens as text
     #[arg(long, value_name = "FILE")]
     pub(crate) trace: Option<PathBuf>,
-    /// Prints what the nodes log, for example `info` or `pennon_node=debug`
+    /// Prints what the nodes log, for example `info` or `pennon_server=debug`
     #[arg(long, value_name = "FILTER")]
     pub(crate) log: Option<String>,
     /// Of a seed that fails: leaves out faults as long as it fails

@@ -3,13 +3,13 @@
 use pennon_analysis::sums::DAY_MS;
 use pennon_evaluator::Subject;
 use pennon_raft_store::exposures::{Body, Event};
+use pennon_server::core::Core;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use smol_str::format_smolstr;
 
 use super::READY_MAX;
 use crate::cli::failure::Failure;
-use crate::core::Core;
 
 const ENVIRONMENT: &str = "production";
 const FLAG: &str = "search.similar-items";

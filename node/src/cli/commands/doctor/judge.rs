@@ -7,13 +7,13 @@
 
 use jiff::SignedDuration;
 use pennon_client::admin::Cluster;
+use pennon_editing::version::mixed_releases;
 
 use super::environments::environments;
 use super::finding::{Finding, State};
 use super::member::{self, is_loopback};
 use super::seen::{Access, Given, Reached, Ready, Refusal, Seen, Silence};
 use crate::cli::commands::cluster::tolerance;
-use crate::version::mixed_releases;
 
 /// An answer that took longer is worth a look, in milliseconds.
 const ANSWER_MS_MAX: u128 = 1_000;

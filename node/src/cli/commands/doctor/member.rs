@@ -8,15 +8,15 @@ use std::net::IpAddr;
 
 use jiff::Timestamp;
 use pennon_client::admin::{Cluster, Member};
+use pennon_editing::limits::WRITE_MAX;
+use pennon_editing::limits::is_everywhere;
+use pennon_editing::version::release;
 
 use super::finding::{Finding, State};
 use super::judge::unreached;
 use super::seen::{Node, Numbers, Place, Ready, Seen, value};
 use crate::cli::commands::cluster::LAG_USUAL;
 use crate::cli::output::terminal::{age, json_name};
-use crate::metrics::WRITE_MAX;
-use crate::settings::is_everywhere;
-use crate::version::release;
 
 /// So much free space, as a multiple of what is kept free, is enough.
 const FREE_ENOUGH: f64 = 2.0;

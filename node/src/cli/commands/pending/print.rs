@@ -14,11 +14,10 @@ use crate::cli::output::terminal::{Cell, Paint, object_name, shown};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
 use crate::cli::remote::describe;
-use crate::clock::{Clock, SystemClock};
 
 /// This machine's time, in Unix milliseconds.
 pub(crate) fn now_ms() -> u64 {
-    SystemClock.unix_ms()
+    u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0)
 }
 
 fn time(ms: u64) -> String {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use pennon_client::api::{HistoryLine, Object, ops};
 use pennon_editing::edits::list;
 use pennon_editing::managed::Owner;
+use pennon_editing::present::named;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
@@ -26,7 +27,6 @@ use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::warnings::Configuration;
 use crate::cli::remote::connection::Asking;
 use crate::cli::remote::describe;
-use crate::http::named;
 
 /// Changes read at a time.
 const PAGE: u32 = 50;

@@ -13,6 +13,7 @@ use pennon_client::api::{ImportReport, ops};
 use pennon_editing::edits::import::{
     Existing, HISTORY_MAX, Import, ImportError, Options, Plan, Write,
 };
+use pennon_editing::present::named;
 use pennon_import::{ReadError, Sdk, Vendor};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::level::{FEATURE_LEVEL, RELEASES};
@@ -31,7 +32,6 @@ use crate::cli::input::values::EnvArgs;
 use crate::cli::output::terminal::{agree, counted, shown};
 use crate::cli::output::warnings;
 use crate::cli::remote::connection::{Asking, decode};
-use crate::http::named;
 
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:

@@ -14,6 +14,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use pennon_client::api::Replaced;
 use pennon_editing::edits::import::keep_record;
 use pennon_editing::managed::Owner;
+use pennon_editing::present::named;
 use pennon_editing::stored::used_by;
 use pennon_evaluator::document::IMPORTED;
 use pennon_evaluator::lint::Warning;
@@ -30,7 +31,6 @@ use crate::cli::output::differ::{self, print_lines};
 use crate::cli::output::terminal::{Paint, SHOWN_MAX, shown};
 use crate::cli::output::warnings::{Configuration, describe};
 use crate::cli::remote::connection::{Asking, decode};
-use crate::http::named;
 
 /// One request for an object's history costs about as much as reading so many lines of the audit log.
 const LINES_PER_REQUEST: u64 = 20;

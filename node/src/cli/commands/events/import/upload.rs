@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pennon_client::api::{Event, Events, ops};
+use pennon_editing::limits::EVENTS_MAX;
 use serde_json::json;
 
 use super::report::Report;
@@ -10,7 +11,6 @@ use super::report::Report;
 use crate::cli::failure::Failure;
 use crate::cli::output::terminal::counted;
 use crate::cli::remote::connection::Asking;
-use crate::exposures::json::EVENTS_MAX;
 
 /// Two of these fit into a request.
 const BATCH_BYTES_MAX: usize = 500_000;

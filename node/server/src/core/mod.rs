@@ -1,0 +1,498 @@
+//! What a node can do, for whoever speaks to people: reads at a stated freshness, writes through
+//! the leader, streams, status. The HTTP layer and tests call this and nothing below it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use pennon_analysis::index::Indexes;
+use pennon_client::api::{EventStatus, SinkStatus};
+use pennon_evaluator::{Environment, EnvironmentKey, Snapshot, Version};
+use pennon_raft_store::changes::Changes;
+use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome, Refusal};
+use pennon_raft_store::exposures::{Exposure, Exposures, Stored};
+use pennon_raft_store::machine::View;
+use pennon_raft_store::plan::{ChangeRequest, Request};
+use pennon_raft_store::raft::{Blocking, Member, MemberChange, MemberStatus, Raft, Status};
+use pennon_raft_store::snapshot_file::SnapshotInfo;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::broken::Broken;
+use crate::cluster::failover::Failover;
+use crate::cluster::health::Probe;
+use crate::cluster::membership::{Membership, MembershipError};
+use crate::cluster::status::{ClusterView, cluster_view};
+use crate::exposures::recorder::Recorder;
+use crate::exposures::sharing::Sharing;
+use crate::exposures::usage::Usage;
+use crate::exposures::{Collector, ExposureError, retention};
+use crate::peer::PeerClient;
+use crate::peer::compat::ClientKey;
+use crate::sinks::Sinks;
+pub use crate::store::read_index::ReadError;
+use crate::store::replica::{self, Replica};
+use crate::store::space::{Shortage, SpaceWatch};
+use crate::store::writer::{WriteError, Writer, write_through_leader};
+use crate::streams::delivery::{Delivery, NodePart, Tracker};
+use crate::streams::hub::{Hub, Streaming, Subscription};
+use crate::webhook_queues::WebhookQueues;
+
+mod peer_handler;
+pub(crate) mod results;
+
+/// A facade over a node's services, none of which depends on it.
+pub struct Core {
+    pub(crate) name: String,
+    #[doc(hidden)]
+    pub raft: Raft,
+    pub(crate) replica: Replica,
+    pub(crate) writer: Writer,
+    pub(crate) space: Arc<SpaceWatch>,
+    pub(crate) peers: PeerClient,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) tracker: Arc<Tracker>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) failover: Arc<Failover>,
+    /// The latest round of probes.
+    pub(crate) probes: tokio::sync::watch::Sender<Vec<Probe>>,
+    #[doc(hidden)]
+    pub sharing: Arc<Sharing>,
+    pub(crate) recorder: Arc<Recorder>,
+    pub(crate) usage: Arc<Usage>,
+    pub(crate) sinks: Arc<Sinks>,
+    pub(crate) webhook_queues: Arc<WebhookQueues>,
+    pub(crate) indexes: Arc<tokio::sync::Mutex<Indexes>>,
+    /// Cancelled when the node drains: open streams say goodbye, readiness goes red.
+    pub(crate) draining: CancellationToken,
+    /// The first thing that this node found wrong with itself (I4).
+    pub(crate) complaint: tokio::sync::watch::Receiver<Option<String>>,
+    pub(crate) loaded: Mutex<BTreeMap<EnvironmentKey, Arc<Snapshot>>>,
+    /// Where work runs that would hold up other requests.
+    pub(crate) blocking: Blocking,
+    /// What it breaks on purpose.
+    pub(crate) broken: Option<Broken>,
+}
+
+impl Core {
+    /// The name people gave this node.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// This node's id.
+    pub fn node(&self) -> u64 {
+        self.replica.node
+    }
+
+    /// The cluster.
+    pub fn cluster(&self) -> ClusterId {
+        self.raft.cluster()
+    }
+
+    /// What this node has applied; may be behind (`?consistency=stale`).
+    pub fn view(&self) -> View {
+        self.raft.view()
+    }
+
+    /// Follows what this node has applied.
+    pub fn views(&self) -> tokio::sync::watch::Receiver<View> {
+        self.raft.views()
+    }
+
+    /// What consensus says here.
+    pub fn status(&self) -> Status {
+        self.raft.status()
+    }
+
+    /// Follows what consensus says here.
+    pub fn statuses(&self) -> tokio::sync::watch::Receiver<Status> {
+        self.raft.statuses()
+    }
+
+    /// How far this node may lag behind the cluster at most: `None` before the first proof (I5).
+    pub fn staleness(&self) -> Option<Duration> {
+        self.replica.staleness()
+    }
+
+    /// The node's monotonic clock.
+    pub fn now(&self) -> Duration {
+        self.replica.now()
+    }
+
+    /// The moment, on the node's monotonic clock, before which everything committed is in the
+    /// view: `None` before the first proof (I5). Read it before the view it is to cover.
+    pub fn fresh_at(&self) -> Option<Duration> {
+        self.replica.confirm.fresh_at()
+    }
+
+    /// What this node has applied and how far that may lag behind at most. The proof is read
+    /// before the view, so that it covers it (I5).
+    pub fn view_with_staleness(&self) -> (View, Option<Duration>) {
+        let staleness = self.staleness();
+        (self.view(), staleness)
+    }
+
+    /// Waits until this node is proved fresh for the first time since it started; before that it
+    /// serves no streams and no evaluations.
+    ///
+    /// # Errors
+    /// `NoQuorum` when that takes longer than `within`.
+    pub async fn proved(&self, within: Duration) -> Result<(), ReadError> {
+        tokio::time::timeout(within, self.replica.confirm.first_proof())
+            .await
+            .map_err(|_| ReadError::NoQuorum)
+    }
+
+    /// A view that holds everything committed before this call (I1), at most after `within`.
+    ///
+    /// # Errors
+    /// `NoQuorum` when that cannot be proved in time.
+    pub async fn confirmed(&self, within: Duration) -> Result<View, ReadError> {
+        self.replica.confirm.confirmed(within).await
+    }
+
+    /// A view at this version or a later one, at most after `within`.
+    ///
+    /// # Errors
+    /// `NotFreshEnough` when this node does not get there in time.
+    pub async fn at_least(&self, version: Version, within: Duration) -> Result<View, ReadError> {
+        self.replica.at_least(version, within).await
+    }
+
+    /// [`Core::submit`] for the released form of a request.
+    pub async fn write(
+        &self,
+        request: ChangeRequest,
+        within: Duration,
+    ) -> Result<Outcome, WriteError> {
+        self.submit(Request::from(&request), within).await
+    }
+
+    /// Writes through the leader, wherever it is.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; only some of them mean that nothing happened.
+    pub async fn submit(&self, request: Request, within: Duration) -> Result<Outcome, WriteError> {
+        let deadline = Instant::now() + within;
+        // An older leader could not even read it.
+        let needs = self.view().features().required_by(&request);
+        if needs > self.view().level() {
+            let confirmed = self.confirmed(within).await;
+            let view = confirmed.map_err(|_| WriteError::NoQuorum)?; // I1
+            let (version, level) = (view.version(), view.level());
+            if needs > level {
+                let refusal = Refusal::NotEnabled { needs, level };
+                return Ok(Outcome::Refused { version, refusal });
+            }
+        }
+        write_through_leader(&self.writer, &self.raft, &self.peers, request, deadline).await
+    }
+
+    /// The environment's settings in a view; `None` when it does not exist.
+    pub fn environment(view: &View, key: &EnvironmentKey) -> Option<Environment> {
+        replica::environment(view, key)
+    }
+
+    /// The environment ready for evaluation, at the version of this view. Loaded once a version
+    /// and shared.
+    pub fn snapshot(&self, view: &View, environment: &EnvironmentKey) -> Option<Arc<Snapshot>> {
+        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let have = loaded.get(environment).cloned();
+        let snapshot = crate::streams::hub::load(view, environment, have.as_ref())?;
+        // A request that waited with an older view must not take the cache back.
+        if have.is_none_or(|have| have.version() <= snapshot.version()) {
+            loaded.insert(environment.clone(), snapshot.clone());
+        }
+        Some(snapshot)
+    }
+
+    /// The newest changes of one object with a version below `before`, newest first, at most
+    /// `limit`. Holds everything that a view taken before this call holds, as far as it is kept.
+    ///
+    /// # Errors
+    /// When the history cannot be read; one sentence.
+    pub async fn history(
+        &self,
+        object: &ObjectId,
+        before: Option<Version>,
+        limit: usize,
+    ) -> std::io::Result<Vec<Change>> {
+        let object = object.clone();
+        self.consult(move |changes| changes.of(&object, before, limit))
+            .await
+    }
+
+    /// Reads the history. It holds everything that a view taken before this call holds, as far as
+    /// it is kept, and may hold more.
+    ///
+    /// # Errors
+    /// Those of `read`; `StorageFull` while the history waits for space or files.
+    pub async fn consult<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Changes) -> std::io::Result<T> + Send + 'static,
+    ) -> std::io::Result<T> {
+        let changes = self.raft.changes();
+        let read = self.blocking.run(move || read(&changes));
+        read.await.flatten()
+    }
+
+    /// Writes a backup of a view of this node, with the history up to its version; returns where it
+    /// went.
+    ///
+    /// # Errors
+    /// When `out` takes no more, or the history cannot be read.
+    pub async fn backup<W: std::io::Write + Send + 'static>(
+        &self,
+        view: View,
+        out: W,
+    ) -> std::io::Result<(W, SnapshotInfo)> {
+        self.raft.backup(view, out).await
+    }
+
+    /// Runs work that takes long enough to hold up other requests.
+    ///
+    /// # Errors
+    /// When it panics; one sentence.
+    pub async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, String> {
+        self.blocking.run(work).await.map_err(|why| why.to_string())
+    }
+
+    /// The streams.
+    pub fn hub(&self) -> &Hub {
+        &self.hub
+    }
+
+    /// As [`Hub::open`], with `client` in place of the subscription's plain id.
+    pub(crate) fn open_stream(
+        &self,
+        subscription: Subscription,
+        client: Option<&ClientKey>,
+        started: Duration,
+    ) -> Streaming {
+        let hub = self.hub.clone();
+        let draining = self.draining.clone();
+        Hub::subscribe(hub, subscription, client, started, draining, self.blocking)
+    }
+
+    /// Whether a client that may lack state format 2 streams from any member, or polled one within
+    /// the staleness bound. Also true if a member does not answer, or there are more than five.
+    ///
+    /// It makes no call. A client of another member is noticed in about a second, and forgotten
+    /// up to a minute late.
+    pub fn may_have_format_1_clients(&self, environment: &EnvironmentKey) -> bool {
+        self.tracker.may_have_format_1_clients(environment)
+    }
+
+    /// The exposures.
+    pub fn exposures(&self) -> &Collector {
+        &self.sharing.exposures
+    }
+
+    /// The retention and delivery of an environment's events.
+    pub(crate) fn event_status(&self, store: &Exposures, environment: &str) -> EventStatus {
+        let (usage, sinks) = (
+            store.usage(environment),
+            self.sinks.status(store, environment),
+        );
+        let mut warnings = Vec::from_iter(retention::warning(
+            environment,
+            usage,
+            self.sharing.time_ms(),
+        ));
+        warnings.extend(retention::refusals(
+            store,
+            environment,
+            self.sharing.time_ms(),
+        ));
+        for SinkStatus {
+            name,
+            lag,
+            stalled_seconds,
+            gap,
+            oversized,
+            missing,
+            error,
+            ..
+        } in &sinks
+        {
+            if error.is_some() || *stalled_seconds >= 15 {
+                let why = error.as_deref().unwrap_or("see the leader's log");
+                warnings.push(format!(
+                    "sink {name} is stalled, {lag} events behind: {why}"
+                ));
+            }
+            if *gap {
+                warnings.push(format!(
+                    "sink {name} lacks events that the nodes have evicted"
+                ));
+            }
+            if let Some(count) = oversized {
+                warnings.push(format!(
+                    "sink {name} skipped {count} events that exceed the topic's max.message.bytes; \
+                     the leader's log has their ids"
+                ));
+            }
+            if let Some(count) = missing {
+                warnings.push(format!(
+                    "sink {name} lacks {count} delivered events, which will be sent again; \
+                     if this recurs, check that all its servers share one replicated table"
+                ));
+            }
+        }
+        if let dropped @ 1.. = self.recorder.dropped() {
+            warnings.push(format!(
+                "node {} dropped {dropped} exposures of its own evaluations, in all environments; \
+                 see --exposures-rate",
+                self.name
+            ));
+        }
+        build!(EventStatus {
+            retained: usage.retained,
+            evicted: usage.evicted,
+            max_events: usage.budget.events,
+            days: usage.budget.age.as_secs() / retention::DAY.as_secs(),
+            sinks,
+            warnings
+        })
+    }
+
+    /// What this node found wrong with itself: compiled state that its ground state does not
+    /// compile to, a history or exposures that cannot be kept, or a disk that is nearly full.
+    pub fn complaint(&self) -> Option<String> {
+        self.complaint
+            .borrow()
+            .clone()
+            .or_else(|| self.raft.history_failed())
+            .or_else(|| self.sharing.exposures.complaint())
+            .or_else(|| self.space.complaint())
+    }
+
+    /// Why the cluster takes no changes for want of disk space, as far as this node knows.
+    pub fn shortage(&self) -> Option<Shortage> {
+        self.space.shortage()
+    }
+
+    /// Cancelled when the node drains.
+    pub fn draining(&self) -> &CancellationToken {
+        &self.draining
+    }
+
+    /// Has the leader store where this node is; false when that did not work, for now.
+    pub async fn store_member(&self, member: Member, within: Duration) -> bool {
+        self.membership.store_member(member, within).await
+    }
+
+    /// Asks every member how it is, at most for `within`.
+    pub async fn cluster_view(&self, within: Duration) -> ClusterView {
+        let own_status = || peer_handler::own_status(self);
+        cluster_view(&self.sharing, own_status, within).await
+    }
+
+    /// Changes what a member is, through the leader, wherever it is.
+    ///
+    /// # Errors
+    /// See [`MembershipError`]; only `Unknown` leaves open whether it happened.
+    pub async fn change_member(
+        &self,
+        node: u64,
+        change: MemberChange,
+        within: Duration,
+    ) -> Result<(), MembershipError> {
+        self.membership.change_member(node, change, within).await
+    }
+
+    /// Writes a change of a member to the audit log. The change stands whether or not that works.
+    pub(crate) async fn audit_member(
+        &self,
+        member: (u64, &str),
+        change: &MemberChange,
+        origin: pennon_raft_store::command::Origin,
+    ) {
+        let Some(request) = crate::cluster::audit::request(&self.raft, member, change, origin)
+        else {
+            return;
+        };
+        if let Err(why) = self.submit(request, Duration::from_secs(1)).await {
+            tracing::warn!(%why, member = member.1, "a change of members may be missing from the audit log");
+        }
+    }
+
+    /// How often this node, as a leader, has found that a member lost entries that it had acknowledged.
+    pub fn log_reversions(&self) -> u64 {
+        self.raft.reversions()
+    }
+
+    /// Has a voter lead, this node's choice if none is named; returns who that is.
+    ///
+    /// # Errors
+    /// As [`Core::change_member`].
+    pub async fn transfer_leader(
+        &self,
+        to: Option<MemberStatus>,
+        within: Duration,
+    ) -> Result<MemberStatus, MembershipError> {
+        self.membership.transfer_leader(to, within).await
+    }
+
+    /// Waits until every member that answers has applied a version, at most for `within`; says
+    /// which have.
+    pub async fn applied_everywhere(&self, version: Version, within: Duration) -> Vec<NodePart> {
+        self.tracker.applied_everywhere(version, within).await
+    }
+
+    /// Finds out how far what was written at a version has come, as [`Core::delivery`].
+    pub async fn delivery_of(
+        &self,
+        written: &[ObjectId],
+        version: Version,
+        within: Duration,
+    ) -> Delivery {
+        self.tracker.delivery_of(written, version, within).await
+    }
+
+    /// Finds out how far a version has come in some environments. Waits at most for `within` until
+    /// everybody who is connected has it; receipts are asked for if there is something to wait for.
+    pub async fn delivery(
+        &self,
+        environments: &[EnvironmentKey],
+        version: Version,
+        within: Duration,
+    ) -> Delivery {
+        self.tracker.delivery(environments, version, within).await
+    }
+
+    /// Takes exposures of a client: stores them here, then at the other voters, and returns when a majority holds
+    /// them. What it says of each is in their order. `tried`: for how long the client has been sending them, if this is
+    /// not the first time.
+    ///
+    /// # Errors
+    /// See [`ExposureError`]. Some nodes may hold them all the same; sent again, they count once.
+    pub async fn take_exposures(
+        &self,
+        events: Vec<Exposure>,
+        tried: Option<Duration>,
+        within: Duration,
+    ) -> Result<Vec<Stored>, ExposureError> {
+        let events = events.into_iter().map(Into::into).collect();
+        let taken = self.sharing.take_exposures(events, tried, within).await?;
+        // `Stored` has no variant for a reused id.
+        Ok(Vec::from_iter(
+            taken
+                .into_iter()
+                .map(|one| one.unwrap_or(Stored::Uncounted)),
+        ))
+    }
+}
+
+impl Hub {
+    /// Opens a stream; the request began at `started` of the node's monotonic clock. The caller
+    /// has made sure that this node is proved fresh and has reached `since`.
+    pub fn open(core: &Arc<Core>, subscription: Subscription, started: Duration) -> Streaming {
+        let client = subscription.client.as_deref().map(ClientKey::plain);
+        core.open_stream(subscription, client.as_ref(), started)
+    }
+}

@@ -1,0 +1,540 @@
+//! Exposures between nodes: who takes some has a majority hold them before it says accepted, and every node copies
+//! what it missed from the others.
+//!
+//! What must hold: nobody is told that an event counts before a majority of the voters holds it durably (I10); a
+//! node that has just begun takes nothing from clients before it has heard from a majority which period it is, or its
+//! events would be of one that is over.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use pennon_raft_store::codec;
+use pennon_raft_store::exposures::{
+    Batch, Dated, Event, Exposures, Input, Loss, LossCause, Offer, Place, Stored,
+};
+use pennon_raft_store::level::{ANALYSIS, EXPERIMENTS, GUARDS};
+use pennon_raft_store::raft::{Blocking, Member, MemberStatus, Raft};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::progress::Progress;
+use super::quorum::is_majority;
+use super::retention::{self, Retention};
+use super::reuse::{self, Taken};
+use super::scrub::Scrub;
+use super::{Collector, ExposureError, mending};
+use crate::clock::Clock;
+use crate::clock::agreed::AgreedClock;
+use crate::peer::PeerClient;
+use crate::peer::messages::{
+    EventCopy, FORMAT, Held, HoldCall, Missed, MissedCall, OldCounts, Vitals, decoded, encoded,
+};
+use crate::store::read_index::Confirm;
+
+/// Between two looks at what others took.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The first one: who has just begun takes nothing before it has heard from a majority.
+const PAUSE_FIRST: Duration = Duration::from_millis(100);
+
+/// Longest wait for one answer.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// How long a node that has just started may take for its first round before it says that it is still copying.
+const FIRST_ROUND_MAX: Duration = Duration::from_millis(500);
+
+/// Pages read from one member before it is somebody else's turn.
+const PAGES_MAX: usize = 16;
+
+/// Events of one page.
+const PAGE_LEN: usize = 1_000;
+
+/// Replicates exposures between nodes.
+pub struct Sharing {
+    pub(crate) node: u64,
+    pub(crate) raft: Raft,
+    pub(crate) peers: PeerClient,
+    pub(crate) confirm: Confirm,
+    pub(crate) clock: Arc<AgreedClock>,
+    pub(crate) blocking: Blocking,
+    pub(crate) exposures: Collector,
+    pub(crate) progress: watch::Sender<Progress>,
+}
+
+impl Sharing {
+    /// The store, isolated as soon as the cluster's feature level allows it.
+    pub(crate) fn store(&self) -> Result<Arc<Exposures>, ExposureError> {
+        let store = self.exposures.store()?;
+        if self.raft.view().level() >= EXPERIMENTS {
+            store.isolate();
+        }
+        Ok(store)
+    }
+
+    /// The time of day, for the times of events and for `$now`.
+    pub fn time_ms(&self) -> u64 {
+        self.clock.unix_ms()
+    }
+
+    /// The voters, on which cursors keep a place.
+    pub(crate) fn voters(&self) -> Vec<u64> {
+        let members = self.raft.status().members.into_iter();
+        members
+            .filter(|member| member.vote.counts())
+            .map(|member| member.id)
+            .collect()
+    }
+
+    /// How far this node has copied the events that were accepted without it. A store that has failed holds none.
+    pub(crate) fn copied(&self) -> EventCopy {
+        match self.exposures.complaint() {
+            None => self.progress.borrow().report(),
+            Some(_) => EventCopy::Percent(0),
+        }
+    }
+
+    /// This node's vitals, after a moment's wait for the copy to complete.
+    pub(crate) async fn vitals(&self) -> Vitals {
+        let mut progress = self.progress.subscribe();
+        let complete = progress.wait_for(|now| now.report() == EventCopy::Complete);
+        let _ = tokio::time::timeout(FIRST_ROUND_MAX, complete).await;
+        Vitals {
+            events: self.copied(),
+            has_own_events: self.store().is_ok_and(|store| !store.lacks_events()),
+            skew_ms: self.clock.skew_ms(),
+        }
+    }
+
+    /// Those of any member; `None` without an answer.
+    pub(crate) async fn vitals_of(
+        &self,
+        member: &MemberStatus,
+        deadline: Instant,
+    ) -> Option<Vitals> {
+        match member.id == self.node {
+            true => Some(self.vitals().await),
+            false => self.peers.vitals(member, deadline).await,
+        }
+    }
+
+    /// Whether a peer has every event that it has acknowledged; `None` without an answer. Ask after reading its store:
+    /// it may restart with less at any time.
+    pub(super) async fn has_own_events(&self, peer: &MemberStatus) -> Option<bool> {
+        match self.peers.vitals(peer, Instant::now() + ANSWER_MAX).await {
+            Some(vitals) => Some(vitals.has_own_events),
+            // An older release cannot say.
+            None => (self.raft.view().level() < GUARDS).then_some(true),
+        }
+    }
+
+    /// Drops the events that these environments had before they were deleted.
+    async fn begin_epochs(
+        &self,
+        store: &Arc<Exposures>,
+        mut environments: Vec<String>,
+    ) -> Result<(), ExposureError> {
+        let (store, view, now) = (store.clone(), self.raft.view(), self.clock.monotonic());
+        environments.retain(|name| !store.has_begun(name, view.event_epoch(name)));
+        if environments.is_empty() {
+            return Ok(());
+        }
+        let begun = self
+            .blocking
+            .run(move || retention::begin_epochs(&store, &view, environments, now));
+        begun
+            .await
+            .flatten()
+            .map_err(|why| ExposureError::Unusable(why.to_string()))
+    }
+
+    /// The store, without the events that an environment had before it was deleted.
+    pub(crate) async fn store_of(
+        &self,
+        environment: &str,
+    ) -> Result<Arc<Exposures>, ExposureError> {
+        let store = self.store()?;
+        self.begin_epochs(&store, vec![environment.into()]).await?;
+        Ok(store)
+    }
+
+    /// Runs blocking work on the store; `None` while it is unusable.
+    pub(crate) async fn with_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Exposures) -> Option<T> + Send + 'static,
+    ) -> Option<T> {
+        let store = self.store().ok()?;
+        self.blocking.run(move || work(&store)).await.ok()?
+    }
+
+    /// Takes exposures of a client: stores them here, then at the other voters, and returns when a majority holds
+    /// them. What it says of each is in their order. `tried`: for how long the client has been sending them, if this is
+    /// not the first time.
+    pub async fn take_exposures(
+        &self,
+        events: Vec<Event>,
+        tried: Option<Duration>,
+        within: Duration,
+    ) -> Result<Vec<Taken>, ExposureError> {
+        let deadline = Instant::now() + within;
+        self.exposures.ready(deadline).await?;
+        let store = self.store()?;
+        if tried.is_some_and(|tried| store.is_too_young(tried, self.clock.monotonic())) {
+            return Err(ExposureError::NoMajority);
+        }
+        // A request is of one environment, but this node's own exposures can be of several.
+        let environments =
+            BTreeSet::from_iter(events.iter().map(|event| event.environment.as_str()));
+        self.begin_epochs(&store, environments.into_iter().map(Into::into).collect())
+            .await?;
+        let first_sent_ms = self
+            .time_ms()
+            .saturating_sub(tried.unwrap_or_default().as_millis() as u64)
+            .max(1);
+        let is_reused = match self.raft.view().level() < ANALYSIS {
+            true => reuse::of_other_metrics(&store, events.iter()),
+            false => vec![false; events.len()],
+        };
+        let events = events
+            .into_iter()
+            .zip(&is_reused)
+            .filter(|(_, is_reused)| !**is_reused);
+        let events = events.map(|(event, _)| match event.time_ms {
+            0 => (
+                None,
+                Event {
+                    time_ms: first_sent_ms,
+                    ..event
+                },
+            ),
+            _ => (None, event),
+        });
+        let batch = Input {
+            events: events.collect(),
+            tried,
+            copied: None,
+        };
+        let taken = timeout_at(deadline, self.exposures.submit(batch)).await;
+        let (Input { mut events, .. }, said) = taken.unwrap_or(Err(ExposureError::NoMajority))?;
+        let rejected = events
+            .iter()
+            .zip(&said)
+            .filter(|((_, event), said)| **said == Stored::Uncounted && event.is_from_browser());
+        for environment in BTreeSet::from_iter(rejected.map(|((_, event), _)| &event.environment)) {
+            let loss = Loss::new(LossCause::BrowserBudget, first_sent_ms, self.time_ms());
+            store.record_loss(&loss.only(environment, None));
+        }
+        let said = reuse::merged(&is_reused, reuse::sort_out(&store, &mut events, said));
+        events.retain(|(period, _)| period.is_some());
+        if events.is_empty() {
+            return Ok(said);
+        }
+        let cluster = self.raft.cluster();
+        let (path, call) = match store.is_isolated() {
+            true => (
+                "events-hold",
+                encoded(self.blocking, (cluster, events)).await,
+            ),
+            false => {
+                let dated = events.into_iter().filter_map(|(period, event)| {
+                    Some(Dated {
+                        period: period?,
+                        event: event.to_exposure()?,
+                    })
+                });
+                (
+                    "exposures-hold",
+                    encoded(
+                        self.blocking,
+                        HoldCall {
+                            cluster,
+                            events: dated.collect(),
+                        },
+                    )
+                    .await,
+                )
+            }
+        };
+        self.share(path, call.map_err(ExposureError::Unusable)?, deadline)
+            .await?;
+        Ok(said)
+    }
+
+    /// Has the other voters hold events, and waits until a majority does. (I10)
+    async fn share(
+        &self,
+        path: &'static str,
+        call: Bytes,
+        deadline: Instant,
+    ) -> Result<(), ExposureError> {
+        let mut holders = BTreeSet::from([self.node]);
+        let mut asked = FuturesUnordered::new();
+        for voter in self.raft.status().members {
+            if voter.vote.counts() && voter.id != self.node {
+                let (peers, call) = (self.peers.clone(), call.clone());
+                // Goes on when enough others have answered: what it stores need not be copied later.
+                let answer = tokio::spawn(async move {
+                    let to = &voter.member;
+                    let answer = peers.about_exposures(to, path, call, deadline);
+                    codec::decode::<Held>(FORMAT, &answer.await.ok()?).ok()
+                });
+                asked.push(async move { (voter.id, answer.await.ok().flatten()) });
+            }
+        }
+        while !is_majority(&self.raft.status().members, &holders) {
+            match timeout_at(deadline, asked.next()).await {
+                Ok(Some((voter, Some(Held::All)))) => drop(holders.insert(voter)),
+                Ok(Some(_)) => {}
+                Ok(None) | Err(_) => return Err(ExposureError::NoMajority),
+            }
+        }
+        Ok(())
+    }
+
+    /// Holds events that another node took.
+    pub(crate) async fn hold_events(&self, mut events: Vec<(Option<u64>, Event)>) -> Held {
+        let Ok(store) = self.exposures.store() else {
+            return Held::Not;
+        };
+        // The sender may have applied the new feature level before this node.
+        store.isolate();
+        // An older node also shares what it took for a duplicate. If the sender is not one, copying brings the event later.
+        if self.raft.view().level() < ANALYSIS {
+            let mut is_reused =
+                reuse::of_other_metrics(&store, events.iter().map(|(_, event)| event)).into_iter();
+            events.retain(|_| is_reused.next() == Some(false));
+        }
+        self.hold(Input {
+            events,
+            ..Input::default()
+        })
+        .await
+    }
+
+    pub(crate) async fn hold(&self, batch: Input) -> Held {
+        match self.exposures.submit(batch).await {
+            Ok((_, said)) if said.iter().all(|said| said.period().is_some()) => Held::All,
+            Err(ExposureError::Busy(_)) => Held::Busy,
+            Ok(_) | Err(_) => Held::Not,
+        }
+    }
+
+    /// What this node took after a place; none while it cannot tell.
+    pub(crate) async fn exposures_after(&self, from: Place) -> Option<Missed> {
+        let store = self.exposures.store().ok()?;
+        let read = self.blocking.run(move || {
+            let page = store.page(from, None, PAGE_LEN).ok()?;
+            let events = page.events.into_iter().map(|(_, dated)| dated);
+            // This message cannot carry outcomes. The caller is about to reach the new feature level too.
+            (!store.is_isolated()).then(|| Missed {
+                newest: store.newest(),
+                has_forgotten: page.has_forgotten,
+                events: events.collect(),
+                next: page.next,
+                more: page.more,
+            })
+        });
+        read.await.ok().flatten()
+    }
+
+    /// The counts of what this node does not hold any more; none while it cannot tell.
+    pub(crate) async fn old_exposures(&self) -> Option<OldCounts> {
+        self.with_store(|store| Some(store.old_counts()).filter(|_| !store.is_isolated()))
+            .await
+    }
+
+    /// Asks a member about exposures; `None` without an answer, and when it cannot tell.
+    pub(super) async fn ask_exposures<Q, A>(&self, to: &Member, path: &str, call: Q) -> Option<A>
+    where
+        Q: Serialize + Send + 'static,
+        A: DeserializeOwned + Send + 'static,
+    {
+        let deadline = Instant::now() + ANSWER_MAX;
+        let call = encoded(self.blocking, call).await.ok()?;
+        let answer = self.peers.about_exposures(to, path, call, deadline).await;
+        decoded::<Option<A>>(self.blocking, answer.ok()?)
+            .await
+            .ok()?
+    }
+
+    /// Copies from a member, up to `end` in its store, which the first response sets. Returns whether that was
+    /// reached; `None` if the member or this store failed.
+    async fn sync_with(&self, member: &MemberStatus, end: &mut Option<u64>) -> Option<bool> {
+        let (store, to, cluster) = (self.store().ok()?, &member.member, self.raft.cluster());
+        if !store.is_isolated() {
+            return self.copy_from(&store, member).await.map(|()| true);
+        }
+        for page in 0..PAGES_MAX {
+            let from = store.reader(member.id);
+            let offer: Offer = self
+                .ask_exposures(to, "events-offer", (cluster, from, page > 0))
+                .await?;
+            let mut evicted = Vec::new();
+            for environment in store.lacks_counts(&offer) {
+                evicted.push(
+                    self.ask_exposures(to, "events-evicted", (cluster, environment))
+                        .await?,
+                );
+            }
+            let (end, now) = (*end.get_or_insert(offer.end), self.clock.monotonic());
+            let (next, events) = self
+                .with_store(move |store| {
+                    Some((store.accept(&offer, evicted, now).ok()?, offer.events))
+                })
+                .await?;
+            if next != from {
+                self.exposures
+                    .submit_in_turn(
+                        &store,
+                        Input {
+                            events,
+                            tried: None,
+                            copied: Some((member.id, next)),
+                        },
+                    )
+                    .await
+                    .ok()?;
+            }
+            self.progress
+                .send_modify(|progress| progress.note(member.id, next.at, end));
+            if next.at >= end {
+                return Some(true);
+            }
+        }
+        Some(false)
+    }
+
+    /// Copies from a majority of the voters, so that this node has every event accepted before the call. Returns
+    /// whether that succeeded in time. A voter that has lost events does not count.
+    pub(crate) async fn catch_up(&self, within: Duration) -> bool {
+        let (members, deadline) = (self.raft.status().members, Instant::now() + within);
+        if let Ok(store) = self.store()
+            && self
+                .begin_epochs(&store, store.environments())
+                .await
+                .is_err()
+        {
+            return false;
+        }
+        let others = members
+            .iter()
+            .filter(|member| member.id != self.node && member.vote.counts());
+        let mut copying = FuturesUnordered::new();
+        for member in others {
+            copying.push(async move {
+                let mut end = None;
+                while !self.sync_with(member, &mut end).await? {}
+                self.has_own_events(member).await?.then_some(member.id)
+            });
+        }
+        let is_short = self.store().is_ok_and(|store| store.lacks_events());
+        let mut heard = BTreeSet::from_iter((!is_short).then_some(self.node));
+        while !is_majority(&members, &heard) {
+            match timeout_at(deadline, copying.next()).await {
+                Ok(Some(member)) => heard.extend(member),
+                _ => return false,
+            }
+        }
+        true
+    }
+
+    /// Below feature level 4: copies from a member what it took since this was done last; `None` when it did not answer or nothing can be
+    /// stored here.
+    async fn copy_from(&self, store: &Arc<Exposures>, member: &MemberStatus) -> Option<()> {
+        let (to, cluster) = (&member.member, self.raft.cluster());
+        for _ in 0..PAGES_MAX {
+            let from = store.reader(member.id);
+            let call = MissedCall { cluster, from };
+            let missed: Missed = self.ask_exposures(to, "exposures-missed", call).await?;
+            // Only then: two nodes may have taken an event in two periods, and one of them forgets it first. (I10)
+            let lacks_counts = missed.has_forgotten || store.has_missed(missed.newest);
+            if lacks_counts || missed.newest > store.newest() {
+                let (newest, counts): OldCounts = match lacks_counts {
+                    true => self.ask_exposures(to, "exposures-old", cluster).await?,
+                    false => (missed.newest, Vec::new()),
+                };
+                let (store, now) = (store.clone(), self.clock.monotonic());
+                let merged = self.blocking.run(move || store.merge(newest, counts, now));
+                merged.await.ok()?.ok()?;
+            }
+            if missed.next != from {
+                let (node, next, events) = (member.id, missed.next, missed.events);
+                let batch = Batch::Copied { node, next, events };
+                self.exposures
+                    .submit_in_turn(store, batch.into())
+                    .await
+                    .ok()?;
+            }
+            if !missed.more {
+                break;
+            }
+        }
+        Some(())
+    }
+}
+
+/// Copies what others took, for ever. Voters copy from every member; learners, of which there may be many, from
+/// voters.
+pub(crate) async fn copy(sharing: Weak<Sharing>) {
+    let (mut heard, mut pause) = (BTreeSet::new(), PAUSE_FIRST);
+    let mut retention = Retention::default();
+    let mut refill = mending::Refill::default();
+    let mut scrub = Scrub::new();
+    loop {
+        let Some(here) = sharing.upgrade() else {
+            return;
+        };
+        // Until then, the members may be those of long ago.
+        let is_current = here.confirm.fresh_at().is_some();
+        let members = here.raft.status().members;
+        scrub.step(&here).await;
+        if is_current && mending::replace_damaged(&here, &members) {
+            heard.clear();
+        }
+        if here.store().is_ok() {
+            let votes = |id| {
+                let mut members = members.iter();
+                members.any(|member| member.id == id && member.vote.counts())
+            };
+            let others = members.iter().filter(|member| {
+                member.id != here.node && (votes(here.node) || member.vote.counts())
+            });
+            let copied = others.map(|member| async {
+                Some((member.id, here.sync_with(member, &mut None).await?))
+            });
+            let round = Vec::from_iter(join_all(copied).await.into_iter().flatten());
+            if is_current && !refill.on_round(&here, &members, &round).await {
+                here.progress
+                    .send_modify(|progress| progress.on_round(here.node, &members, &round));
+            }
+            for (member, is_complete) in round {
+                heard.insert(member);
+                if !is_complete {
+                    pause = PAUSE_FIRST;
+                }
+            }
+            heard.insert(here.node);
+            // Before the first ReadIndex, the replicated budgets may be missing, and the default could evict too much.
+            let knows_budgets = here.confirm.fresh_at().is_some();
+            if knows_budgets {
+                retention.apply(&here).await;
+            }
+            if !is_current {
+                pause = PAUSE_FIRST;
+            }
+            if knows_budgets && is_majority(&members, &heard) {
+                here.clock.checked().await;
+                here.exposures.set_ready();
+            }
+        } else {
+            pause = PAUSE_FIRST;
+        }
+        drop(here);
+        sleep(pause).await;
+        pause = (2 * pause).min(PAUSE);
+    }
+}

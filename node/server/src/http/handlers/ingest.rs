@@ -1,0 +1,179 @@
+//! Accepts exposures and outcomes.
+//!
+//! Each event has its own result, and a client resends it until it is accepted, a duplicate or rejected. A flood is
+//! refused before it is parsed (I10).
+
+use std::time::Duration;
+
+use http::StatusCode;
+use pennon_client::api;
+use pennon_editing::limits::EVENTS_MAX;
+use pennon_evaluator::{Fault, json_kind};
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::exposures::Stored;
+use serde_json::Value;
+
+use crate::exposures::ExposureError;
+use crate::exposures::catalog::Catalog;
+use crate::exposures::json::{Parsed, Parser};
+use crate::exposures::reuse::Taken;
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::parse::duration;
+use crate::http::framework::problem::Problem;
+use crate::http::framework::read;
+use crate::http::framework::route::WAIT_DEFAULT;
+
+/// The time since a client first sent the same events.
+pub(crate) const TRIED_FOR: &str = "Pennon-Tried-For";
+/// The typical size of an event, by which an unparsable request is charged.
+const EVENT_LEN: usize = 100;
+
+/// Parsing and rendering run on blocking threads, so that they do not delay other requests. (I10)
+pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Problem> {
+    let (environment, core) = (call.environment()?, call.core()?);
+    let (collector, from_browser) = (core.exposures(), !call.caller.may_see_rules());
+    let charge_browser = |events| match from_browser {
+        true => collector
+            .admit_browser(environment.as_str(), events, core.now())
+            .map_err(|why| refused(&why)),
+        false => Ok(()),
+    };
+    let tried = call
+        .header(TRIED_FOR)?
+        .map(|text| duration(text, Duration::MAX))
+        .transpose();
+    let tried = tried.map_err(|why| Problem::in_header(TRIED_FOR, why))?;
+    read::exists(
+        core,
+        &ObjectId::environment_object(environment.shared()),
+        WAIT_DEFAULT,
+    )
+    .await?;
+    charge_browser(0)?;
+    let _permit = collector
+        .admit(environment.as_str(), core.now())
+        .map_err(|why| refused(&why))?;
+    let parser = Parser {
+        environment: environment.as_str().into(),
+        now_ms: core.sharing.time_ms(),
+        version: core.view().version(),
+        exposures_only,
+    };
+    let body = call.body.clone();
+    let parsed = core
+        .compute(move || parser.batch(&body).ok_or_else(|| why_not_a_batch(&body)))
+        .await;
+    let parsed = parsed.map_err(|why| Problem::internal(&why))?;
+    let len = parsed
+        .as_ref()
+        .map_or(call.body.len() / EVENT_LEN, Vec::len);
+    charge_browser(len.max(call.body.len() / (10 * EVENT_LEN)))?;
+    collector.count(environment.as_str(), len, core.now());
+    let parsed: Vec<Parsed> = parsed?;
+
+    let catalog = |view| Catalog::new(view, &environment, from_browser, call.caller.application());
+    let mut known = catalog(core.view());
+    // A rejection is final, so it needs a current view: the metric may have been created a moment ago.
+    if parsed
+        .iter()
+        .flat_map(|(_, event)| event)
+        .any(|event| known.check(event).is_err())
+    {
+        known = catalog(
+            core.confirmed(WAIT_DEFAULT)
+                .await
+                .map_err(|why| Problem::read(&why))?,
+        );
+    }
+    let (mut valid, mut sent) = (Vec::with_capacity(len), Vec::with_capacity(len));
+    for (id, event) in parsed {
+        let checked = event.and_then(|mut event| {
+            known.check(&event)?;
+            known.complete(&mut event);
+            valid.push(event);
+            Ok(())
+        });
+        sent.push((id, checked.err()));
+    }
+    let stored = core
+        .sharing
+        .take_exposures(valid, tried, WAIT_DEFAULT)
+        .await
+        .map_err(|why| refused(&why))?;
+    let text = core
+        .compute(move || json::text(&results(sent, &stored, from_browser)))
+        .await;
+    Ok(Answer::text(
+        StatusCode::OK,
+        "application/json",
+        text.map_err(|why| Problem::internal(&why))?,
+    ))
+}
+
+/// `sent` has each event's id and why it was rejected; `stored` has the results of the others.
+fn results(
+    sent: Vec<(String, Option<String>)>,
+    stored: &[Taken],
+    from_browser: bool,
+) -> api::ExposuresTaken {
+    const UNCOUNTED: &str = "limit exceeded: too many combinations of flag, variant and experiment";
+    const FULL: &str = "limit exceeded: the environment's budget for browser events is full";
+    const LATE: &str =
+        "the event is older than the deduplication window and may already have been counted";
+    let (mut stored, mut taken) = (stored.iter(), api::ExposuresTaken::default());
+    for (id, rejection) in sent {
+        let (outcome, count, detail) = match rejection.ok_or_else(|| stored.next()) {
+            Ok(why) => ("rejected", &mut taken.rejected, Some(why)),
+            Err(Some(Ok(Stored::New(_)))) => ("accepted", &mut taken.accepted, None),
+            Err(Some(Ok(Stored::Held(_)))) => ("duplicate", &mut taken.duplicate, None),
+            Err(Some(Err(reuse))) => ("rejected", &mut taken.rejected, Some(reuse.to_string())),
+            Err(Some(Ok(Stored::Late))) => ("rejected", &mut taken.rejected, Some(LATE.into())),
+            Err(_) if from_browser => ("rejected", &mut taken.rejected, Some(FULL.into())),
+            Err(_) => ("rejected", &mut taken.rejected, Some(UNCOUNTED.into())),
+        };
+        *count += 1;
+        taken.results.push(build!(api::ExposureResult {
+            id,
+            outcome: outcome.into(),
+            detail
+        }));
+    }
+    taken
+}
+
+fn why_not_a_batch(body: &[u8]) -> Problem {
+    let fault = match json::parse(body) {
+        Err(problem) => return problem,
+        Ok(Value::Object(fields)) => match (
+            fields.keys().find(|name| *name != "events"),
+            fields.get("events"),
+        ) {
+            (Some(name), _) => Fault::new(format!("/{name}"), "unknown field; allowed: events"),
+            (_, Some(Value::Array(events))) => Fault::new(
+                "/events",
+                format!(
+                    "has {} events; send at most {EVENTS_MAX} at once",
+                    events.len()
+                ),
+            ),
+            _ => Fault::new("/events", "must be a list of events"),
+        },
+        Ok(other) => Fault::new(
+            "",
+            format!("must be an object {{events}}, not {}", json_kind(&other)),
+        ),
+    };
+    Problem::faults(&[fault])
+}
+
+pub(super) fn refused(why: &ExposureError) -> Problem {
+    match why {
+        ExposureError::Busy(wait) => {
+            Problem::flooded(&why.to_string(), (*wait).max(Duration::from_secs(1)))
+        }
+        ExposureError::NoMajority => Problem::unheld(&why.to_string()),
+        ExposureError::Unusable(why) => Problem::not_ready("exposures", vec![why.clone()]),
+    }
+}

@@ -1,0 +1,119 @@
+//! The HTTP API. `routes` lists every endpoint, `framework` dispatches requests to `handlers`, `openapi` documents
+//! the routes, and `serve` accepts connections.
+
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use tokio_util::sync::CancellationToken;
+
+use crate::auth::AdminTokens;
+use crate::core::Core;
+use crate::metrics::Metrics;
+use crate::oidc::Provider;
+use crate::releases::Integrations;
+use crate::settings::DisabledReason;
+
+mod framework;
+mod handlers;
+mod openapi;
+mod routes;
+pub mod serve;
+
+pub(crate) use self::framework::cors::CorsOrigins;
+pub(crate) use self::framework::hosts::AllowedHosts;
+pub(crate) use self::handlers::health;
+#[doc(hidden)]
+pub use self::openapi::json_schema;
+
+/// What the HTTP layer serves from. It exists before the node belongs to a cluster, and says what
+/// is waited for until then.
+pub struct App {
+    name: String,
+    admin_tokens: AdminTokens,
+    core: OnceLock<Arc<Core>>,
+    waiting: Mutex<String>,
+    draining: CancellationToken,
+    /// Cancelled when the node is about to drain.
+    pub(crate) leaving: CancellationToken,
+    body_budgets: framework::budget::BodyBudgets,
+    metrics: Metrics,
+    rate_limits: framework::rate_limit::RateLimits,
+    pub(crate) allowed_hosts: Option<AllowedHosts>,
+    pub(crate) cors_origins: CorsOrigins,
+    pub(crate) oidc: Option<Provider>,
+    pub(crate) disabled_reason: DisabledReason,
+    pub(crate) integrations: Arc<Integrations>,
+}
+
+impl App {
+    /// A node of this name, closed if it was given tokens, that does not serve yet.
+    pub fn new(name: String, admin_tokens: AdminTokens) -> Self {
+        Self {
+            name,
+            admin_tokens,
+            core: OnceLock::new(),
+            waiting: Mutex::new("this node is starting".into()),
+            draining: CancellationToken::new(),
+            leaving: CancellationToken::new(),
+            body_budgets: Default::default(),
+            metrics: Metrics::default(),
+            rate_limits: Default::default(),
+            allowed_hosts: None,
+            cors_origins: CorsOrigins::default(),
+            oidc: None,
+            disabled_reason: DisabledReason::default(),
+            integrations: Arc::default(),
+        }
+    }
+
+    /// The node's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The admin tokens that this node alone was given.
+    pub(crate) fn admin_tokens(&self) -> &AdminTokens {
+        &self.admin_tokens
+    }
+
+    /// The services, once the node belongs to a cluster.
+    pub fn core(&self) -> Option<Arc<Core>> {
+        self.core.get().cloned()
+    }
+
+    /// What the node waits for before it serves; one sentence.
+    pub fn waits_for(&self) -> String {
+        self.waiting
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// What the node counts.
+    #[doc(hidden)]
+    pub fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    /// Cancelled when the node drains.
+    pub fn draining(&self) -> &CancellationToken {
+        &self.draining
+    }
+
+    /// Turns readiness red and tells open streams to say goodbye.
+    pub fn drain(&self) {
+        self.draining.cancel();
+    }
+
+    pub(crate) fn set_core(&self, core: Arc<Core>) {
+        // Set once: the server starts Raft once.
+        let _ = self.core.set(core);
+    }
+
+    /// Notes what is waited for; true when it is something new.
+    pub(crate) fn waiting_for(&self, what: String) -> bool {
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = *waiting != what;
+        *waiting = what;
+        new
+    }
+}

@@ -1,0 +1,581 @@
+//! Numbers for Prometheus: `GET /metrics`, one node each.
+//!
+//! What happens is counted as it happens; how things stand is looked up when somebody asks. A node has
+//! numbers of its own, also where several are in one process.
+
+use std::fmt;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use http::StatusCode;
+use pennon_client::api::EventStatus;
+use pennon_editing::limits::WRITE_MAX;
+use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::raft::{MemberStatus, Role};
+use pennon_raft_store::values::Obstacle;
+use prometheus_client::encoding::text::encode;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::Histogram;
+use prometheus_client::metrics::info::Info;
+use prometheus_client::registry::Registry;
+
+use crate::peer::messages::SpaceReport;
+use crate::store::replica::Replica;
+use crate::webhook_queues::queue::QueueHealth;
+
+/// What [`Metrics::text`] gives, without its parameters.
+pub(crate) const MEDIA_TYPE: &str = "application/openmetrics-text";
+/// The same with them.
+pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// Bounds of the times that are counted apart, in seconds: from a sync of a good disk to a request that
+/// waits for a leader.
+const TIMES: [f64; 15] = [
+    0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
+    10.0,
+];
+
+/// About so many of the latest writes count when a node says how many are slow.
+const LATEST: f64 = 1_000.0;
+
+/// How recently a leader must have been confirmed to count. A follower that is cut off still remembers one.
+const LEADER_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// Names with their values.
+type Labels<const N: usize> = [(&'static str, String); N];
+
+/// Provides the values that are read at each scrape.
+pub(crate) trait Source {
+    fn sample(&self) -> Sample;
+}
+
+/// The state of a node at one scrape.
+pub(crate) struct Sample {
+    pub(crate) name: String,
+    /// Readiness by purpose.
+    pub(crate) ready: Vec<(&'static str, bool)>,
+    /// `None` until the node belongs to a cluster.
+    pub(crate) member: Option<MemberSample>,
+}
+
+/// The part of a [`Sample`] that only a cluster member has.
+pub(crate) struct MemberSample {
+    pub(crate) replica: Replica,
+    pub(crate) space: SpaceReport,
+    /// The probed members, each with its lag in versions if it is reachable.
+    pub(crate) members: Vec<(MemberStatus, Option<u64>)>,
+    pub(crate) failure_tolerance: i64,
+    pub(crate) voter_target: Option<u32>,
+    pub(crate) streams: u64,
+    pub(crate) has_health_error: bool,
+    /// By environment.
+    pub(crate) events: Vec<(String, EventStatus)>,
+    pub(crate) dropped_exposures: u64,
+    pub(crate) events_copied: f64,
+    /// The members with another state than this node at the same version.
+    pub(crate) diverged: usize,
+    pub(crate) skew_ms: i64,
+    /// One for each pending change that has one.
+    pub(crate) obstacles: Vec<Obstacle>,
+    /// By key.
+    pub(crate) webhooks: Vec<(String, QueueHealth)>,
+}
+
+/// What a node counts.
+#[derive(Clone, Debug)]
+pub struct Metrics {
+    /// By operation of the HTTP surface and status.
+    requests: Family<Labels<2>, Counter>,
+    /// By operation.
+    request_times: Family<Labels<1>, Histogram, fn() -> Histogram>,
+    log_writes: Histogram,
+    pub(crate) propagation: Histogram,
+    /// The part of the latest ones that was slow: each write takes a thousandth of the way to what it was.
+    slow_writes: Value,
+    /// By what they are for.
+    certificates: Family<Labels<1>, Value>,
+}
+
+impl Default for Metrics {
+    fn default() -> Metrics {
+        Metrics {
+            requests: Family::default(),
+            request_times: Family::new_with_constructor(times),
+            log_writes: times(),
+            propagation: times(),
+            slow_writes: Value::default(),
+            certificates: Family::default(),
+        }
+    }
+}
+
+fn times() -> Histogram {
+    Histogram::new(TIMES)
+}
+
+impl Metrics {
+    /// Counts an answer. Of a stream it is the beginning.
+    pub(crate) fn answered(&self, operation: &str, status: StatusCode, took: Duration) {
+        let operation = ("operation", operation.to_owned());
+        let status = ("status", status.as_str().to_owned());
+        let of_both = self.requests.get_or_create(&[operation.clone(), status]);
+        of_both.inc();
+        drop(of_both);
+        let times = self.request_times.get_or_create(&[operation]);
+        times.observe(took.as_secs_f64());
+    }
+
+    /// Counts a write to the log, with its sync.
+    pub(crate) fn log_written(&self, took: Duration) {
+        self.log_writes.observe(took.as_secs_f64());
+        let slow = truth(took > WRITE_MAX);
+        let part = self.slow_writes.get(); // Only the log's own thread changes it.
+        self.slow_writes.set(part + (slow - part) / LATEST);
+    }
+
+    /// Notes when a certificate ends, since 1970.
+    pub fn certificate_ends(&self, purpose: &'static str, end: Duration) {
+        let of = [("for", purpose.to_owned())];
+        let certificate = self.certificates.get_or_create(&of);
+        certificate.set(end.as_secs_f64());
+    }
+
+    /// All numbers as text.
+    pub(crate) fn text(&self, source: &impl Source) -> Result<String, fmt::Error> {
+        let sample = source.sample();
+        let mut page = Page(Registry::default());
+        page.0.register(
+            "pennon_http_requests",
+            "HTTP requests handled",
+            self.requests.clone(),
+        );
+        page.0.register(
+            "pennon_http_request_duration_seconds",
+            "HTTP request latency; for streams, the time until the stream starts",
+            self.request_times.clone(),
+        );
+        page.0.register(
+            "pennon_log_write_duration_seconds",
+            "Raft log write latency, including fsync",
+            self.log_writes.clone(),
+        );
+        page.0.register(
+            "pennon_propagation_seconds",
+            "Time from the leader's timestamp of a change until it is handed to a stream; \
+             includes clock skew",
+            self.propagation.clone(),
+        );
+        page.0.register(
+            "pennon_log_slow_writes_ratio",
+            "Fraction of roughly the last 1,000 log writes that took more than 0.1 s",
+            self.slow_writes.clone(),
+        );
+        page.0.register(
+            "pennon_certificate_expiry_timestamp_seconds",
+            "Expiry time of this node's certificate, in Unix seconds",
+            self.certificates.clone(),
+        );
+        let release = env!("CARGO_PKG_VERSION").to_owned();
+        let mut about = vec![("node", sample.name), ("release", release)];
+        if let Some(member) = &sample.member {
+            about.push(("cluster", member.replica.raft.cluster().to_string()));
+        }
+        page.0.register(
+            "pennon_node",
+            "Node name, release and cluster ID",
+            Info::new(about),
+        );
+        let ready = sample.ready.into_iter();
+        let ready = ready.map(|(purpose, is_ready)| ("for", purpose, truth(is_ready)));
+        page.several(
+            "pennon_ready",
+            "Whether the node is ready for traffic, as reported by /readyz",
+            ready,
+        );
+        if let Some(member) = &sample.member {
+            page.member(member);
+            page.peers(member);
+            page.events(member);
+            page.obstacles(&member.obstacles);
+            page.webhooks(&member.webhooks);
+        }
+        page.process();
+        let mut text = String::new();
+        encode(&mut text, &page.0)?;
+        Ok(text)
+    }
+}
+
+fn truth(holds: bool) -> f64 {
+    f64::from(u8::from(holds))
+}
+
+/// Numbers up to 2^53 are exact.
+fn whole(number: impl Into<u128>) -> f64 {
+    number.into() as f64
+}
+
+/// What one scrape gets.
+struct Page(Registry);
+
+type Value = Gauge<f64, AtomicU64>;
+
+impl Page {
+    fn peers(&mut self, sample: &MemberSample) {
+        if let Some(target) = sample.voter_target {
+            self.one(
+                "pennon_autopilot_voter_target",
+                "Number of voters that autopilot aims for",
+                whole(target),
+            );
+        }
+        if sample.members.is_empty() {
+            return; // Not probed yet.
+        }
+        let [reachable, lag] = [(); 2].map(|()| Family::<Labels<2>, Value>::default());
+        for (member, behind) in &sample.members {
+            let role = if member.vote.counts() {
+                "voter"
+            } else {
+                "learner"
+            };
+            // The encoder does not escape label values.
+            let name = member
+                .member
+                .name
+                .replace('\\', r"\\")
+                .replace('"', r#"\""#);
+            let labels = [("member", name), ("role", role.to_owned())];
+            reachable
+                .get_or_create(&labels)
+                .set(truth(behind.is_some()));
+            if let Some(behind) = behind {
+                lag.get_or_create(&labels).set(whole(*behind));
+            }
+        }
+        self.0.register(
+            "pennon_member_reachable",
+            "Whether a member responds to this node",
+            reachable,
+        );
+        self.0.register(
+            "pennon_member_lag_versions",
+            "Versions by which a reachable member is behind this node",
+            lag,
+        );
+        let voters = sample
+            .members
+            .iter()
+            .filter(|(member, _)| member.vote.counts());
+        self.one(
+            "pennon_voters",
+            "Number of voters",
+            whole(voters.count() as u64),
+        );
+        self.one(
+            "pennon_failure_tolerance",
+            "Voters that can still fail without loss of quorum or events, \
+             as this node sees it; negative without quorum",
+            sample.failure_tolerance as f64,
+        );
+    }
+
+    fn events(&mut self, member: &MemberSample) {
+        let [retained, limit] = [(); 2].map(|()| Family::<Labels<1>, Value>::default());
+        let [lag, stalled, gap, last_gap] = [(); 4].map(|()| Family::<Labels<2>, Value>::default());
+        let (evicted, dropped) = (
+            Family::<Labels<1>, Counter>::default(),
+            Counter::<u64>::default(),
+        );
+        for (environment, status) in &member.events {
+            let labels = [("environment", environment.clone())];
+            retained.get_or_create(&labels).set(whole(status.retained));
+            limit.get_or_create(&labels).set(whole(status.max_events));
+            evicted.get_or_create(&labels).inc_by(status.evicted);
+            for sink in &status.sinks {
+                let labels = [("sink", sink.name.clone()), labels[0].clone()];
+                lag.get_or_create(&labels).set(whole(sink.lag));
+                stalled
+                    .get_or_create(&labels)
+                    .set(whole(sink.stalled_seconds));
+                gap.get_or_create(&labels).set(truth(sink.gap));
+                let seconds = sink.last_gap_ms.unwrap_or(0) / 1_000;
+                last_gap.get_or_create(&labels).set(whole(seconds));
+            }
+        }
+        dropped.inc_by(member.dropped_exposures);
+        self.one(
+            "pennon_events_copied_ratio",
+            "How far this node has copied the events that were accepted without it; \
+             1 once it has all",
+            member.events_copied,
+        );
+        self.one(
+            "pennon_diverged_members",
+            "Members whose state differs from this node's, or that have just stopped for that",
+            member.diverged as f64,
+        );
+        self.one(
+            "pennon_clock_skew_seconds",
+            "How far this node's clock is ahead of the median of the voters",
+            member.skew_ms as f64 / 1e3,
+        );
+        let reversions = Counter::<u64>::default();
+        reversions.inc_by(member.replica.raft.reversions());
+        let page = &mut self.0;
+        page.register(
+            "pennon_log_reversions",
+            "Times that this node, as the leader, found a member to have lost acknowledged entries",
+            reversions,
+        );
+        page.register("pennon_events_retained", "Stored events", retained);
+        page.register("pennon_events_limit", "Maximum stored events", limit);
+        page.register("pennon_events_evicted", "Evicted events", evicted);
+        page.register(
+            "pennon_exposures_dropped",
+            "Exposures of evaluations on this node that were not recorded",
+            dropped,
+        );
+        page.register("pennon_sink_lag_events", "Undelivered events", lag);
+        page.register(
+            "pennon_sink_stalled_seconds",
+            "Time for which undelivered events have made no progress",
+            stalled,
+        );
+        page.register(
+            "pennon_sink_gap",
+            "Whether events were evicted before delivery, or lost by the sink",
+            gap,
+        );
+        page.register(
+            "pennon_sink_last_gap_timestamp_seconds",
+            "When the sink was last found to have lost events",
+            last_gap,
+        );
+    }
+
+    fn obstacles(&mut self, found: &[Obstacle]) {
+        let counts = Obstacle::ALL.iter().map(|obstacle| {
+            let count = found.iter().filter(|one| *one == obstacle).count();
+            ("state", obstacle.as_str(), whole(count as u64))
+        });
+        self.several(
+            "pennon_pending_changes_stuck",
+            "Pending changes that do not go ahead by themselves",
+            counts,
+        );
+    }
+
+    fn webhooks(&mut self, webhooks: &[(String, QueueHealth)]) {
+        let mut gauge = |name, help, value: fn(&QueueHealth) -> u64| {
+            let values = webhooks
+                .iter()
+                .map(|(key, health)| ("webhook", key.as_str(), whole(value(health))));
+            self.several(name, help, values);
+        };
+        gauge(
+            "pennon_webhook_waiting_events",
+            "Events in a webhook's queue",
+            |health| health.waiting,
+        );
+        gauge(
+            "pennon_webhook_failing_seconds",
+            "Time since the first failure of an event that is still retried",
+            |health| health.failing_seconds.unwrap_or(0),
+        );
+        gauge(
+            "pennon_webhook_disabled",
+            "Whether a 410 response has disabled a webhook",
+            |health| health.is_disabled.into(),
+        );
+        gauge(
+            "pennon_webhook_failed_events",
+            "Events that were given up and are kept for redelivery",
+            |health| health.failed,
+        );
+        gauge(
+            "pennon_webhook_dropped_events",
+            "Failed events that are no longer kept, since the last discard",
+            |health| health.missed.dropped,
+        );
+        gauge(
+            "pennon_webhook_history_gaps",
+            "Times that the history lost changes before they were queued, since the last discard",
+            |health| health.missed.history_gaps,
+        );
+    }
+
+    fn one(&mut self, name: &str, help: &str, value: f64) {
+        let gauge = Value::default();
+        gauge.set(value);
+        self.0.register(name, help, gauge);
+    }
+
+    /// One number for each value of a label.
+    fn several<'a>(
+        &mut self,
+        name: &str,
+        help: &str,
+        values: impl IntoIterator<Item = (&'static str, &'a str, f64)>,
+    ) {
+        let family = Family::<Labels<1>, Value>::default();
+        for (label, of, value) in values {
+            family.get_or_create(&[(label, of.to_owned())]).set(value);
+        }
+        self.0.register(name, help, family);
+    }
+
+    /// How the cluster is, as far as this node knows.
+    fn member(&mut self, member: &MemberSample) {
+        let MemberSample { replica, space, .. } = member;
+        // The proof before the view, as for every answer. (I5)
+        if let Some(staleness) = replica.staleness() {
+            self.one(
+                "pennon_staleness_seconds",
+                "Upper bound on this node's lag behind the cluster",
+                staleness.as_secs_f64(),
+            );
+        }
+        let (view, status) = (replica.raft.view(), replica.raft.status());
+        let role = match status.role {
+            Role::Leader => 1.0,
+            _ => 0.0,
+        };
+        let index = |index: Option<u64>| whole(index.unwrap_or(0));
+        for (name, help, value) in [
+            ("pennon_is_leader", "Whether this node is the leader", role),
+            (
+                "pennon_has_leader",
+                "Whether this node has confirmed a leader within the last 5 seconds",
+                truth(
+                    status.leader.is_some()
+                        && replica.staleness().is_some_and(|age| age <= LEADER_AGE_MAX),
+                ),
+            ),
+            ("pennon_term", "Current Raft term", whole(status.term)),
+            (
+                "pennon_members",
+                "Number of cluster members",
+                whole(status.members.len() as u64),
+            ),
+            (
+                "pennon_version",
+                "Latest version applied on this node",
+                whole(view.version().get()),
+            ),
+            (
+                "pennon_log_last_index",
+                "Index of the last log entry",
+                index(status.last_log),
+            ),
+            (
+                "pennon_log_applied_index",
+                "Index of the last applied log entry",
+                index(status.applied),
+            ),
+            (
+                "pennon_log_snapshot_index",
+                "Index of the last log entry included in a snapshot",
+                index(status.snapshot),
+            ),
+            ("pennon_streams", "Open streams", whole(member.streams)),
+            (
+                "pennon_disk_free_bytes",
+                "Free space on the disk that holds the log",
+                whole(space.free_bytes),
+            ),
+            (
+                "pennon_disk_kept_bytes",
+                "Free space below which writes are rejected",
+                whole(space.min_free_bytes),
+            ),
+            (
+                "pennon_complains",
+                "Whether the node has a health error; see its log for details",
+                truth(member.has_health_error),
+            ),
+        ] {
+            self.one(name, help, value);
+        }
+        let count = |kind: ObjectKind| ("kind", kind.as_str(), whole(view.count(kind) as u64));
+        let kinds = [
+            ObjectKind::Environment,
+            ObjectKind::Flag,
+            ObjectKind::Policy,
+            ObjectKind::Segment,
+        ];
+        self.several("pennon_objects", "Objects in the cluster", kinds.map(count));
+    }
+
+    /// What every exporter says of its process, under the names that all use; only where `/proc` is.
+    fn process(&mut self) {
+        let Some(found) = Process::look() else { return };
+        let cpu = Counter::<f64, AtomicU64>::default();
+        cpu.inc_by(found.cpu_seconds);
+        let help = "Total user and system CPU time";
+        self.0.register("process_cpu_seconds", help, cpu);
+        for (name, help, value) in [
+            (
+                "process_resident_memory_bytes",
+                "Resident memory size",
+                found.resident_bytes,
+            ),
+            (
+                "process_open_fds",
+                "Number of open file descriptors",
+                found.open_files,
+            ),
+            (
+                "process_max_fds",
+                "Maximum number of open file descriptors",
+                rustix::process::getrlimit(rustix::process::Resource::Nofile)
+                    .current
+                    .map_or(f64::INFINITY, whole),
+            ),
+        ] {
+            self.one(name, help, value);
+        }
+    }
+}
+
+struct Process {
+    cpu_seconds: f64,
+    resident_bytes: f64,
+    open_files: f64,
+}
+
+impl Process {
+    fn look() -> Option<Process> {
+        let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+        // Behind the name, which may hold anything.
+        let (_, numbers) = stat.rsplit_once(") ")?;
+        let number = |at: usize| numbers.split(' ').nth(at)?.parse::<u64>().ok();
+        let ticks = number(11)? + number(12)?;
+        Some(Process {
+            cpu_seconds: whole(ticks) / whole(rustix::param::clock_ticks_per_second()),
+            resident_bytes: whole(number(21)? * rustix::param::page_size() as u64),
+            open_files: whole(std::fs::read_dir("/proc/self/fd").ok()?.count() as u64),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_that_became_slow_shows_soon_however_long_it_was_quick() {
+        let metrics = Metrics::default();
+        let write = |count: usize, ms| {
+            (0..count).for_each(|_| metrics.log_written(Duration::from_millis(ms)));
+            metrics.slow_writes.get()
+        };
+        assert_eq!(write(100_000, 100), 0.0);
+        let slow = write(20, 101);
+        assert!((0.019..0.02).contains(&slow), "{slow}");
+        // And one that is quick again is forgiven.
+        assert!(write(1_000, 1) < 0.01);
+    }
+}

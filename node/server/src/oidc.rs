@@ -1,0 +1,347 @@
+//! Sign-in through an OpenID Connect provider: the authorization code flow with PKCE.
+//!
+//! A node keeps nothing between the two requests, so they may go to different nodes. The console or the CLI holds the
+//! state, the nonce and the verifier, and checks the state. The result is an ordinary token that expires.
+
+mod claims;
+mod config;
+mod roles;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use http::Request;
+use http::header::AUTHORIZATION;
+use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreIdToken, CoreProviderMetadata};
+use openidconnect::{
+    AsyncHttpClient, AuthorizationCode, ClientSecret, CsrfToken, DiscoveryError, EndpointMaybeSet,
+    EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, Nonce, OAuth2TokenResponse,
+    PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, RequestTokenError, TokenResponse,
+};
+use pennon_client::api;
+use serde_json::Value;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::Instant;
+
+use self::claims::Claims;
+use self::config::Config;
+use self::roles::Roles;
+pub(crate) use self::roles::write_roles;
+use crate::net::BoxFuture;
+use crate::outbound::{self, OutboundError, Sender, attempt, excerpt, explained};
+
+const REQUEST_MAX: Duration = Duration::from_secs(4);
+const RESPONSE_LEN_MAX: usize = 1 << 20;
+/// How long the provider's endpoints and keys, or the failure to get them, are reused.
+const METADATA_AGE_MAX: Duration = Duration::from_secs(5);
+const CONCURRENT_MAX: usize = 32;
+const SECRET_FIELDS: [&str; 3] = ["client_secret", "code", "code_verifier"];
+/// Anyone can make a sign-in fail, so only this many failures a minute are logged.
+const FAILURES_LOGGED_MAX: u32 = 60;
+
+type Client = CoreClient<
+    EndpointSet,
+    EndpointNotSet,
+    EndpointNotSet,
+    EndpointNotSet,
+    EndpointMaybeSet,
+    EndpointMaybeSet,
+>;
+
+pub struct Provider {
+    config: Config,
+    pub(crate) session: Duration,
+    sender: Sender,
+    metadata: Mutex<Option<(Instant, Result<CoreProviderMetadata, String>)>>,
+    turns: Semaphore,
+    /// The start of the current minute, and its failures.
+    failures: Mutex<(Instant, u32)>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SignInError {
+    /// The provider cannot be reached, or is misconfigured.
+    #[error("the identity provider is unavailable: {0}")]
+    Unavailable(String),
+    /// The code or the ID token is not valid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The provider knows the person, but the file gives them no role.
+    #[error("no group of {name} has a role here; ask an admin ({received})")]
+    NoRole {
+        id: String,
+        name: String,
+        received: String,
+    },
+}
+
+/// Who signed in.
+#[derive(Debug)]
+pub(crate) struct Person {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    /// Never empty.
+    pub(crate) roles: Roles,
+}
+
+impl<'c> AsyncHttpClient<'c> for Provider {
+    type Error = io::Error;
+    type Future = BoxFuture<'c, io::Result<HttpResponse>>;
+
+    fn call(&'c self, request: HttpRequest) -> Self::Future {
+        Box::pin(async move {
+            // An error page could repeat these from the form.
+            let form = String::from_utf8_lossy(request.body());
+            let fields = form.split('&').filter_map(|field| field.split_once('='));
+            let fields = fields.filter(|(name, _)| SECRET_FIELDS.contains(name));
+            let mut secrets = Vec::from_iter(fields.map(|(_, value)| value.to_owned()));
+            secrets.extend(outbound::password(self.config.client_secret_file.as_ref()).ok());
+            let response = attempt(
+                REQUEST_MAX,
+                self.sender.send(request.map(Bytes::from), RESPONSE_LEN_MAX),
+            )
+            .await
+            .map_err(io::Error::other)?;
+            Ok(outbound::redacted(response, &secrets).map(Vec::from))
+        })
+    }
+}
+
+impl Provider {
+    /// Reads `--oidc-file`. The provider is not contacted, so a node starts while it is down.
+    pub fn read(path: &Path) -> Result<Self, OutboundError> {
+        let config = Config::parse(&pennon_client::read_text(path)?)?;
+        outbound::password(config.client_secret_file.as_ref())?;
+        Ok(Self {
+            session: config.session()?,
+            sender: Sender::new(config.ca_file.as_ref())?,
+            metadata: Mutex::default(),
+            turns: Semaphore::new(CONCURRENT_MAX),
+            failures: Mutex::new((Instant::now(), 0)),
+            config,
+        })
+    }
+
+    /// Logs what in the file has less effect than it seems to.
+    pub fn log_warnings(&self) {
+        let claim = &self.config.groups_claim;
+        if roles::needs_verification(&self.config) {
+            tracing::warn!(
+                "--oidc-file: users can often edit the claim {claim:?}, so only verified values \
+                 give a role; if yours cannot, set trust-groups-claim = true"
+            );
+        }
+    }
+
+    async fn log(&self, why: &SignInError) {
+        if let SignInError::NoRole { id, .. } = why {
+            return tracing::warn!(subject = id, "sign-in refused: {why}");
+        }
+        let (since, count) = &mut *self.failures.lock().await;
+        if since.elapsed() >= Duration::from_secs(60) {
+            (*since, *count) = (Instant::now(), 0);
+        }
+        *count = count.saturating_add(1);
+        if *count <= FAILURES_LOGGED_MAX {
+            tracing::warn!("sign-in failed: {why}");
+        }
+        if *count == FAILURES_LOGGED_MAX {
+            tracing::warn!("further failed sign-ins are not logged for up to a minute");
+        }
+    }
+
+    async fn discover(&self) -> Result<CoreProviderMetadata, String> {
+        let found = CoreProviderMetadata::discover_async(self.config.issuer.clone(), self).await;
+        found.map_err(|why| match why {
+            DiscoveryError::Response(_, body, text) => format!("{text}: {}", excerpt(&body)),
+            why => one_line(&why),
+        })
+    }
+
+    async fn client(&self, redirect: &str) -> Result<(Client, CoreProviderMetadata), SignInError> {
+        let redirect = RedirectUrl::new(redirect.into())
+            .map_err(|why| SignInError::Invalid(format!("redirect_uri: {why}")))?;
+        let mut known = self.metadata.lock().await;
+        let (since, metadata) = match known
+            .take()
+            .filter(|(since, _)| since.elapsed() < METADATA_AGE_MAX)
+        {
+            Some(recent) => recent,
+            None => {
+                let found = self.discover().await;
+                (Instant::now(), found)
+            }
+        };
+        *known = Some((since, metadata.clone()));
+        let metadata = metadata.map_err(SignInError::Unavailable)?;
+        let secret = outbound::password(self.config.client_secret_file.as_ref())
+            .map_err(|why| SignInError::Unavailable(why.to_string()))?;
+        let secret = (!secret.is_empty()).then(|| ClientSecret::new(secret));
+        Ok((
+            CoreClient::from_provider_metadata(
+                metadata.clone(),
+                self.config.client_id.clone(),
+                secret,
+            )
+            .set_auth_type(self.config.auth_type(&metadata))
+            .set_redirect_uri(redirect),
+            metadata,
+        ))
+    }
+
+    pub(crate) async fn start(&self, redirect: &str) -> Result<api::SignInStarted, SignInError> {
+        let (client, metadata) = match self.client(redirect).await {
+            Ok(found) => found,
+            Err(why) => {
+                self.log(&why).await;
+                return Err(why);
+            }
+        };
+        let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
+        let (url, state, nonce) = client
+            .authorize_url(
+                CoreAuthenticationFlow::AuthorizationCode,
+                CsrfToken::new_random,
+                Nonce::new_random,
+            )
+            .add_scopes(self.config.scopes(&metadata))
+            .set_pkce_challenge(challenge)
+            .url();
+        Ok(build!(api::SignInStarted {
+            url: url.into(),
+            state: state.secret().clone(),
+            nonce: nonce.secret().clone(),
+            code_verifier: verifier.secret().clone()
+        }))
+    }
+
+    /// Exchanges the code for a person with roles. A refusal is logged.
+    pub(crate) async fn finish(&self, request: api::SignIn) -> Result<Person, SignInError> {
+        let outcome = self.identify(request).await;
+        if let Err(why) = &outcome {
+            self.log(why).await;
+        }
+        outcome
+    }
+
+    async fn identify(&self, request: api::SignIn) -> Result<Person, SignInError> {
+        use SignInError::{Invalid, Unavailable};
+        let _turn = self
+            .turns
+            .try_acquire()
+            .map_err(|_| Unavailable("too many sign-ins at once".into()))?;
+        let (client, metadata) = self.client(&request.redirect_uri).await?;
+        if request
+            .iss
+            .is_some_and(|issuer| issuer != **metadata.issuer())
+        {
+            return Err(Invalid("the response is from another issuer".into()));
+        }
+        let exchange = client
+            .exchange_code(AuthorizationCode::new(request.code))
+            .map_err(|why| Unavailable(explained(&why)))?;
+        let response = exchange
+            .set_pkce_verifier(PkceCodeVerifier::new(request.code_verifier))
+            .request_async(self)
+            .await
+            .map_err(|why| match why {
+                RequestTokenError::ServerResponse(refusal) => {
+                    let refusal = excerpt(refusal.to_string().as_bytes());
+                    Invalid(format!("the provider refused the code: {refusal}"))
+                }
+                // A body that has tokens is not quoted.
+                RequestTokenError::Parse(_, body) if !holds_tokens(&body) => {
+                    Unavailable(format!("the token endpoint returned: {}", excerpt(&body)))
+                }
+                why => Unavailable(one_line(&why)),
+            })?;
+        let token = response
+            .id_token()
+            .ok_or_else(|| Invalid("the provider returned no ID token".into()))?;
+        let (id, mut claims) = self.verify(&client, token, &Nonce::new(request.nonce))?;
+        if self.needs_user_info(&claims)
+            && let Some(url) = metadata.userinfo_endpoint()
+        {
+            let asking = self.user_info(url, response.access_token().secret());
+            match attempt(REQUEST_MAX, asking).await {
+                Ok(more) if more["sub"] == id => claims.add_user_info(more),
+                Ok(_) => return Err(Invalid("the user info is of another person".into())),
+                // Entra ID has no groups there either, and the overage is the better explanation.
+                Err(_) if claims.has_overage(&self.config.groups_claim) => {}
+                Err(why) => return Err(Unavailable(why)),
+            }
+        }
+        let name = claims.display_name().unwrap_or(&id);
+        let name = name.chars().filter(|c| !c.is_control()).take(63).collect();
+        let roles = roles::of(&self.config, &claims);
+        if roles.is_empty() {
+            let received = roles::explain(&self.config, &claims);
+            return Err(SignInError::NoRole { id, name, received });
+        }
+        Ok(Person { id, name, roles })
+    }
+
+    async fn user_info(&self, url: &str, token: &str) -> Result<Value, OutboundError> {
+        let request = Request::get(url)
+            .header(AUTHORIZATION, format!("Bearer {token}"))
+            .body(Bytes::new())?;
+        let response = self.sender.send(request, RESPONSE_LEN_MAX).await?;
+        let status = response.status();
+        if !status.is_success() {
+            let body = excerpt(response.body());
+            return Err(format!("the user info endpoint returned {status}: {body}").into());
+        }
+        Ok(serde_json::from_slice(response.body())?)
+    }
+
+    /// Verifies the ID token's signature, issuer, audience, expiry and nonce. Returns its subject and claims.
+    fn verify(
+        &self,
+        client: &Client,
+        token: &CoreIdToken,
+        nonce: &Nonce,
+    ) -> Result<(String, Claims), SignInError> {
+        // The library's type has only the standard claims.
+        let payload: Value = (token.to_string().split('.').nth(1))
+            .and_then(|part| BASE64_URL_SAFE_NO_PAD.decode(part).ok())
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+            .unwrap_or_default();
+        // Zitadel lists every client of the project. `azp` says which of them the token was issued to.
+        let is_ours = payload["azp"] == self.config.client_id.as_str();
+        let verifier = client
+            .id_token_verifier()
+            .set_other_audience_verifier_fn(move |_| is_ours);
+        let verified = token
+            .claims(&verifier, nonce)
+            .map_err(|why| SignInError::Invalid(format!("invalid ID token: {}", one_line(&why))))?;
+        Ok((verified.subject().to_string(), Claims::new(payload)))
+    }
+
+    /// Whether the ID token lacks something that roles depend on.
+    fn needs_user_info(&self, claims: &Claims) -> bool {
+        let claim = &self.config.groups_claim;
+        let lacks_groups = claims.values(claim).is_none();
+        let uses_address =
+            self.config.has_address_roles() || roles::needs_verification(&self.config);
+        let verdict = claims.email().and_then(|email| email.is_verified);
+        (lacks_groups && !self.config.groups.is_empty()) || (uses_address && verdict.is_none())
+    }
+}
+
+/// The library's errors quote the provider.
+fn one_line(why: &dyn std::error::Error) -> String {
+    excerpt(explained(why).as_bytes())
+}
+
+fn holds_tokens(body: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(body);
+    ["access_token", "id_token", "refresh_token"]
+        .iter()
+        .any(|name| text.contains(name))
+}

@@ -1,0 +1,139 @@
+//! What a node is started with.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pennon_raft_store::disk::Disk;
+use pennon_raft_store::level::Features;
+use pennon_raft_store::log::LogOptions;
+use pennon_raft_store::raft::RaftOptions;
+
+use crate::auth::AdminTokens;
+use crate::broken::Broken;
+use crate::clock::Clock;
+use crate::exposures::{HELD_DEFAULT, RATE_DEFAULT};
+use crate::net::{Connect, Listen};
+use crate::oidc::Provider;
+use crate::releases::Integrations;
+use crate::settings::DisabledReason;
+use crate::sinks::Sink;
+
+/// How a node is started. The same on every node but for name, directory and addresses.
+#[derive(Clone, Debug)]
+pub struct NodeOptions {
+    /// The name people give it; unique in the cluster.
+    pub name: String,
+    /// Where clients reach its API, if not where it listens.
+    pub advertise_api: Option<String>,
+    /// Where peers reach it, if not where it listens.
+    pub advertise_peer: Option<String>,
+    /// The peer addresses of everybody who forms the cluster.
+    pub join: Vec<String>,
+    /// How many of them there are.
+    pub expect: u32,
+    /// Whether it joins a cluster without a vote.
+    pub learner: bool,
+    /// Times and sizes of consensus.
+    pub raft: RaftOptions,
+    /// Between two proofs of freshness.
+    pub confirm_interval: Duration,
+    /// How long a stopping node waits for open requests.
+    pub drain: Duration,
+    /// Bytes of the disk below which no changes are taken; 0 for no such mark.
+    pub min_free: u64,
+    /// The length of a file of the log, in bytes.
+    pub segment_bytes: u64,
+    /// Exposures taken from clients a second.
+    pub exposures_rate: u32,
+    /// Exposures held, about; of those before only the counts stay.
+    pub exposures_held: u64,
+    /// Admin tokens of this node, by which the nodes know each other, too. None: the node is open until the cluster
+    /// has a token.
+    pub admin_tokens: AdminTokens,
+    /// What this release knows: [`Features::THIS`], but for tests of mixed releases.
+    pub features: Features,
+    /// What it breaks on purpose; a release build breaks nothing.
+    #[doc(hidden)]
+    pub broken: Option<Broken>,
+}
+
+impl NodeOptions {
+    /// A single node of this name.
+    pub fn single(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            advertise_api: None,
+            advertise_peer: None,
+            join: Vec::new(),
+            expect: 1,
+            learner: false,
+            raft: RaftOptions::default(),
+            confirm_interval: Duration::from_millis(500),
+            drain: Duration::from_secs(5),
+            min_free: crate::settings::MIN_FREE_DEFAULT,
+            segment_bytes: LogOptions::default().segment_bytes,
+            exposures_rate: RATE_DEFAULT,
+            exposures_held: HELD_DEFAULT,
+            admin_tokens: AdminTokens::default(),
+            features: Features::THIS,
+            broken: None,
+        }
+    }
+
+    /// What consensus is told that this release knows.
+    pub(super) fn features_of_raft(&self) -> Features {
+        #[cfg(debug_assertions)]
+        if Broken::RequestWindow.is(self.broken) {
+            return self.features.forgetful();
+        }
+        self.features
+    }
+}
+
+/// Further options. [`NodeOptions`] cannot gain fields, because programs may construct it.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Extensions {
+    /// The names of `--allowed-host`.
+    pub allowed_hosts: Vec<String>,
+    /// The normalized origins of `--cors-origin`.
+    pub cors_origins: Vec<String>,
+    /// Whether the node joins by itself and, as the leader, repairs the membership.
+    pub autopilot: bool,
+    #[doc(hidden)]
+    pub sinks: Vec<Sink>,
+    #[doc(hidden)]
+    pub oidc: Option<Provider>,
+    #[doc(hidden)]
+    pub disabled_reason: DisabledReason,
+    #[doc(hidden)]
+    pub integrations: Integrations,
+    /// How long a stopping node is not ready, and still serves.
+    pub shutdown_delay: Duration,
+}
+
+/// Where a node keeps its data.
+#[derive(Clone)]
+pub enum Storage {
+    /// A directory of its own.
+    Directory(PathBuf),
+    /// A disk in memory, shared with whoever simulates; nothing runs on another thread.
+    Memory(Arc<dyn Disk>),
+}
+
+/// Everything a node gets from outside.
+pub struct Surroundings {
+    /// Where the data is.
+    pub storage: Storage,
+    /// The clocks.
+    pub clock: Arc<dyn Clock>,
+    /// Opens connections.
+    pub connect: Arc<dyn Connect>,
+    /// Seeds what is random: node ids, cluster ids.
+    pub seed: u64,
+    /// Accepts clients.
+    pub api: Box<dyn Listen>,
+    /// Accepts peers.
+    pub peer: Box<dyn Listen>,
+}

@@ -1,0 +1,342 @@
+//! Delivers events to external systems, at least once.
+//!
+//! The leader sends each environment from a checkpoint, which it advances after the destination has acknowledged.
+//! Nodes exchange checkpoints together with events, outside Raft. Every checkpoint is safe, so an outdated one, or two
+//! nodes that both believe they lead, only cause duplicates.
+
+mod audit;
+mod clickhouse;
+pub mod config;
+mod counts;
+mod delivery;
+mod file;
+#[cfg(any(test, feature = "kafka"))]
+mod kafka;
+mod ledger;
+mod sums;
+#[cfg(test)]
+mod testing;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use pennon_client::api;
+use pennon_raft_store::exposures::{Checkpoint, Event, Exposures, LossCause};
+use pennon_raft_store::raft::Role;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use self::audit::Audit;
+use self::clickhouse::ClickHouse;
+use self::counts::Counter;
+use self::delivery::{Delivery, Sent};
+use self::ledger::Ledger;
+use crate::exposures::json;
+use crate::exposures::sharing::Sharing;
+use crate::outbound::{OutboundError as SinkError, attempt};
+
+const BATCH_LEN: usize = 10_000;
+const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const ATTEMPT_MAX: Duration = Duration::from_secs(60);
+/// How often an audit counts again, a second later, before it takes rows for missing.
+const RECOUNTS: usize = 3;
+/// How long results wait for ClickHouse to receive the latest events.
+const CATCH_UP_MAX: Duration = Duration::from_secs(6);
+
+pub struct Sink {
+    name: String,
+    /// `None` for all.
+    environments: Option<Vec<String>>,
+    destination: Destination,
+}
+
+enum Destination {
+    ClickHouse(Box<ClickHouse>),
+    #[cfg(feature = "kafka")]
+    Kafka(Box<kafka::Kafka>),
+    File(file::Directory),
+}
+
+impl Sink {
+    fn covers(&self, environment: &str) -> bool {
+        self.environments
+            .as_ref()
+            .is_none_or(|names| names.iter().any(|name| name == environment))
+    }
+
+    fn ledger<'a>(&'a self, store: &'a Exposures, environment: &'a str) -> Ledger<'a> {
+        Ledger {
+            store,
+            sink: &self.name,
+            environment,
+        }
+    }
+}
+
+/// What the leader keeps between two audits of an environment.
+#[derive(Default)]
+struct Auditor {
+    audit: Audit,
+    counter: Counter,
+    /// How long the running audit has waited for replicas, which costs the server nothing.
+    waited: Duration,
+    error: Option<String>,
+}
+
+/// What this node has observed of one checkpoint.
+struct Progress {
+    sequence: u64,
+    since: Instant,
+    error: Option<String>,
+}
+
+pub(crate) struct Sinks {
+    sharing: Arc<Sharing>,
+    sinks: Arc<[Sink]>,
+    progress: Mutex<BTreeMap<String, Progress>>,
+    /// For results, by environment.
+    counters: Arc<tokio::sync::Mutex<BTreeMap<String, Counter>>>,
+}
+
+impl Sinks {
+    pub(crate) fn new(sharing: Arc<Sharing>, sinks: Arc<[Sink]>) -> Self {
+        Self {
+            sharing,
+            sinks,
+            progress: Mutex::default(),
+            counters: Arc::default(),
+        }
+    }
+
+    fn progress(&self) -> MutexGuard<'_, BTreeMap<String, Progress>> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs each sink on its own, so that one outage does not delay the others.
+    pub(crate) async fn run(self: Arc<Self>) {
+        join_all(self.sinks.iter().map(|sink| async {
+            let mut auditors = BTreeMap::new();
+            loop {
+                sleep(self.round(sink, &mut auditors).await).await;
+            }
+        }))
+        .await;
+    }
+
+    /// Sends one batch per environment, and returns how long to pause.
+    async fn round(&self, sink: &Sink, auditors: &mut BTreeMap<String, Auditor>) -> Duration {
+        let Some(store) = self
+            .sharing
+            .store()
+            .ok()
+            .filter(|store| store.is_isolated())
+        else {
+            return PAUSE;
+        };
+        let mut pause = PAUSE;
+        for environment in store
+            .environments()
+            .into_iter()
+            .filter(|name| sink.covers(name))
+        {
+            if !matches!(self.sharing.raft.status().role, Role::Leader) {
+                self.observe(sink, &store, &environment, None);
+                continue;
+            }
+            let sent = attempt(ATTEMPT_MAX, self.send(sink, &store, &environment)).await;
+            self.observe(sink, &store, &environment, sent.as_ref().err().cloned());
+            let Ok(Sent { more, gap }) = sent else {
+                pause = RETRY_PAUSE;
+                continue;
+            };
+            let auditor = auditors.entry(environment.clone()).or_default();
+            if gap {
+                auditor.audit.on_gap();
+            }
+            match more {
+                true => pause = Duration::ZERO,
+                false => self.audit_if_due(sink, &store, &environment, auditor).await,
+            }
+        }
+        pause
+    }
+
+    async fn send(
+        &self,
+        sink: &Sink,
+        store: &Arc<Exposures>,
+        environment: &str,
+    ) -> Result<Sent, SinkError> {
+        // A node that was away has not seen some evicted events, which the sink may have all the same. Its peers know that.
+        let generation = store.generation(environment);
+        let cursor = sink.ledger(store, environment).checkpoint().cursor;
+        let is_informed = !cursor.covers(generation) && self.sharing.catch_up(CATCH_UP_MAX).await;
+        let delivery = Delivery {
+            blocking: self.sharing.blocking,
+            node: self.sharing.node,
+            voters: self.sharing.voters(),
+            now_ms: self.sharing.time_ms(),
+            informed: is_informed.then_some(generation),
+        };
+        let mut sent = delivery.send(sink, store, environment).await?;
+        // Until the checkpoint covers this eviction, a new leader that missed it would report a gap.
+        sent.more |= store.generation(environment) != generation;
+        Ok(sent)
+    }
+
+    /// A failed audit does not stop delivery, which needs no permission to read.
+    async fn audit_if_due(
+        &self,
+        sink: &Sink,
+        store: &Arc<Exposures>,
+        environment: &str,
+        auditor: &mut Auditor,
+    ) {
+        let Destination::ClickHouse(server) = &sink.destination else {
+            return;
+        };
+        if !auditor.audit.is_due(self.sharing.time_ms()) {
+            return;
+        }
+        let started = Instant::now();
+        let audit = self.audit(server, store, sink.ledger(store, environment), auditor);
+        let error = attempt(ATTEMPT_MAX, audit).await.err();
+        let waited = std::mem::take(&mut auditor.waited);
+        let took = started.elapsed().saturating_sub(waited);
+        auditor.audit.schedule(self.sharing.time_ms(), took);
+        if let Some(why) = error.as_ref().filter(|_| error != auditor.error) {
+            tracing::warn!(
+                sink = sink.name,
+                environment,
+                why,
+                "cannot check ClickHouse for missing rows"
+            );
+        }
+        auditor.error = error;
+    }
+
+    async fn audit(
+        &self,
+        server: &ClickHouse,
+        store: &Arc<Exposures>,
+        ledger: Ledger<'_>,
+        auditor: &mut Auditor,
+    ) -> Result<(), SinkError> {
+        let epoch = store.epoch(ledger.environment);
+        // The sink sends nothing meanwhile, so the table should have exactly the events before the checkpoint.
+        let Some(end) = store.position(&ledger.checkpoint().cursor) else {
+            return Ok(());
+        };
+        let Some(mut held) = server.row_counts(ledger.environment, epoch).await? else {
+            return Ok(());
+        };
+        let count = {
+            let mut counter = std::mem::take(&mut auditor.counter);
+            let store = store.clone();
+            let environment = ledger.environment.to_owned();
+            move || (counter.count(&store, &environment, end), counter)
+        };
+        let (delivered, counter) = self.sharing.blocking.run(count).await?;
+        auditor.counter = counter;
+        let delivered = delivered?;
+        // The last batch has just been sent, so a replica may not have it yet.
+        for _ in 0..RECOUNTS {
+            if !audit::lacks_rows(ledger, &delivered, &held) {
+                break;
+            }
+            sleep(PAUSE).await;
+            auditor.waited += PAUSE;
+            let again = server.row_counts(ledger.environment, epoch).await?;
+            held = again.unwrap_or(held);
+        }
+        if store.epoch(ledger.environment) == epoch {
+            let now_ms = self.sharing.time_ms();
+            auditor.audit.on_counts(ledger, &delivered, &held, now_ms);
+        }
+        Ok(())
+    }
+
+    fn observe(&self, sink: &Sink, store: &Exposures, environment: &str, error: Option<String>) {
+        let (consumer, since) = (sink.ledger(store, environment).consumer(), Instant::now());
+        let Checkpoint {
+            sequence, cursor, ..
+        } = store.checkpoint(&consumer);
+        let mut all = self.progress();
+        let seen = all.entry(consumer).or_insert(Progress {
+            sequence,
+            since,
+            error: None,
+        });
+        if seen.sequence != sequence || store.unread(environment, &cursor, store.end()) == 0 {
+            (seen.sequence, seen.since) = (sequence, since);
+        }
+        if let Some(why) = error.as_ref().filter(|_| error != seen.error) {
+            tracing::warn!(
+                sink = sink.name,
+                environment,
+                why,
+                "cannot deliver events; retrying"
+            );
+        }
+        seen.error = error;
+    }
+
+    pub(crate) fn status(&self, store: &Exposures, environment: &str) -> Vec<api::SinkStatus> {
+        // Events that the nodes have lost may never have been delivered.
+        let losses = store.losses(environment, None).into_iter();
+        let losses = losses.filter(|loss| loss.cause != LossCause::BrowserBudget);
+        let last_loss_ms = losses.map(|loss| loss.until_ms).max();
+        let progress = self.progress();
+        self.sinks
+            .iter()
+            .filter(|sink| sink.covers(environment))
+            .map(|sink| {
+                let ledger = sink.ledger(store, environment);
+                let checkpoint = ledger.checkpoint();
+                let seen = progress.get(&ledger.consumer());
+                build!(api::SinkStatus {
+                    name: sink.name.clone(),
+                    lag: store.unread(environment, &checkpoint.cursor, store.end()),
+                    stalled_seconds: seen.map_or(0, |seen| seen.since.elapsed().as_secs()),
+                    gap: checkpoint.lost_until_ms.is_some()
+                        || ledger.unsent().get() > 0
+                        || ledger.lost_in_all().get() > 0,
+                    last_gap_ms: ledger.last_gap_ms().nonzero().max(last_loss_ms),
+                    oversized: ledger.oversized().nonzero(),
+                    missing: ledger.missing().nonzero(),
+                    error: seen.and_then(|seen| seen.error.clone())
+                })
+            })
+            .collect()
+    }
+
+    /// The environment's first ClickHouse sink.
+    fn clickhouse(&self, environment: &str) -> Option<(&Sink, &ClickHouse)> {
+        self.sinks.iter().find_map(|sink| match &sink.destination {
+            Destination::ClickHouse(server) if sink.covers(environment) => Some((sink, &**server)),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn has_clickhouse(&self, environment: &str) -> bool {
+        self.clickhouse(environment).is_some()
+    }
+}
+
+/// An event as one line of JSON, with its environment.
+fn line(event: &Event) -> String {
+    #[derive(Serialize)]
+    struct Line<'a> {
+        environment: &'a str,
+        #[serde(flatten)]
+        event: api::Event,
+    }
+    serde_json::to_string(&Line {
+        environment: &event.environment,
+        event: json::shown(event),
+    })
+    .unwrap_or_default()
+}
