@@ -37,8 +37,12 @@ const ARROWS: &[(&str, &str)] = &[
         "evaluator raft-store client client-core import editing analysis",
     ),
     (
+        "pennon-cli",
+        "evaluator raft-store client client-core import editing",
+    ),
+    (
         "pennon-node",
-        "evaluator raft-store client client-core import editing analysis server",
+        "evaluator raft-store client client-core import editing analysis server cli",
     ),
     ("jepsen-like-tests", "evaluator raft-store client"),
     (
@@ -56,6 +60,7 @@ const NODE_CRATES: &[&str] = &[
     "node/editing",
     "node/analysis",
     "node/server",
+    "node/cli",
     "node",
 ];
 
@@ -75,12 +80,12 @@ const TIME_OF_DAY: [(&str, &str); 26] = [
         "checks it against the voters",
     ),
     (
-        "node/src/cli/commands/pending/print.rs",
+        "node/cli/src/commands/pending/print.rs",
         "says whether a change is overdue",
     ),
     ("node/server/src/http/handlers/preview.rs", "the same"),
     (
-        "node/src/cli/commands/replay.rs",
+        "node/cli/src/commands/replay.rs",
         "supplies $now to lines without a time",
     ),
     (
@@ -114,7 +119,7 @@ const TIME_OF_DAY: [(&str, &str); 26] = [
     ("node/server/src/clock.rs", "hands it in"),
     ("node/server/src/auth.rs", "expires tokens"),
     (
-        "node/src/cli/commands/token.rs",
+        "node/cli/src/commands/token.rs",
         "turns --expires into a time",
     ),
     (
@@ -126,13 +131,13 @@ const TIME_OF_DAY: [(&str, &str); 26] = [
         "node/server/src/streams/hub.rs",
         "a number that differs from one start to the next; the propagation metric",
     ),
-    ("node/src/cli/commands/watch.rs", "shows it"),
+    ("node/cli/src/commands/watch.rs", "shows it"),
     (
         "node/src/cli/commands/tls.rs",
         "says when a new certificate ends",
     ),
     (
-        "node/src/cli/commands/doctor/look.rs",
+        "node/cli/src/commands/doctor/look.rs",
         "compares the clocks of nodes with the one here",
     ),
     (

@@ -34,6 +34,7 @@ CRATES = (
     "editing",
     "analysis",
     "server",
+    "cli",
     "node",
 )
 # The changelog of 0.2.0 documents this break. The list of 0.2.0 has the enum frozen.

@@ -6,16 +6,10 @@
 //! command returns a `Failure` instead of printing it, so that exit codes are chosen in one place.
 
 mod commands;
-mod compact;
-mod failure;
 mod help;
-mod input;
 mod log_targets;
-mod output;
 #[cfg(test)]
 mod reference;
-mod remote;
-mod signals;
 
 use std::pin::pin;
 use std::process::ExitCode;
@@ -25,16 +19,17 @@ use std::time::Duration;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use pennon_cli::commands::pending::{PendingKind, PendingVerb};
+use pennon_cli::commands::{
+    audit, cluster, delivery, doctor, edit, evaluate, events, explain, login, objects, pending,
+    replay, repository, usage, watch, write,
+};
+use pennon_cli::failure::{Exit, Failure};
+use pennon_cli::remote::connection::ConnectionArgs;
+use pennon_cli::remote::hints;
 use pennon_raft_store::level::FEATURE_LEVEL;
 
-use self::commands::pending::{PendingKind, PendingVerb};
-use self::commands::{
-    audit, backup, cluster, completions, delivery, dev, doctor, edit, evaluate, events, explain,
-    login, objects, pending, replay, repository, schema, serve, tls, usage, watch, write,
-};
-use self::failure::{Exit, Failure};
-use self::remote::connection::ConnectionArgs;
-use self::remote::hints;
+use crate::cli::commands::{backup, completions, dev, schema, serve, tls};
 
 /// How long threads that still work may take once everything else has ended.
 const THREADS_GRACE: Duration = Duration::from_secs(2);

@@ -1,12 +1,11 @@
 //! Generates `docs/cli.md` from the command definitions, and checks that it is up to date.
 
 use clap::{Arg, Args, Command};
+use pennon_cli::commands::edit::ReviewArgs;
+use pennon_cli::commands::objects::past::{DiffCommand, RevertCommand};
+use pennon_cli::commands::write::{DeleteCommand, PutCommand, WriteArgs};
+use pennon_cli::input::values::AttributeArgs;
 use pennon_server::settings::Additional;
-
-use super::commands::edit::ReviewArgs;
-use super::commands::objects::past::{DiffCommand, RevertCommand};
-use super::commands::write::{DeleteCommand, PutCommand, WriteArgs};
-use super::input::values::AttributeArgs;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md");
 const REGENERATE: &str = "PENNON_FREEZE=1 cargo test --workspace --lib cli::reference";

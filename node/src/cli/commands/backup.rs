@@ -11,13 +11,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use pennon_cli::commands::change_sets::{ChangeSets, Write, id_of};
+use pennon_cli::commands::objects::lists::print_rows;
+use pennon_cli::commands::write::{WriteArgs, send};
+use pennon_cli::commands::{delivery, repository};
+use pennon_cli::compact::Compact;
+use pennon_cli::failure::{Exit, Failure};
+use pennon_cli::output::terminal::{Cell, Joined, Paint, SHOWN_MAX, Terminal, agree, counted};
+use pennon_cli::output::warnings;
+use pennon_cli::remote::connection::Asking;
 use pennon_client::Version;
-use pennon_client::api::{ObjectName, Restored, RestoredObject, ops};
+use pennon_client::api::{Restored, RestoredObject, ops};
 use pennon_editing::kinds::KindSpec;
 use pennon_editing::present::named;
 use pennon_editing::stored;
 use pennon_raft_store::backup::{self, Backup, FirstNode, MAGIC, Recovered, Source};
-use pennon_raft_store::command::{ClusterId, ObjectId, ObjectKind};
+use pennon_raft_store::command::{ClusterId, ObjectKind};
 use pennon_raft_store::disk::{Disk, RealDisk};
 use pennon_raft_store::identity::DirectoryLock;
 use pennon_raft_store::machine::Machine;
@@ -28,16 +37,6 @@ use pennon_server::settings::{LISTEN_DEFAULT, PEER_LISTEN_DEFAULT};
 use pennon_server::verify;
 use rand::RngExt;
 use serde_json::{Value, json};
-
-use crate::cli::commands::change_sets::{ChangeSets, Write};
-use crate::cli::commands::objects::lists::print_rows;
-use crate::cli::commands::write::{WriteArgs, send};
-use crate::cli::commands::{delivery, repository};
-use crate::cli::compact::Compact;
-use crate::cli::failure::{Exit, Failure};
-use crate::cli::output::terminal::{Cell, Joined, Paint, SHOWN_MAX, Terminal, agree, counted};
-use crate::cli::output::warnings;
-use crate::cli::remote::connection::Asking;
 
 #[derive(Args, Debug)]
 #[command(
@@ -304,19 +303,6 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         warnings::report(&asking.terminal, &restored.warnings);
     }
     delivery::report(&asking, restored.delivery)
-}
-
-pub(crate) fn id_of(name: &ObjectName) -> Result<ObjectId, Failure> {
-    let environment = name.environment.as_deref().and_then(|key| key.parse().ok());
-    let kind = name.kind.parse().ok();
-    let id = kind.and_then(|kind| ObjectId::new(kind, environment, &name.key).ok());
-    let text = || {
-        format!(
-            "this release cannot restore objects of kind {:?}; upgrade the CLI",
-            name.kind
-        )
-    };
-    id.ok_or_else(|| Failure::other(text()))
 }
 
 fn report(

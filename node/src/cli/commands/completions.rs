@@ -2,9 +2,8 @@
 
 use clap::{Args, Command};
 use clap_complete::Shell;
-
-use crate::cli::failure::Failure;
-use crate::cli::output::terminal::Terminal;
+use pennon_cli::failure::Failure;
+use pennon_cli::output::terminal::Terminal;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

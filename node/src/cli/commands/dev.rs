@@ -17,6 +17,10 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::{join_all, select_all};
+use pennon_cli::failure::Failure;
+use pennon_cli::output::terminal::{Terminal, counted};
+use pennon_cli::remote::connection::Asking;
+use pennon_cli::signals::Signals;
 use pennon_client::api::{WriteOperation, ops};
 use pennon_raft_store::command::ObjectKind;
 use pennon_server::net::TcpConnect;
@@ -27,11 +31,6 @@ use serde_json::Value;
 use tokio::net::TcpListener;
 
 use crate::cli::commands::serve::{self, Wires};
-
-use crate::cli::failure::Failure;
-use crate::cli::output::terminal::{Terminal, counted};
-use crate::cli::remote::connection::Asking;
-use crate::cli::signals::Signals;
 
 /// Nodes of a dev cluster at most.
 const NODES_MAX: u16 = 9;

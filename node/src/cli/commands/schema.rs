@@ -2,11 +2,10 @@
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use pennon_cli::failure::Failure;
+use pennon_cli::output::terminal::Terminal;
 use pennon_editing::kinds::{KINDS, KindSpec};
 use pennon_server::http::json_schema;
-
-use crate::cli::failure::Failure;
-use crate::cli::output::terminal::Terminal;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -11,6 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use pennon_cli::failure::Failure;
+use pennon_cli::output::terminal::may_colour;
+use pennon_cli::signals::Signals;
 use pennon_raft_store::raft::RaftOptions;
 use pennon_server::auth::AdminTokens;
 use pennon_server::broken::{Broken, VARIABLE};
@@ -30,10 +33,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::net::TcpListener;
 use tracing_subscriber::EnvFilter;
 
-use crate::cli::failure::Failure;
 use crate::cli::log_targets;
-use crate::cli::output::terminal::may_colour;
-use crate::cli::signals::Signals;
 
 /// Between two lines about what is still waited for.
 const STILL_WAITING: Duration = Duration::from_secs(5);
@@ -68,10 +68,11 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
         .config
         .as_deref()
         .map(settings::read_file)
-        .transpose()?;
+        .transpose()
+        .map_err(unusable)?;
     let (given, additional) = file.unwrap_or_default();
     let (extensions, log_format) = configure(command.additional.or(additional))?;
-    let settings = command.given.or(given).resolve()?;
+    let settings = command.given.or(given).resolve().map_err(unusable)?;
     if extensions.autopilot && settings.join.len() > settings.expect as usize {
         return Err(Failure::usage(
             "with --autopilot, all --join addresses form the cluster: remove --expect",
@@ -205,8 +206,8 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
     };
     let webhooks = Webhooks::new(&webhook_allow.unwrap_or_default());
     let extensions = build!(Extensions {
-        allowed_hosts: settings::allowed_hosts(&allowed_host)?,
-        cors_origins: settings::cors_origins(&cors_origin)?,
+        allowed_hosts: settings::allowed_hosts(&allowed_host).map_err(unusable)?,
+        cors_origins: settings::cors_origins(&cors_origin).map_err(unusable)?,
         autopilot: autopilot.unwrap_or(false),
         sinks: read_sinks(sinks_file)?,
         oidc: oidc.map_err(invalid("--oidc-file"))?,
@@ -458,8 +459,6 @@ pub(crate) fn start_logging(log: &str, format: LogFormat) -> Result<(), Failure>
     set.map_err(|why| Failure::other(format!("cannot initialize logging: {why}")))
 }
 
-impl From<SettingsError> for Failure {
-    fn from(error: SettingsError) -> Failure {
-        Failure::usage(error.to_string())
-    }
+fn unusable(error: SettingsError) -> Failure {
+    Failure::usage(error.to_string())
 }

@@ -12,15 +12,14 @@ use clap::{Args, Subcommand};
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
+use pennon_cli::failure::Failure;
+use pennon_cli::output::terminal::{Terminal, shown};
 use pennon_server::net::tls::{Files, Identity};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use serde_json::json;
-
-use crate::cli::failure::Failure;
-use crate::cli::output::terminal::{Terminal, shown};
 
 /// The name of an authority, before what tells it from others.
 const AUTHORITY: &str = "Pennon cluster authority";

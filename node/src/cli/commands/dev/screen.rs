@@ -6,13 +6,12 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use pennon_cli::commands::objects::lists::{describe, serves, state};
+use pennon_cli::failure::Failure;
+use pennon_cli::output::terminal::{Cell, Paint, counted, cut, shown};
+use pennon_cli::remote::connection::{Asking, URL_DEFAULT};
 use pennon_client::api::Object;
 use pennon_raft_store::command::ObjectKind;
-
-use crate::cli::commands::objects::lists::{describe, serves, state};
-use crate::cli::failure::Failure;
-use crate::cli::output::terminal::{Cell, Paint, counted, cut, shown};
-use crate::cli::remote::connection::{Asking, URL_DEFAULT};
 
 /// Flags in the table at most; `pennon flag list` shows them all.
 const FLAGS_MAX: usize = 20;

@@ -1,6 +1,7 @@
 //! Two weeks of simulated events for the sample experiment.
 
 use pennon_analysis::sums::DAY_MS;
+use pennon_cli::failure::Failure;
 use pennon_evaluator::Subject;
 use pennon_raft_store::exposures::{Body, Event};
 use pennon_server::core::Core;
@@ -9,7 +10,6 @@ use rand::{RngExt, SeedableRng};
 use smol_str::format_smolstr;
 
 use super::READY_MAX;
-use crate::cli::failure::Failure;
 
 const ENVIRONMENT: &str = "production";
 const FLAG: &str = "search.similar-items";

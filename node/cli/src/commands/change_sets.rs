@@ -1,0 +1,350 @@
+//! Writes that may not fit into one change set, for `apply`, `import` and `restore`.
+//!
+//! What fits is sent as one change set. Anything larger is ordered so that each change set finds what it refers to.
+
+use std::collections::BTreeMap;
+
+use pennon_client::api::ObjectName;
+use pennon_client::api::{Change, ChangesWritten, DryRun, PendingWritten, ops};
+use pennon_editing::present::named;
+use pennon_editing::stored::segments_named;
+use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::{DEPTH_MAX, Version};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::plan::WRITES_MAX;
+use serde_json::{Value, json};
+
+use super::write::WriteArgs;
+use crate::compact::Compact;
+use crate::failure::{Exit, Failure};
+use crate::output::warnings;
+use crate::remote::connection::Asking;
+
+/// The most JSON bytes that are sent as the only change set.
+const SINGLE_BYTES_MAX: usize = 15 << 20;
+/// The size of one of several change sets. The leader decides nothing else meanwhile, so they are small.
+const PART_WRITES: usize = 2_000;
+const PART_BYTES: usize = 2 << 20;
+
+const RESTORE_AGAIN: &str = "Restoring again overwrites what was changed meanwhile, \
+    including kill switches. Check with --dry-run first.";
+
+/// One conditional write.
+pub struct Write<'a> {
+    pub object: &'a ObjectId,
+    /// The current version, or 0.
+    pub version: u64,
+    pub before: Option<Compact>,
+    /// `None` deletes.
+    pub after: Option<Compact>,
+}
+
+/// The response to the last change set, with the results and warnings of all.
+pub struct Posted {
+    pub written: ChangesWritten,
+    pub(crate) pending: Option<PendingWritten>,
+    /// For `-o json`. Of several change sets, it has only the last one's `results`.
+    pub(crate) json: Value,
+}
+
+pub struct ChangeSets<'a> {
+    writes: Vec<Write<'a>>,
+    /// Indexes into `writes`.
+    sets: Vec<Vec<usize>>,
+}
+
+impl<'a> ChangeSets<'a> {
+    pub fn new(writes: Vec<Write<'a>>) -> Self {
+        let size = |write: &Write<'_>| {
+            write.after.as_deref().map_or(0, str::len) + write.object.key().len() + 100
+        };
+        let sizes = Vec::from_iter(writes.iter().map(size));
+        if writes.len() <= WRITES_MAX && sizes.iter().sum::<usize>() <= SINGLE_BYTES_MAX {
+            return Self {
+                sets: vec![(0..writes.len()).collect()],
+                writes,
+            };
+        }
+        let depths = [depths(&writes, false), depths(&writes, true)];
+        let place = |at: &usize| {
+            let (node, deletes) = (node(writes[*at].object), writes[*at].after.is_none());
+            let depth = depths[usize::from(deletes)].get(&node).copied();
+            let sign = if deletes { -1 } else { 1 };
+            let order = [node.0, depth.unwrap_or(0)].map(|rank| sign * i16::from(rank));
+            (deletes, order, node)
+        };
+        let mut order = Vec::from_iter(0..writes.len());
+        order.sort_by_cached_key(place);
+        let (mut sets, mut bytes) = (Vec::<Vec<usize>>::new(), 0);
+        for group in order.chunk_by(|a, b| place(a) == place(b)) {
+            let size: usize = group.iter().map(|at| sizes[*at]).sum();
+            bytes += size;
+            match sets
+                .last_mut()
+                .filter(|set| set.len() + group.len() <= PART_WRITES && bytes <= PART_BYTES)
+            {
+                Some(set) => set.extend(group),
+                None => {
+                    sets.push(group.to_vec());
+                    bytes = size;
+                }
+            }
+        }
+        Self { writes, sets }
+    }
+
+    pub fn len(&self) -> usize {
+        self.sets.len()
+    }
+
+    pub fn is_atomic(&self) -> bool {
+        self.sets.len() == 1
+    }
+
+    /// Says so if there are several. Call it before asking for confirmation.
+    pub fn announce(&self, asking: &Asking) {
+        if !self.is_atomic() {
+            asking.terminal.note(format!(
+                "{} writes need {} change sets. Each is atomic, but clients see the states in \
+                 between.",
+                self.writes.len(),
+                self.sets.len()
+            ));
+        }
+    }
+
+    /// Sends the change sets in order. Pointers in the result, and in a failure, start with an index into the writes.
+    pub async fn post(
+        &self,
+        asking: &Asking,
+        why: &WriteArgs,
+        restores: bool,
+    ) -> Result<Posted, Failure> {
+        self.check_deferrable(why)?;
+        let mut all = ChangesWritten::default();
+        let mut json = Value::Null;
+        for (done, set) in self.sets.iter().enumerate() {
+            let relocated = |pointer: &str| relocated(set, pointer);
+            let is_last = done + 1 == self.sets.len();
+            let why = if is_last {
+                why.clone()
+            } else {
+                why.committed()
+            };
+            let post = ops::PostChanges::new(&self.body(set)).restore(restores.then_some(true));
+            let sent = why.send(asking, post).await;
+            let response = match sent.map_err(|failure| failure.with_places(relocated)) {
+                Ok(response) => response,
+                Err(failure) if done == 0 => return Err(failure),
+                Err(failure) => {
+                    let rest = match restores {
+                        true => RESTORE_AGAIN,
+                        false if failure.exit() == Exit::Failure => {
+                            "Correct the error, then run the command again for the rest."
+                        }
+                        false => "Run the command again for the rest.",
+                    };
+                    return Err(failure.hint(format!(
+                        "{done} of {} change sets were written before this one. {rest}",
+                        self.sets.len()
+                    )));
+                }
+            };
+            if is_last {
+                json = response.json();
+            }
+            let pending = response.pending()?;
+            let written = response.into_inner();
+            if self.is_atomic() {
+                return Ok(Posted {
+                    written,
+                    pending,
+                    json,
+                });
+            }
+            // Now, because the next change set may fail or the command be interrupted.
+            warnings::report_general(&asking.terminal, &written.warnings);
+            all.results.extend(written.results);
+            for mut warning in written.warnings {
+                warning.pointer = relocated(&warning.pointer).unwrap_or_default();
+                all.warnings.push(warning);
+            }
+            all.version = written.version;
+            all.delivery = written.delivery;
+            asking.terminal.note(format!(
+                "change set {} of {}: version {}",
+                done + 1,
+                self.sets.len(),
+                all.version
+            ));
+        }
+        json["warnings"] = json!(all.warnings);
+        json["change_sets"] = self.sets.len().into();
+        Ok(Posted {
+            written: all,
+            pending: None,
+            json,
+        })
+    }
+
+    /// Names the other projects that the writes affect, and fails if a limited role does not allow them.
+    /// A dry run also fails where the first change set would.
+    ///
+    /// With `is_agreed`, nobody waits for these warnings. The writes return them too, so they are not sent twice.
+    pub(crate) async fn check(
+        &self,
+        asking: &Asking,
+        why: &WriteArgs,
+        is_agreed: bool,
+    ) -> Result<(), Failure> {
+        let mut all = Vec::new();
+        let session = asking.call(ops::GetSession::new()).await;
+        let is_limited = session
+            .as_ref()
+            .is_ok_and(|one| one.limited_roles.is_some());
+        if is_agreed && !why.is_dry_run() && session.is_ok() && !is_limited {
+            return Ok(());
+        }
+        for set in self.sets.iter().filter(|set| !set.is_empty()) {
+            let check = ops::CheckChanges::new(&self.body(set));
+            match asking.question(check).await {
+                Ok(checked) => all.extend(checked.into_inner().warnings),
+                Err(failure) if is_limited => return Err(failure),
+                // An older node has no projects, and a viewer may still see a dry run.
+                Err(_) => break,
+            }
+        }
+        if why.is_dry_run() {
+            self.validate(asking, why).await?;
+        }
+        all.retain(|one| !why.is_override || one.code != "approval-required");
+        if !why.is_dry_run() || why.is_deferred() {
+            all.retain(|one| !matches!(&*one.code, "approval-required" | "pending-change"));
+        }
+        warnings::report(&asking.terminal, &all);
+        Ok(())
+    }
+
+    fn check_deferrable(&self, why: &WriteArgs) -> Result<(), Failure> {
+        if why.is_deferred() && !self.is_atomic() {
+            let text = "only one change set can be scheduled or approved; split the change";
+            return Err(Failure::usage(text));
+        }
+        Ok(())
+    }
+
+    /// Has the node plan the first change set. The others can depend on it.
+    async fn validate(&self, asking: &Asking, why: &WriteArgs) -> Result<(), Failure> {
+        self.check_deferrable(why)?;
+        let Some(first) = self.sets.first().filter(|set| !set.is_empty()) else {
+            return Ok(());
+        };
+        let post = why.on(ops::PostChanges::new(&self.body(first)));
+        let previewed = asking.question(DryRun::new(post)).await;
+        if let Ok(preview) = &previewed {
+            let all = preview.warnings.iter();
+            let conflicts = all.filter(|one| one.code == "pending-conflict");
+            warnings::report(&asking.terminal, conflicts);
+        }
+        let unchecked = match previewed {
+            Ok(_) if self.is_atomic() => return Ok(()),
+            Ok(_) => "only the first change set was validated",
+            Err(failure) if failure.exit() == Exit::Denied && !why.is_override => {
+                "this token may not make these changes, so they were not validated"
+            }
+            Err(failure) => return Err(failure.with_places(|pointer| relocated(first, pointer))),
+        };
+        asking.terminal.note(format!("warning: {unchecked}"));
+        Ok(())
+    }
+
+    fn body(&self, set: &[usize]) -> Value {
+        let changes = set.iter().map(|at| {
+            let write = &self.writes[*at];
+            let expected = Version::new(write.version).unwrap_or(Version::MAX); // I2
+            // The value is set afterwards, because `json!` would copy it.
+            let put = write.after.as_ref().map(|_| json!({}));
+            let mut change = json!(Change::new(named(write.object), put, Some(expected)));
+            if let Some(after) = &write.after {
+                change["value"] = after.value();
+            }
+            change
+        });
+        changes.collect()
+    }
+}
+
+/// Turns a pointer into one change set into a pointer into all writes.
+fn relocated(set: &[usize], pointer: &str) -> Option<String> {
+    let pointer = pointer.strip_prefix('/')?;
+    let (at, rest) = pointer.split_at(pointer.find('/').unwrap_or(pointer.len()));
+    Some(format!("/{}{rest}", set.get(at.parse::<usize>().ok()?)?))
+}
+
+/// What is written together: a rank, the environment of a segment, and a key. A flag includes its policies.
+type Node<'a> = (u8, Option<&'a str>, &'a str);
+
+const SEGMENTS: u8 = 2;
+const FLAGS: u8 = 3;
+
+fn node(object: &ObjectId) -> Node<'_> {
+    match object.kind() {
+        ObjectKind::Setting | ObjectKind::Environment => (0, None, object.key()),
+        ObjectKind::Segment => (
+            SEGMENTS,
+            object.environment().map(|key| key.as_str()),
+            object.key(),
+        ),
+        ObjectKind::Flag | ObjectKind::Policy => (FLAGS, None, object.key()),
+        ObjectKind::Experiment => (FLAGS + 1, None, object.key()),
+        _ => (1, None, object.key()),
+    }
+}
+
+/// The length of the longest chain of prerequisites or segments below each node that is put, or that is deleted.
+fn depths<'a>(writes: &[Write<'a>], deleted: bool) -> BTreeMap<Node<'a>, u8> {
+    let mut edges = Vec::new();
+    for write in writes.iter().filter(|one| one.after.is_none() == deleted) {
+        let (user, Some(value)) = (
+            node(write.object),
+            write.after.as_ref().or(write.before.as_ref()),
+        ) else {
+            continue;
+        };
+        let used = match write.object.kind() {
+            ObjectKind::Segment => segments_named(ObjectKind::Segment, value),
+            _ if !value.contains("prerequisites") => continue,
+            _ => {
+                let needed = Policy::parse(value).map(|policy| policy.prerequisites);
+                let needed = needed.into_iter().flatten();
+                needed.map(|one| one.flag.to_string()).collect()
+            }
+        };
+        edges.extend(used.into_iter().map(|key| (user, key)));
+    }
+    let mut depths = BTreeMap::new();
+    for _ in 0..DEPTH_MAX {
+        let before = std::mem::take(&mut depths);
+        for (user, used) in &edges {
+            let depth = depths.entry(*user).or_insert(0);
+            *depth = (*depth).max(before.get(&(user.0, user.1, used.as_str())).unwrap_or(&0) + 1);
+        }
+        if depths == before {
+            break;
+        }
+    }
+    depths
+}
+
+pub fn id_of(name: &ObjectName) -> Result<ObjectId, Failure> {
+    let environment = name.environment.as_deref().and_then(|key| key.parse().ok());
+    let kind = name.kind.parse().ok();
+    let id = kind.and_then(|kind| ObjectId::new(kind, environment, &name.key).ok());
+    let text = || {
+        format!(
+            "this release cannot restore objects of kind {:?}; upgrade the CLI",
+            name.kind
+        )
+    };
+    id.ok_or_else(|| Failure::other(text()))
+}

@@ -1,0 +1,316 @@
+//! Who has a version: what a write with `--ack` came to, and `pennon status`.
+//!
+//! What must hold: whoever is missing is named, with why and with the time after which it can no
+//! longer call what it has fresh; exit code 0 means that nobody is missing.
+
+use std::time::Duration;
+
+use clap::Args;
+use pennon_client::api::{
+    Delivery, ExposureCount, FlagStatus, Laggard, LaggardState, NodePart, ObjectName,
+    WriteDelivery, ops,
+};
+use pennon_evaluator::Version;
+
+use crate::failure::{Exit, Failure};
+use crate::input::values::EnvArgs;
+use crate::output::terminal::{Cell, Paint, SHOWN_MAX, counted, json_name, or_dash, shown};
+use crate::remote::connection::Asking;
+use crate::remote::hints;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  pennon status --env production                    delivery status of the environment
+  pennon status checkout.new-ui --env production    delivery status of a flag's last change
+
+Exit code 7 if a connected client has not received the change.")]
+pub struct StatusCommand {
+    /// Flag key; omit for the whole environment
+    flag: Option<String>,
+
+    #[command(flatten)]
+    scope: EnvArgs,
+}
+
+/// `pennon status`.
+pub async fn status(command: StatusCommand, asking: Asking) -> Result<(), Failure> {
+    let env = &command.scope.env;
+    let response = match &command.flag {
+        Some(flag) => {
+            let found = asking.call(ops::GetFlagStatus::new(env, flag)).await;
+            let found = hints::at(&asking, &ObjectName::policy(env, flag), found).await?;
+            found.map(|status| (flag_headline(&status), status.delivery))
+        }
+        None => {
+            let found = asking.call(ops::GetStatus::new(env)).await;
+            let found = hints::in_environment(&asking, env, found).await?;
+            found.map(|status| {
+                let (last, now) = (status.changed_at, status.version);
+                let headline = format!("{env}: last changed at version {last}, now at {now}");
+                (headline, status.delivery)
+            })
+        }
+    };
+    let (headline, delivery) = &*response;
+    if asking.terminal.is_table() {
+        asking.terminal.line(shown(headline))?;
+        people(&asking, delivery)?;
+    } else {
+        asking.terminal.value(&response.json())?;
+    }
+    let mut laggards = delivery.laggards.iter().flatten();
+    match laggards.any(|one| one.state != LaggardState::Disconnected) {
+        true => Err(Failure::silent(Exit::CheckFailed)),
+        false => Ok(()),
+    }
+}
+
+fn flag_headline(status: &FlagStatus) -> String {
+    let on = if status.enabled {
+        "enabled"
+    } else {
+        "disabled"
+    };
+    let mut text = format!(
+        "{}: {on} in {}, since version {}",
+        status.flag, status.environment, status.config_version
+    );
+    if let Some(change) = &status.last_change {
+        text += &format!(" by {} at {}", change.updated_by, change.updated_at);
+        text.extend(change.reason.iter().map(|why| format!(": {why}")));
+    }
+    text.extend(seen(status.exposures.as_deref()).map(|seen| format!("\n{seen}")));
+    text
+}
+
+/// How often each variant of a flag was seen; nothing when none was.
+fn seen(exposures: Option<&[ExposureCount]>) -> Option<String> {
+    let counts = exposures?.iter().map(|one| match &one.experiment {
+        Some(experiment) => format!("{} {} (in {experiment})", one.variant, one.count),
+        None => format!("{} {}", one.variant, one.count),
+    });
+    let counts: Vec<_> = counts.collect();
+    (!counts.is_empty()).then(|| format!("exposures: {}", counts.join(", ")))
+}
+
+/// Prints the result of `--ack`, if the write waited for more than the commit.
+pub fn report(asking: &Asking, waited: Option<WriteDelivery>) -> Result<(), Failure> {
+    let Some(waited) = waited else { return Ok(()) };
+    if asking.terminal.is_table() {
+        match waited.r#for.as_str() {
+            "applied" => asking.terminal.line(nodes(&waited.delivery))?,
+            _ => people(asking, &waited.delivery)?,
+        }
+    }
+    match waited.complete {
+        true => Ok(()),
+        // What was written stands; everything is said.
+        false => Err(Failure::silent(Exit::CheckFailed)),
+    }
+}
+
+/// Which nodes have it.
+fn nodes(delivery: &Delivery) -> String {
+    let names = |wanted: fn(&NodePart) -> bool| {
+        let nodes = delivery.nodes.iter().filter(|node| wanted(node));
+        let names = nodes.map(|node| shown(&node.name));
+        names.collect::<Vec<_>>().join(", ")
+    };
+    let applied = names(|node| node.applied);
+    let behind = names(|node| node.answers && !node.applied);
+    let silent = names(|node| !node.answers);
+    let applied = Some(applied).filter(|names| !names.is_empty());
+    let mut text = format!("applied on {}", applied.as_deref().unwrap_or("no node"));
+    for (what, which) in [("pending on", behind), ("no response from", silent)] {
+        if !which.is_empty() {
+            text += &format!("; {what} {which}");
+        }
+    }
+    text
+}
+
+/// Which evaluators have it, and who is missing.
+fn people(asking: &Asking, delivery: &Delivery) -> Result<(), Failure> {
+    let terminal = &asking.terminal;
+    terminal.line(summary(delivery))?;
+    let all = delivery.laggards.as_deref().unwrap_or_default();
+    if !all.is_empty() {
+        let rows = all.iter().take(SHOWN_MAX).map(row);
+        let header = ["LAGGARD", "STATE", "NODE", "VERSION", "SEEN", "STALE IN"];
+        terminal.line(terminal.table(&header, rows))?;
+    }
+    terminal.more(delivery.laggards_total.unwrap_or_default() as usize)?;
+    if let Some(doubt) = doubt(delivery) {
+        terminal.line(doubt)?;
+    }
+    if all
+        .iter()
+        .any(|one| one.state == "needs-upgrade".to_owned().into())
+    {
+        return terminal.line(
+            "clients that need an upgrade cannot read this change and serve the default in their \
+             code",
+        );
+    }
+    match delivery.settled_in_ms {
+        Some(0) | None => Ok(()),
+        Some(ms) => terminal.line(format!(
+            "within {} every client is up to date or reports STALE",
+            seconds(Duration::from_millis(ms))
+        )),
+    }
+}
+
+fn summary(delivery: &Delivery) -> String {
+    let connected = usize::try_from(delivery.connected.unwrap_or(0)).unwrap_or(usize::MAX);
+    let who = counted(connected, "application");
+    let is_whole = delivery.nodes.iter().all(|node| node.answers);
+    let mut laggards = delivery.laggards.iter().flatten();
+    let has_laggards = laggards.any(|one| one.fresh_for.is_some_and(|time| !time.is_zero()));
+    let mut text = match (connected, delivery.acknowledged.unwrap_or(0)) {
+        (0, _) if is_whole => "no application is connected".to_owned(),
+        (0, _) => "no application is connected to the reachable nodes".to_owned(),
+        (all, have) if have != all as u64 => format!("delivered to {have} of {who}"),
+        _ if is_whole && has_laggards => {
+            format!("delivered to {who}, but not to those that poll or are disconnected")
+        }
+        _ if is_whole => format!("delivered to all: {who}"),
+        _ => format!("delivered to {who} on the reachable nodes"),
+    };
+    if let Some(unnamed @ 1..) = delivery.unnamed {
+        text += &format!("; {unnamed} unnamed (status unknown)");
+    }
+    format!("{text}; {}", nodes(delivery))
+}
+
+/// Why there may be somebody whom nobody can name, and for how long.
+fn doubt(delivery: &Delivery) -> Option<String> {
+    let of = delivery.nodes.iter().filter_map(|node| {
+        let time = node.doubt.filter(|time| !time.is_zero())?;
+        Some((shown(&node.name), time))
+    });
+    let (names, times): (Vec<_>, Vec<_>) = of.unzip();
+    let longest = times.into_iter().max()?;
+    Some(format!(
+        "{} may have untracked clients (unnamed and disconnected, connected before a restart, or served by a removed node), which may treat an older version as fresh for {}",
+        names.join(", "),
+        seconds(longest)
+    ))
+}
+
+fn row(laggard: &Laggard) -> Vec<Cell> {
+    let paint = match laggard.state {
+        LaggardState::Disconnected => Paint::Warn,
+        _ => Paint::Bad,
+    };
+    vec![
+        laggard.id.as_str().into(),
+        Cell::painted(json_name(&laggard.state), paint),
+        laggard.node.as_str().into(),
+        // A short-lived client can leave before its first receipt.
+        or_dash((laggard.version != Version::ZERO).then(|| laggard.version.to_string())).into(),
+        format!("{} ago", or_dash(laggard.last_seen.map(seconds))).into(),
+        or_dash(laggard.fresh_for.map(seconds)).into(),
+    ]
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{}.{} s", time.as_secs(), time.subsec_millis() / 100)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::remote::connection::decode;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn nodes_are_told_apart() {
+        let node = |name: &str, answers: bool, applied: bool| json!({"name": name, "answers": answers, "applied": applied});
+        let all = json!({"nodes": [node("n1", true, true), node("n2", true, false), node("n3", false, false)]});
+        assert_eq!(
+            nodes(&decode(&all).unwrap()),
+            "applied on n1; pending on n2; no response from n3"
+        );
+        assert_eq!(
+            nodes(&decode(&json!({"nodes": []})).unwrap()),
+            "applied on no node"
+        );
+    }
+
+    #[test]
+    fn a_node_that_cannot_name_everybody_says_so() {
+        let said = |nodes: Value| doubt(&decode(&json!({ "nodes": nodes })).unwrap());
+        let node = |name: &str, ms: u64| json!({"name": name, "doubt_ms": ms});
+        let one = said(json!([node("n1", 0), node("n2", 4_260)])).unwrap();
+        assert!(one.starts_with("n2 may have untracked clients") && one.ends_with("for 4.2 s"));
+        let two = said(json!([node("n1", 900), node("n2", 4_260), node("n3", 10)])).unwrap();
+        assert!(two.starts_with("n1, n2, n3 may have untracked") && two.ends_with("for 4.2 s"));
+        assert_eq!(said(json!([node("n2", 0)])), None);
+        assert_eq!(said(json!([{"name": "n2"}])), None, "an earlier release");
+    }
+
+    #[test]
+    fn variants_that_were_seen_are_counted() {
+        let body = json!({"exposures": [
+            {"flag": "f", "variant": "off", "count": 7},
+            {"flag": "f", "variant": "on", "count": 12, "experiment": "e"},
+        ]});
+        let seen = |body: &Value| {
+            let counts: Option<Vec<_>> = decode(&body["exposures"]).unwrap();
+            seen(counts.as_deref())
+        };
+        let said = seen(&body);
+        assert_eq!(said.as_deref(), Some("exposures: off 7, on 12 (in e)"));
+        for nothing in [
+            json!({"exposures": []}),
+            json!({"exposures": null}),
+            json!({}),
+        ] {
+            assert_eq!(seen(&nothing), None);
+        }
+    }
+
+    #[test]
+    fn a_summary_counts_those_who_have_it() {
+        let of = |connected: u64, acknowledged: u64, unnamed: u64| {
+            let nodes = json!([{"name": "n1", "answers": true, "applied": true}]);
+            let body = json!({"connected": connected, "acknowledged": acknowledged, "unnamed": unnamed, "nodes": nodes});
+            summary(&decode(&body).unwrap())
+        };
+        assert_eq!(of(0, 0, 0), "no application is connected; applied on n1");
+        assert!(of(3, 3, 0).starts_with("delivered to all: 3 applications; "));
+        assert!(of(3, 2, 1).starts_with("delivered to 2 of 3 applications; 1 unnamed"));
+        assert_eq!(seconds(Duration::from_millis(4_260)), "4.2 s");
+    }
+
+    #[test]
+    fn a_poller_that_serves_the_old_version_as_fresh_is_not_all() {
+        let nodes = json!([{"name": "n1", "answers": true, "applied": true}]);
+        let laggards = json!([{"id": "p", "state": "disconnected", "node": "n1", "version": 3, "fresh_for_ms": 900}]);
+        let body = json!({"connected": 2, "acknowledged": 2, "laggards": laggards, "nodes": nodes});
+        let said = summary(&decode(&body).unwrap());
+        assert!(
+            said.starts_with("delivered to 2 applications, but not"),
+            "{said}"
+        );
+    }
+
+    #[test]
+    fn who_is_connected_to_a_silent_node_may_be_missing() {
+        let of = |connected: u64| {
+            let silent = json!([{"name": "n1", "answers": false, "applied": false}]);
+            summary(
+                &decode(
+                    &json!({"connected": connected, "acknowledged": connected, "nodes": silent}),
+                )
+                .unwrap(),
+            )
+        };
+        assert!(of(0).starts_with("no application is connected to the reachable nodes; "));
+        let some = of(2);
+        assert!(some.starts_with("delivered to 2 applications on the reachable nodes; "));
+        assert!(some.ends_with("no response from n1"));
+    }
+}

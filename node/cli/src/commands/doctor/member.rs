@@ -1,0 +1,317 @@
+//! Judges each member: whether it is where it says, gets traffic, keeps up, and has what it needs.
+//!
+//! What must hold: a member with nothing to say about it has exactly one line, with what was looked at; numbers that it
+//! did not give are not judged.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use jiff::Timestamp;
+use pennon_client::admin::{Cluster, Member};
+use pennon_editing::limits::WRITE_MAX;
+use pennon_editing::limits::is_everywhere;
+use pennon_editing::version::release;
+
+use super::finding::{Finding, State};
+use super::judge::unreached;
+use super::seen::{Node, Numbers, Place, Ready, Seen, value};
+use crate::commands::cluster::LAG_USUAL;
+use crate::output::terminal::{age, json_name};
+
+/// So much free space, as a multiple of what is kept free, is enough.
+const FREE_ENOUGH: f64 = 2.0;
+
+/// The part of the latest writes to the log that may be slow.
+const SLOW_PART_MAX: f64 = 0.01;
+
+/// Of the files and connections that a process may have open, more than this is worth a look.
+const FILES_PART_MAX: f64 = 0.8;
+
+/// So long before its end a certificate is worth a look, as nodes themselves say.
+const CERTIFICATE_LEFT_MIN: f64 = 30.0 * DAY;
+const DAY: f64 = 86_400.0;
+
+const MIB: f64 = 1_048_576.0;
+
+/// All members; where nobody may say who they are, the nodes that were found.
+pub(super) fn all(seen: &Seen) -> Vec<Finding> {
+    let nodes = nodes(seen);
+    let Some(cluster) = cluster(seen) else {
+        let each = nodes.iter();
+        return each
+            .flat_map(|(name, node)| of_node(name, node, None, seen.now))
+            .collect();
+    };
+    let mut members: Vec<&Member> = cluster.members.iter().collect();
+    members.sort_by_key(|member| &member.name);
+    let each = members.into_iter().map(|member| {
+        let place = seen.advertised.iter().find(|one| one.id == member.id);
+        let mut found: Vec<Finding> = place
+            .and_then(|at| whereabouts(member, &at.place, cluster))
+            .into_iter()
+            .collect();
+        if let Some(node) = nodes.get(member.name.as_str()) {
+            let health = of_node(&member.name, node, Some(member), seen.now);
+            // That it is well says little where it cannot be found.
+            let is_told = |one: &Finding| found.is_empty() || one.state != State::Good;
+            let health: Vec<_> = health.into_iter().filter(is_told).collect();
+            found.extend(health);
+        } else if found.is_empty() {
+            let text = "responds, but its metrics are not accessible from this machine";
+            found.push(Finding::new(State::Unknown, "member", text).of(&member.name));
+        }
+        found
+    });
+    each.flatten().collect()
+}
+
+fn cluster(seen: &Seen) -> Option<&Cluster> {
+    seen.given.get(seen.base?)?.cluster.as_ref().ok()
+}
+
+/// Every node of the cluster that answers from here, by name, wherever it was found.
+pub(super) fn nodes(seen: &Seen) -> BTreeMap<&str, &Node> {
+    let base = seen.base.and_then(|at| seen.given.get(at));
+    let wanted = base.and_then(|base| base.cluster_id());
+    let places = seen.given.iter().map(|one| &one.place);
+    let places = places.chain(seen.advertised.iter().map(|one| &one.place));
+    let nodes = places.filter_map(|place| place.node.as_ref().ok());
+    let nodes = nodes.filter(|node| node.numbers.about("cluster") == wanted);
+    nodes
+        .filter_map(|node| Some((node.numbers.about("node")?, node)))
+        .collect()
+}
+
+/// What is wrong with where a member is, from here and from the others.
+fn whereabouts(member: &Member, place: &Place, cluster: &Cluster) -> Option<Finding> {
+    const ADVERTISE: &str = "Set --advertise HOST:PORT to an address that clients can reach.";
+    if cluster.members.len() < 2 {
+        return None; // It is the one that was asked, wherever it says that it is.
+    }
+    let (api, peer) = (&member.api, &member.peer);
+    let finding = |state, text: String| Finding::new(state, "reached", text).of(&member.name);
+    let is_apart = || {
+        cluster
+            .members
+            .iter()
+            .any(|one| !is_loopback(&one.api) || !is_loopback(&one.peer))
+    };
+    if is_everywhere(api) || is_loopback(api) && is_apart() {
+        let text = format!("advertises its API at {api}, which other machines cannot reach");
+        return Some(finding(State::Warning, text).todo(ADVERTISE));
+    }
+    if let Ok(node) = &place.node
+        && let Some(stranger) = stranger(member, node, cluster)
+    {
+        return Some(stranger);
+    }
+    match (&place.node, member.answers) {
+        (Err(silence), false) => {
+            let (why, _) = unreached(silence);
+            let text = format!("unreachable from its peers and from this machine; {api}: {why}");
+            let todo = match cluster.failure_tolerance {
+                // Nobody decides about members now.
+                ..0 => "Restart the node.".to_owned(),
+                _ => format!(
+                    "Restart the node. If it is permanently lost, start a new node with \
+                     --learner, then: pennon cluster replace {} NEW",
+                    member.name
+                ),
+            };
+            Some(finding(State::Bad, text).todo(todo))
+        }
+        (Ok(node), false) if has_leader(node) => {
+            let text = "follows a leader, but is unreachable from the queried node";
+            Some(finding(State::Warning, text.to_owned()).todo("See the cluster check."))
+        }
+        (Ok(_), false) => {
+            let text = format!("reachable from this machine, but not from its peers at {peer}");
+            Some(
+                finding(State::Bad, text)
+                    .todo("Allow traffic between the nodes' peer ports, and check their logs."),
+            )
+        }
+        (Err(silence), true) => {
+            let (why, _) = unreached(silence);
+            let text = format!("reachable from its peers, but not from this machine; {api}: {why}");
+            // Whoever restarts it takes a vote away for nothing.
+            Some(finding(State::Warning, text).todo(
+                "The node is running. Check its --advertise address and the network \
+                 path that applications use.",
+            ))
+        }
+        (Ok(_), true) => None,
+    }
+}
+
+/// Whether a node knows who leads.
+pub(super) fn has_leader(node: &Node) -> bool {
+    node.numbers.get("pennon_has_leader") == Some(1.0)
+}
+
+/// What is wrong when it is not the member itself that answers where it says that it is, or not as a member.
+fn stranger(member: &Member, node: &Node, cluster: &Cluster) -> Option<Finding> {
+    let finding = |state, text: String| Finding::new(state, "reached", text).of(&member.name);
+    let api = &member.api;
+    let (name, its) = (node.numbers.about("node")?, node.numbers.about("cluster"));
+    match (its, &node.ready) {
+        (None, Ready::No(why)) => {
+            let text = format!("{name} responds at {api} but has not joined a cluster: {why}");
+            Some(finding(State::Bad, text))
+        }
+        (Some(its), _) if its != cluster.cluster_id || name != member.name => {
+            let whose = match its == cluster.cluster_id {
+                true => "",
+                false => " of another cluster",
+            };
+            let text = format!("{name}{whose} responds at this member's advertised address {api}");
+            let todo =
+                "Correct --advertise HOST:PORT, or check whether the address was reassigned.";
+            Some(finding(State::Warning, text).todo(todo))
+        }
+        _ => None,
+    }
+}
+
+/// How a node is by its own words; one line when all is well.
+fn of_node(name: &str, node: &Node, member: Option<&Member>, now: Timestamp) -> Vec<Finding> {
+    let numbers = &node.numbers;
+    let found = [
+        ready(node),
+        lag(member),
+        disk(numbers),
+        writes(numbers),
+        files(numbers),
+        certificate(numbers, now),
+        complaint(node),
+    ];
+    let found: Vec<Finding> = found.into_iter().flatten().collect();
+    let found = match found.is_empty() {
+        true => vec![Finding::new(State::Good, "member", facts(node, member))],
+        false => found,
+    };
+    found.into_iter().map(|one| one.of(name)).collect()
+}
+
+/// What was looked at, of a node that is well.
+fn facts(node: &Node, member: Option<&Member>) -> String {
+    let numbers = &node.numbers;
+    let role = member.map(|member| json_name(&member.role));
+    let is_ready = matches!(node.ready, Ready::Yes { .. });
+    let ready = is_ready.then(|| "ready".to_owned());
+    let stale = numbers.get("pennon_staleness_seconds");
+    let stale = stale.map(|seconds| format!("at most {} behind", age((seconds * 1_000.0) as u64)));
+    let free = numbers.get("pennon_disk_free_bytes");
+    let free = free.map(|bytes| format!("{:.0} MiB free", bytes / MIB));
+    let level = member.and_then(|member| member.feature_level);
+    let release = numbers
+        .about("release")
+        .map(|reported| format!("release {}", release(reported, level)));
+    let all = [role, ready, stale, free, release];
+    all.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+fn ready(node: &Node) -> Option<Finding> {
+    let Ready::No(why) = &node.ready else {
+        return None;
+    };
+    let text = format!("not ready for traffic: {why}");
+    let found = Finding::new(State::Bad, "ready", text);
+    Some(found.todo("If this persists, see the cluster check and the node's log."))
+}
+
+fn lag(member: Option<&Member>) -> Option<Finding> {
+    let lag = member?.lag.filter(|lag| *lag > LAG_USUAL)?;
+    let found = Finding::new(
+        State::Warning,
+        "lag",
+        format!("{lag} versions behind the other nodes"),
+    );
+    Some(found.todo("Run this again. If the lag is not shrinking, check the node's disk and load."))
+}
+
+fn disk(numbers: &Numbers) -> Option<Finding> {
+    let free = numbers.get("pennon_disk_free_bytes")?;
+    let kept = numbers.get("pennon_disk_kept_bytes")?;
+    let (state, so) = match free {
+        free if free < kept => (State::Bad, "so writes are rejected"),
+        free if free < kept * FREE_ENOUGH => (State::Warning, "so writes will soon be rejected"),
+        _ => return None,
+    };
+    let text = format!(
+        "the disk has {:.0} MiB free and the minimum is {:.0} MiB, {so}",
+        free / MIB,
+        kept / MIB
+    );
+    Some(
+        Finding::new(state, "disk", text)
+            .todo("Free up space on the --data disk. No restart is needed."),
+    )
+}
+
+fn writes(numbers: &Numbers) -> Option<Finding> {
+    let slow = numbers.get("pennon_log_slow_writes_ratio")?;
+    if slow <= SLOW_PART_MAX {
+        return None;
+    }
+    let text = format!(
+        "{:.0}% of recent log writes took more than {} s",
+        (slow * 100.0).ceil(),
+        WRITE_MAX.as_secs_f64()
+    );
+    let found = Finding::new(State::Warning, "log", text);
+    Some(found.todo("Disk latency delays writes. Use a faster or dedicated disk."))
+}
+
+fn files(numbers: &Numbers) -> Option<Finding> {
+    let open = numbers.get("process_open_fds")?;
+    let most = numbers.get("process_max_fds")?;
+    let text = || format!("{open} of {most} file descriptors are in use");
+    let found = || Finding::new(State::Warning, "files", text());
+    (open > most * FILES_PART_MAX)
+        .then(|| found().todo("Raise the limit with LimitNOFILE= in systemd, or ulimit -n."))
+}
+
+fn certificate(numbers: &Numbers, now: Timestamp) -> Option<Finding> {
+    let all = numbers.all("pennon_certificate_expiry_timestamp_seconds");
+    let (labels, end) = all.min_by(|one, other| one.1.total_cmp(&other.1))?;
+    let left = end - now.as_second() as f64;
+    let whom = value(labels, "for").unwrap_or("all");
+    let (state, text) = match left {
+        left if left <= 0.0 => (
+            State::Bad,
+            format!("its certificate for {whom} has expired"),
+        ),
+        left if left < CERTIFICATE_LEFT_MIN => {
+            let days = (left / DAY).floor();
+            (
+                State::Warning,
+                format!("its certificate for {whom} expires in {days} days"),
+            )
+        }
+        _ => return None,
+    };
+    let todo =
+        "Replace the certificate files, for example with pennon tls create. No restart is needed.";
+    Some(Finding::new(state, "certificate", text).todo(todo))
+}
+
+fn complaint(node: &Node) -> Option<Finding> {
+    let text = match &node.ready {
+        Ready::Yes {
+            warning: Some(warning),
+        } => format!("reports: {warning}"),
+        _ if node.numbers.get("pennon_complains") == Some(1.0) => {
+            "reports a health error".to_owned()
+        }
+        _ => return None,
+    };
+    Some(Finding::new(State::Bad, "complaint", text).todo("Check the node's log."))
+}
+
+/// Whether an address is found by its own machine alone.
+pub(super) fn is_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}

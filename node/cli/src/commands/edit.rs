@@ -1,0 +1,397 @@
+//! Everyday edits. The node previews each one; the CLI shows the review and posts the change set.
+
+pub(crate) mod fields;
+pub(crate) mod flag;
+pub mod rule;
+mod scheduled;
+pub(crate) mod segment;
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use pennon_client::api::{
+    Change, DraftEdit, EvaluationRequest, HistoryLine, ObjectName, Preview, PreviewRequest,
+    UndoEdit, ops,
+};
+use pennon_editing::edits::EditError;
+use pennon_editing::edits::ids::read_edit;
+use pennon_editing::edits::targeting::{Edit, Targeting, initial_policy};
+use pennon_editing::managed::Owner;
+use pennon_evaluator::document::{Document, Flag, Policy, Rule, Segment};
+use pennon_evaluator::lint::Warning;
+use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::plan::RuleShare;
+use serde_json::{Value, json};
+
+use super::delivery;
+use super::write::{self, DRY_RUN, WriteArgs};
+use crate::failure::{Exit, Failure};
+use crate::input::values::{AttributeArgs, EnvArgs};
+use crate::output::differ::print_diff;
+use crate::output::terminal::{Terminal, agree, ask_reason, is_interactive, object_name, shown};
+use crate::output::warnings;
+use crate::remote::connection::Asking;
+use crate::remote::describe;
+
+/// How often an edit is previewed again after losing a race.
+const RETRIES_MAX: usize = 20;
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Review")]
+pub struct ReviewArgs {
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    /// Test subject to evaluate before and after; may be repeated
+    #[arg(long = "subject", value_name = "KEY")]
+    subjects: Vec<String>,
+    #[command(flatten)]
+    attributes: AttributeArgs,
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+impl ReviewArgs {
+    /// `summary` is the default reason. `notes` join the warnings of the review.
+    async fn save(
+        &self,
+        asking: &Asking,
+        mut request: PreviewRequest,
+        summary: &str,
+        notes: &[Warning],
+    ) -> Result<(), Failure> {
+        let (terminal, attributes, mut retries) =
+            (&asking.terminal, self.attributes.read()?, 0..RETRIES_MAX);
+        let subject = |key| json!(EvaluationRequest::new(key, attributes.clone()));
+        request.subjects = Some(self.subjects.iter().map(subject).collect());
+        loop {
+            let response = asking.question(ops::PreviewChanges::new(&request)).await?;
+            let mut body = response.json();
+            let mut preview = response.into_inner();
+            preview.warnings.extend_from_slice(notes);
+            let missing = self.missing_approval(asking, &preview).await;
+            let mut why = self.why.clone();
+            why.request_approval |= missing.is_some() && !why.is_dry_run();
+            preview.warnings.extend(missing);
+            if why.is_deferred() {
+                self.defer(&request, &mut preview)?;
+            }
+            body["warnings"] = json!(preview.warnings);
+            if terminal.is_table() {
+                if self.why.is_scheduled() && !preview.diffs.is_empty() {
+                    terminal.line("If it were applied now:")?;
+                }
+                print_review(terminal, &preview)?;
+            }
+            if preview.changes.is_empty() {
+                return terminal.result(&body, "nothing to change");
+            }
+            if self.why.is_dry_run() {
+                self.why.check_override(asking, &body["changes"]).await?;
+                return terminal.result(&body, DRY_RUN);
+            }
+            let why = self.confirm(why, &preview, request.promote.is_some())?;
+            let why = why.or(summary.into());
+            let written = match write::post(asking, &preview.changes.into(), &why).await {
+                Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
+                    continue;
+                }
+                response => response?.into_inner(),
+            };
+            (body["version"], body["delivery"]) = (json!(written.version), json!(written.delivery));
+            terminal.result(&body, format!("saved as version {}", written.version))?;
+            if terminal.is_table() {
+                warnings::report_consequences(terminal, &written.warnings);
+            }
+            return delivery::report(asking, written.delivery);
+        }
+    }
+
+    /// Adapts a preview, which is of the present, to a change that runs later.
+    fn defer(&self, request: &PreviewRequest, preview: &mut Preview) -> Result<(), Failure> {
+        // The response to the write says how it interferes with other changes.
+        preview
+            .warnings
+            .retain(|warning| warning.code != "pending-change");
+        // Members are added or removed whatever the segment has by then. Only a put can set a project.
+        let is_put = preview.changes.iter().any(|change| change["op"] == "put");
+        if let Some(members) = &request.members
+            && !(is_put && members.project.is_some())
+        {
+            let edit = read_edit(members, &mut Vec::new())
+                .map_err(|why| Failure::usage(why.to_string()))?;
+            let segment = ObjectName::new(
+                ObjectKind::Segment.as_str(),
+                Some(&members.environment),
+                &members.segment,
+            );
+            let mut change = Change::new(segment, Some(json!(edit)), None);
+            change.op = "members".into();
+            preview.changes = vec![json!(change)];
+        }
+        match preview.changes.is_empty() && self.why.is_scheduled() && !self.why.is_dry_run() {
+            true => Err(scheduled::unchanged()),
+            false => Ok(()),
+        }
+    }
+
+    /// The warning that an approval is needed, for a dry run or for a person who can be asked to request one.
+    async fn missing_approval(&self, asking: &Asking, preview: &Preview) -> Option<Warning> {
+        let is_asked = self.why.is_dry_run() || (!self.yes && is_interactive());
+        if !is_asked || self.why.is_deferred() || self.why.is_override {
+            return None;
+        }
+        let checked = asking.question(ops::CheckChanges::new(&json!(preview.changes)));
+        let mut warnings = checked.await.ok()?.into_inner().warnings.into_iter();
+        warnings.find(|one| one.code == "approval-required")
+    }
+
+    fn confirm(
+        &self,
+        why: WriteArgs,
+        preview: &Preview,
+        always: bool,
+    ) -> Result<WriteArgs, Failure> {
+        let is_protected = !preview.protected.is_empty() && is_interactive();
+        let requests = why.request_approval && !self.why.request_approval;
+        if self.yes || !(always || is_protected || requests) {
+            return Ok(why);
+        }
+        let mut question = if requests {
+            "Request approval?"
+        } else {
+            "Save?"
+        }
+        .to_owned();
+        if is_protected {
+            question = format!("{} is protected. {question}", preview.protected.join(", "));
+        }
+        agree(&question, "nothing was changed; use --yes to save")?;
+        match is_protected && why.reason.is_none() {
+            true => Ok(why.or(ask_reason()?)),
+            false => Ok(why),
+        }
+    }
+
+    /// Applies an edit to a flag's policy, and saves the result as a draft.
+    async fn edit(
+        &self,
+        asking: &Asking,
+        policy: &PolicyArgs,
+        edit: Edit,
+        mut notes: Vec<Warning>,
+    ) -> Result<(), Failure> {
+        let summary = match edit {
+            Edit::AddRule { .. } => "add a rule",
+            Edit::ChangeRule { .. } => "change a rule",
+            Edit::MoveRule { .. } => "move a rule",
+            Edit::RemoveRule(_) => "remove a rule",
+            Edit::Rollout { .. } => "rollout",
+            Edit::Target { .. } => "change individual targets",
+            Edit::Require(_) | Edit::RemovePrerequisite(_) => "change prerequisites",
+        };
+        let (base, mut targeting) = policy.read(asking).await?;
+        let expected = scheduled::expected(asking, policy, &self.why, &base).await?;
+        if let Some(expected) = &expected {
+            targeting.policy = document(expected)?;
+        }
+        if let Edit::Rollout { .. } = edit {
+            let mut segments = policy.generated_segments(asking, &targeting.policy).await?;
+            let read = |key: &str| Segment::from_json(segments.get(key)?).ok();
+            let shares = RuleShare::find(&policy.flag, &targeting.policy, read);
+            let edited = targeting.edit_share(&shares, &edit);
+            if let Some(edited) = edited.map_err(|why| policy.failure(why))? {
+                let place = policy.segment(&edited.key);
+                let base = segments.remove(&edited.key).unwrap_or_default();
+                let value = edited.segment.to_json_like(&base);
+                let request = draft(&place, base, value);
+                return self.save(asking, request, summary, &edited.notes).await;
+            }
+            let namesake = policy.segment(&policy.flag);
+            targeting.shares_salt = !read_or_null(asking, &namesake).await?.is_null();
+        }
+        if !base.is_null() && !targeting.policy.enabled && targeting.serves_on_by_default_only() {
+            targeting.is_unlaunched = policy.was_never_enabled(asking).await?;
+        }
+        let ignoring_case = |policy: &Policy| {
+            let ignores = |rule: &&Rule| rule.when.iter().any(|clause| clause.ignore_case);
+            policy.rules.iter().filter(ignores).count()
+        };
+        let is_change = matches!(edit, Edit::ChangeRule { .. });
+        let before = ignoring_case(&targeting.policy);
+        notes.extend(targeting.apply(edit).map_err(|why| policy.failure(why))?);
+        if is_change && ignoring_case(&targeting.policy) < before {
+            let text = "the rule no longer ignores case; to keep that, add --ignore-case";
+            notes.push(Warning::new("note", text.to_owned()));
+        }
+        if let Some(expected) = expected {
+            let values = [targeting.policy.to_json_like(&expected), expected];
+            return self.schedule(asking, policy, values, summary, notes).await;
+        }
+        let value = targeting.policy.to_json_like(&base);
+        let request = draft(&policy.place(), base, value);
+        self.save(asking, request, summary, &notes).await
+    }
+}
+
+/// The request to preview an object that was read as `base` and edited to `value`.
+fn draft(place: &ObjectName, base: Value, value: Value) -> PreviewRequest {
+    let draft = build!(DraftEdit {
+        object: place.clone(),
+        base: Some(base),
+        value: Some(value)
+    });
+    build!(PreviewRequest { draft: Some(draft) })
+}
+
+async fn read_or_null(asking: &Asking, place: &ObjectName) -> Result<Value, Failure> {
+    let found = asking.find(place).await?;
+    Ok(found.map(|object| object.value).unwrap_or_default())
+}
+
+/// Reads a value from the node as a document.
+fn document<D: Document>(value: &Value) -> Result<D, Failure> {
+    D::from_json(value).map_err(|faults| {
+        let message = format!("cannot read the stored value: {}", EditError::from(faults));
+        Failure::other(message).hint("Use a CLI of the nodes' release.")
+    })
+}
+
+#[derive(Args, Debug)]
+pub struct PolicyArgs {
+    /// Key of the flag
+    pub(super) flag: String,
+    #[command(flatten)]
+    pub(super) scope: EnvArgs,
+}
+
+impl PolicyArgs {
+    fn place(&self) -> ObjectName {
+        ObjectName::policy(&self.scope.env, &self.flag)
+    }
+
+    fn segment(&self, key: &str) -> ObjectName {
+        ObjectName::new(ObjectKind::Segment.as_str(), Some(&self.scope.env), key)
+    }
+
+    /// The stored value, or null, and the policy to edit.
+    async fn read(&self, asking: &Asking) -> Result<(Value, Targeting), Failure> {
+        let base = read_or_null(asking, &self.place()).await?;
+        let described = describe::rules(asking, &self.scope.env, &self.flag).await?;
+        let name = ObjectName::new(ObjectKind::Flag.as_str(), None, &self.flag);
+        let flag: Flag = document(&asking.get(&name).await?.value)?;
+        let policy = match &base {
+            Value::Null => initial_policy(&flag),
+            stored => document(stored)?,
+        };
+        let targeting = Targeting {
+            key: self.flag.clone(),
+            flag: flag.under(Some(&policy)),
+            policy,
+            owners: describe::owners(&described),
+            shares_salt: false,
+            is_unlaunched: false,
+        };
+        Ok((base, targeting))
+    }
+
+    /// The values of the segments in which an import has put the percentages of this policy.
+    async fn generated_segments(
+        &self,
+        asking: &Asking,
+        policy: &Policy,
+    ) -> Result<BTreeMap<String, Value>, Failure> {
+        let mut keys = Vec::from_iter(policy.segments());
+        keys.retain(|key| RuleShare::is_generated(&self.flag, key));
+        let mut found = BTreeMap::new();
+        for key in keys {
+            let place = self.segment(key);
+            found.insert(key.to_owned(), read_or_null(asking, &place).await?);
+        }
+        Ok(found)
+    }
+
+    /// A version that the history no longer has may have been enabled.
+    async fn was_never_enabled(&self, asking: &Asking) -> Result<bool, Failure> {
+        let history = asking.call(ops::ListHistory::new(&self.place())).await?;
+        let is_off = |line: &HistoryLine| {
+            let policy = line.value.as_ref().map(Policy::from_json);
+            policy.is_some_and(|policy| policy.is_ok_and(|policy| !policy.enabled))
+        };
+        let mut disabled = history.items.iter().take_while(|line| is_off(line));
+        Ok(disabled.any(|line| line.previous_version.is_none()))
+    }
+
+    fn failure(&self, error: EditError) -> Failure {
+        let message = error.to_string();
+        let (flag, env) = (&self.flag, &self.scope.env);
+        let hint = match error {
+            EditError::Position(_) => return Failure::usage(message),
+            EditError::UnknownRule(_) => {
+                return Failure::new(Exit::NotFound, format!("{message}; see pennon rule list"));
+            }
+            EditError::Managed {
+                owner: Owner::Rollout { .. },
+                ..
+            } => format!("pennon rollout cancel {flag} --env {env}"),
+            EditError::Managed {
+                owner: Owner::Experiment { key },
+                ..
+            } => format!("pennon experiment stop {key} --env {env}"),
+            _ => return Failure::other(message),
+        };
+        Failure::other(message).hint(format!("Run: {hint}"))
+    }
+}
+
+pub(super) fn print_review(terminal: &Terminal, preview: &Preview) -> Result<(), Failure> {
+    if let Some(summary) = &preview.summary {
+        terminal.line(shown(summary))?;
+    }
+    for diff in &preview.diffs {
+        print_diff(terminal, &object_name(&diff.object), &diff.lines)?;
+    }
+    for effect in &preview.effects {
+        terminal.line(terminal.wrap(&shown(&effect.lines.join("\n  "))))?;
+        for one in &effect.subjects {
+            let [before, after] = [&one.before, &one.after]
+                .map(|variant| variant.as_deref().unwrap_or("default in code"));
+            terminal.line(shown(&format!(
+                "  {}: {before} -> {after}",
+                one.subject_key
+            )))?;
+        }
+    }
+    if let more @ 1.. = preview.effects_total.saturating_sub(preview.effects.len()) {
+        terminal.line(format!("{more} more flags are affected"))?;
+    }
+    warnings::report(terminal, &preview.warnings);
+    Ok(())
+}
+
+#[derive(Args, Debug)]
+pub struct UndoCommand {
+    /// Version of the change, from pennon audit
+    version: u64,
+    /// Only the objects with this key
+    #[arg(long)]
+    key: Option<String>,
+    /// Only the objects in this environment
+    #[arg(short, long)]
+    env: Option<String>,
+    #[command(flatten)]
+    review: ReviewArgs,
+}
+
+impl UndoCommand {
+    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        let undo = build!(UndoEdit {
+            version: self.version,
+            key: self.key,
+            environment: self.env
+        });
+        let request = build!(PreviewRequest { undo: Some(undo) });
+        let summary = format!("undo version {}", self.version);
+        self.review.save(asking, request, &summary, &[]).await
+    }
+}

@@ -1,0 +1,113 @@
+//! `pennon flag edit` and `env edit`, which change single fields and keep the others.
+
+use clap::Args;
+use pennon_client::api::ObjectName;
+use pennon_evaluator::document::Flag;
+use pennon_raft_store::command::ObjectKind;
+use serde_json::json;
+
+use super::{ReviewArgs, draft};
+use crate::commands::objects::flag::read_variant;
+use crate::commands::projects::LabelArgs;
+use crate::failure::{Exit, Failure};
+use crate::input::values::set_given;
+use crate::output::terminal::json_name;
+use crate::remote::connection::Asking;
+
+#[derive(Args, Debug)]
+#[group(required = true, args = ["description", "add_tag", "remove_tag", "variant", "remove_variant", "off_variant", "project", "owner", "remove_by"])]
+pub struct FlagFields {
+    /// New description
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// Add a tag; may be repeated
+    #[arg(long, value_name = "TAG")]
+    add_tag: Vec<String>,
+    /// Remove a tag; may be repeated
+    #[arg(long, value_name = "TAG")]
+    remove_tag: Vec<String>,
+    /// Add a variant, or change its value; may be repeated
+    #[arg(long, value_name = "NAME=VALUE")]
+    variant: Vec<String>,
+    /// Remove a variant that no policy uses; may be repeated
+    #[arg(long, value_name = "NAME")]
+    remove_variant: Vec<String>,
+    /// Variant served while the flag is off
+    #[arg(long, value_name = "NAME")]
+    off_variant: Option<String>,
+    #[command(flatten)]
+    labels: LabelArgs,
+}
+
+impl FlagFields {
+    pub(super) fn apply(self, flag: &mut Flag) -> Result<(), Failure> {
+        let missing =
+            |what: String| Failure::new(Exit::NotFound, format!("the flag has no {what}"));
+        for tag in &self.remove_tag {
+            let at = flag.tags.iter().position(|one| one == tag);
+            flag.tags
+                .remove(at.ok_or_else(|| missing(format!("tag {tag:?}")))?);
+        }
+        for name in &self.remove_variant {
+            let removed = flag.variants.shift_remove(name);
+            removed.ok_or_else(|| missing(format!("variant {name:?}")))?;
+        }
+        for tag in self.add_tag {
+            if !flag.tags.contains(&tag) {
+                flag.tags.push(tag);
+            }
+        }
+        for pair in &self.variant {
+            let (name, value) = read_variant(pair, &json_name(&flag.value_type))?;
+            flag.variants.insert(name, value);
+        }
+        self.labels.apply(flag);
+        flag.description = self.description.unwrap_or(flag.description.clone());
+        flag.off_variant = self.off_variant.unwrap_or(flag.off_variant.clone());
+        Ok(())
+    }
+}
+
+#[derive(Args, Debug)]
+#[group(required = true)]
+pub struct EnvironmentFields {
+    /// Display name
+    #[arg(long)]
+    name: Option<String>,
+    /// New description
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// Ask for confirmation and a reason before an edit
+    #[arg(long, value_name = "BOOL")]
+    protected: Option<bool>,
+    /// Require another person's approval for changes
+    #[arg(long, value_name = "BOOL")]
+    require_approval: Option<bool>,
+    /// Maximum lag at which clients report FRESH, from 1s to 10m
+    #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse)]
+    staleness_bound: Option<std::time::Duration>,
+}
+
+impl EnvironmentFields {
+    pub(crate) async fn save(
+        self,
+        asking: &Asking,
+        key: &str,
+        review: &ReviewArgs,
+    ) -> Result<(), Failure> {
+        let object = ObjectName::new(ObjectKind::Environment.as_str(), None, key);
+        let base = asking.get(&object).await?.value;
+        let mut value = base.clone();
+        let bound_ms = self
+            .staleness_bound
+            .map(|bound| u64::try_from(bound.as_millis()).unwrap_or(u64::MAX));
+        let given = json!({
+            "name": self.name, "description": self.description, "protected": self.protected,
+            "require_approval": self.require_approval, "staleness_bound_ms": bound_ms,
+        });
+        set_given(&mut value, &given);
+        review
+            .save(asking, draft(&object, base, value), "edit", &[])
+            .await
+    }
+}

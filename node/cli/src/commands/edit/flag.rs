@@ -1,0 +1,309 @@
+//! The `pennon flag` commands that edit targeting.
+
+use clap::{Args, Subcommand, ValueEnum};
+use pennon_client::api::{DescribeRequest, ObjectName, PreviewRequest, PromoteEdit};
+use pennon_editing::edits::targeting::Edit;
+use pennon_editing::present::diff::has_changes;
+use pennon_evaluator::document::{Document, Flag, Prerequisite};
+use pennon_raft_store::command::ObjectKind;
+use serde_json::json;
+
+use super::fields::FlagFields;
+use super::rule::read_split;
+use super::{PolicyArgs, ReviewArgs, document, draft, read_or_null};
+use crate::failure::Failure;
+use crate::output::differ::print_diff;
+use crate::remote::connection::Asking;
+use crate::remote::describe;
+
+#[derive(Debug, Subcommand)]
+pub enum EditVerb {
+    /// Change the description, tags, variants, project or owner of a flag
+    Edit {
+        #[command(flatten)]
+        fields: FlagFields,
+        #[command(flatten)]
+        flag: Definition,
+    },
+    /// Serve variants to percentages of subjects now. For timed steps, use rollout start
+    #[command(after_help = "Examples:
+  pennon flag rollout new-search --env production on=10
+  pennon flag rollout ranking --env production a=60 b=20 c=20
+
+As few subjects as possible move. The off variant takes up the difference to 100%; if it is the
+caller's default, the variants in use do. A disabled flag stays disabled.")]
+    Rollout {
+        #[command(flatten)]
+        policy: PolicyArgs,
+        /// Percentages, with up to three decimals
+        #[arg(required = true, value_name = "VARIANT=PERCENT")]
+        shares: Vec<String>,
+        /// Change this rule, by position or id, instead of the default
+        #[arg(long)]
+        rule: Option<String>,
+        /// Attribute to hash instead of the subject key
+        #[arg(long, value_name = "ATTRIBUTE")]
+        bucket_by: Option<String>,
+        #[command(flatten)]
+        review: ReviewArgs,
+    },
+    /// Serve a variant to individual subjects
+    Target {
+        #[command(flatten)]
+        policy: PolicyArgs,
+        /// Subject keys
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<String>,
+        /// Variant to serve
+        #[arg(long, value_name = "VARIANT", required_unless_present = "remove")]
+        serve: Option<String>,
+        /// Stop targeting these subjects
+        #[arg(long, conflicts_with = "serve")]
+        remove: bool,
+        #[command(flatten)]
+        review: ReviewArgs,
+    },
+    /// Make another flag a prerequisite
+    Require {
+        #[command(flatten)]
+        policy: PolicyArgs,
+        /// Key of the other flag
+        prerequisite: String,
+        /// Variant that it must serve; may be repeated
+        #[arg(long, default_value = "on")]
+        variant: Vec<String>,
+        /// Require that it is disabled or serves another variant
+        #[arg(long)]
+        negate: bool,
+        /// Remove the prerequisite
+        #[arg(long)]
+        remove: bool,
+        #[command(flatten)]
+        review: ReviewArgs,
+    },
+    /// Compare a flag's policies, and the segments that they use, in two environments
+    Compare(Between),
+    /// Copy a flag's policy and the segments that it needs to another environment
+    Promote {
+        #[command(flatten)]
+        between: Between,
+        /// Leave the flag on or off as it is in the target
+        #[arg(long)]
+        keep_state: bool,
+        /// What to do with segments that differ; required if other flags in the target use them
+        #[arg(long, value_parser = ["keep", "overwrite"])]
+        segments: Option<String>,
+        #[command(flatten)]
+        review: ReviewArgs,
+    },
+    /// Archive a flag in all environments, so that callers get the default in their code
+    Archive {
+        /// Restore an archived flag
+        #[arg(long)]
+        restore: bool,
+        #[command(flatten)]
+        flag: Definition,
+    },
+    /// Hide a flag from browser tokens in all environments, or show it to them
+    #[command(after_help = "Examples:
+  pennon flag visibility fraud-thresholds server-only
+  pennon flag visibility new-search all
+
+For a browser token, a server-only flag looks like one that does not exist.")]
+    Visibility {
+        #[command(flatten)]
+        flag: Definition,
+        /// Which tokens can evaluate it
+        #[arg(help_heading = None::<&str>)]
+        visibility: Visibility,
+    },
+}
+
+#[derive(Args, Debug)]
+pub struct Definition {
+    /// Key of the flag
+    flag: String,
+    #[command(flatten)]
+    review: ReviewArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Visibility {
+    /// All but browser tokens
+    ServerOnly,
+    /// Browser tokens too
+    All,
+}
+
+#[derive(Args, Debug)]
+pub struct Between {
+    /// Key of the flag
+    flag: String,
+    /// Source environment
+    #[arg(long, value_name = "ENV")]
+    from: String,
+    /// Target environment
+    #[arg(long, value_name = "ENV")]
+    to: String,
+}
+
+impl EditVerb {
+    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        match self {
+            Self::Edit { fields, flag } => flag.save(asking, "edit", |one| fields.apply(one)).await,
+            Self::Rollout {
+                policy,
+                shares,
+                rule,
+                bucket_by,
+                review,
+            } => {
+                let split = read_split(&shares, bucket_by)?;
+                let edit = Edit::Rollout { rule, split };
+                review.edit(asking, &policy, edit, Vec::new()).await
+            }
+            Self::Target {
+                policy,
+                ids,
+                serve,
+                review,
+                ..
+            } => {
+                let edit = Edit::Target {
+                    subjects: ids,
+                    variant: serve,
+                };
+                review.edit(asking, &policy, edit, Vec::new()).await
+            }
+            Self::Require {
+                policy,
+                prerequisite,
+                variant,
+                negate,
+                remove,
+                review,
+            } => {
+                let edit = match prerequisite.parse() {
+                    _ if remove => Edit::RemovePrerequisite(prerequisite),
+                    Ok(flag) => Edit::Require(Prerequisite::new(flag, variant, negate)),
+                    Err(why) => {
+                        let text = format!("invalid prerequisite: {why}");
+                        return Err(Failure::other(text));
+                    }
+                };
+                review.edit(asking, &policy, edit, Vec::new()).await
+            }
+            Self::Compare(between) => between.compare(asking).await,
+            Self::Promote {
+                between,
+                keep_state,
+                segments,
+                review,
+            } => {
+                let promote = Some(build!(PromoteEdit {
+                    flag: between.flag.clone(),
+                    from: between.from.clone(),
+                    to: between.to.clone(),
+                    keep_state: Some(keep_state),
+                    segments
+                }));
+                let request = build!(PreviewRequest { promote });
+                let summary = format!("promote from {}", between.from);
+                match review.save(asking, request, &summary, &[]).await {
+                    Err(failure) => Err(between.with_remedy(asking, failure).await),
+                    saved => saved,
+                }
+            }
+            Self::Archive { restore, flag } => {
+                let archive = |one: &mut Flag| {
+                    one.archived = !restore;
+                    Ok(())
+                };
+                let summary = match restore {
+                    true => "restore from archive",
+                    false => "archive",
+                };
+                flag.save(asking, summary, archive).await
+            }
+            Self::Visibility { flag, visibility } => {
+                let hide = |one: &mut Flag| {
+                    one.server_only = visibility == Visibility::ServerOnly;
+                    Ok(())
+                };
+                flag.save(asking, "change visibility", hide).await
+            }
+        }
+    }
+}
+
+impl Definition {
+    async fn save(
+        &self,
+        asking: &Asking,
+        summary: &str,
+        edit: impl FnOnce(&mut Flag) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let place = ObjectName::new(ObjectKind::Flag.as_str(), None, &self.flag);
+        let base = asking.get(&place).await?.value;
+        let mut flag: Flag = document(&base)?;
+        edit(&mut flag)?;
+        let value = flag.to_json_like(&base);
+        let request = draft(&place, base, value);
+        self.review.save(asking, request, summary, &[]).await
+    }
+}
+
+impl Between {
+    /// Adds what to do about a segment that stops a promotion.
+    async fn with_remedy(&self, asking: &Asking, failure: Failure) -> Failure {
+        let (text, Self { from, to, .. }) = (failure.text(), self);
+        if text.contains("keep or overwrite") {
+            return failure.hint("Use --segments keep or --segments overwrite.");
+        }
+        let refused = text.split("but changing the segment ").nth(1);
+        let Some(key) = refused.and_then(|rest| rest.split(' ').next()) else {
+            return failure;
+        };
+        let segment = ObjectName::new(ObjectKind::Segment.as_str(), Some(to), key);
+        let remedy = match asking.find(&segment).await {
+            Ok(None) => format!("{to} has no segment {key} yet. Ask its editors to copy it:"),
+            _ => "Use --segments keep, or ask the segment's editors to copy it:".into(),
+        };
+        let copy =
+            format!("pennon segment get {key} -e {from} | pennon segment put {key} -e {to} -f -");
+        failure.hint(remedy).hint(copy)
+    }
+
+    async fn compare(self, asking: &Asking) -> Result<(), Failure> {
+        let Self { flag, from, to } = self;
+        asking
+            .get(&ObjectName::new(ObjectKind::Flag.as_str(), None, &flag))
+            .await?;
+        let request = build!(DescribeRequest {
+            flags: vec![flag.clone()],
+            compare_with: Some(to.clone())
+        });
+        let described = describe::request(asking, &from, &request).await?.pop();
+        let diffs = described.unwrap_or_default().differences;
+        if asking.terminal.is_table() {
+            if !diffs.iter().any(|diff| has_changes(&diff.lines)) {
+                return asking.terminal.line("no differences");
+            }
+            return diffs.iter().try_for_each(|diff| {
+                let name = format!("{} {}", diff.object.kind, diff.object.key);
+                let title = format!("{name}: - only in {to}, + only in {from}");
+                print_diff(&asking.terminal, &title, &diff.lines)
+            });
+        }
+        let others = diffs.iter().skip(1);
+        let (segments, variants): (Vec<_>, Vec<_>) =
+            others.partition(|one| one.object.kind == "segment");
+        asking.terminal.value(&json!({
+            "from": read_or_null(asking, &ObjectName::policy(&from, &flag)).await?,
+            "to": read_or_null(asking, &ObjectName::policy(&to, &flag)).await?,
+            "lines": diffs.first().map(|policy| &policy.lines),
+            "segments": segments,
+            "variant_flag": variants.first(),
+        }))
+    }
+}

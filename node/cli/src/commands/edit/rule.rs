@@ -1,0 +1,285 @@
+//! `pennon rule`.
+
+use clap::{Arg, ArgGroup, Args, Subcommand};
+use pennon_editing::edits::percentages::Split;
+use pennon_editing::edits::targeting::{Choice, Edit};
+use pennon_editing::edits::values;
+use pennon_evaluator::Op;
+use pennon_evaluator::document::{Clause, Policy};
+use pennon_evaluator::lint::Warning;
+use serde_json::json;
+
+use super::{PolicyArgs, ReviewArgs};
+use crate::failure::Failure;
+use crate::input::values::{percent, split};
+use crate::output::terminal::shown;
+use crate::remote::connection::Asking;
+use crate::remote::describe;
+
+#[derive(Debug, Subcommand)]
+pub enum RuleCommand {
+    /// Add a targeting rule
+    #[command(mut_arg("when", required), mut_arg("serve", required))]
+    #[command(after_help = "Examples:
+  pennon rule add new-search --env production --when 'email ends_with @example.com' --serve on
+  pennon rule add new-search --env production --when 'country not in DE, AT' \\
+      --when 'in_segment beta' --serve on=25
+
+Values are separated by commas. Put one in double quotes to keep a comma or to match only text.")]
+    Add {
+        #[command(flatten)]
+        policy: PolicyArgs,
+        #[command(flatten)]
+        rule: RuleFields,
+        /// Position, from 1 [default: last, but before any rollout, experiment or rule for all subjects]
+        #[arg(long)]
+        position: Option<usize>,
+        #[command(flatten)]
+        review: ReviewArgs,
+    },
+    /// Change the conditions, the result or the name of a rule
+    #[command(group = ArgGroup::new("change").args(["when", "serve", "id", "bucket_by"]).required(true).multiple(true))]
+    Edit {
+        #[command(flatten)]
+        fields: RuleFields,
+        #[command(flatten)]
+        target: RuleArgs,
+    },
+    /// List the rules of a flag in evaluation order
+    List(PolicyArgs),
+    /// Move a rule to another position
+    Move {
+        /// New position, from 1
+        #[arg(long, value_name = "POSITION")]
+        to: usize,
+        #[command(flatten)]
+        target: RuleArgs,
+    },
+    /// Remove a rule
+    Remove(RuleArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct RuleArgs {
+    #[command(flatten)]
+    policy: PolicyArgs,
+    /// Position or id of the rule
+    rule: String,
+    #[command(flatten)]
+    review: ReviewArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct RuleFields {
+    /// Condition: attribute, optional "not", operator, values. If repeated, all must match
+    #[arg(long, value_name = "CONDITION")]
+    when: Vec<String>,
+    /// A variant, or percentages such as a=60,b=40
+    #[arg(long, value_delimiter = ',')]
+    serve: Vec<String>,
+    /// Name of the rule
+    #[arg(long)]
+    id: Option<String>,
+    /// Attribute to hash for percentages, instead of the subject key
+    #[arg(long, value_name = "ATTRIBUTE")]
+    bucket_by: Option<String>,
+    /// Compare text without regard to case
+    #[arg(long, requires = "when")]
+    ignore_case: bool,
+    /// Accept only RFC 3339 times and semantic versions, as clients of state format 1 do
+    #[arg(long, requires = "when")]
+    strict: bool,
+}
+
+fn required(option: Arg) -> Arg {
+    option.required(true)
+}
+
+impl RuleCommand {
+    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        let (review, policy, edit, notes) = match self {
+            Self::List(policy) => return list(asking, &policy).await,
+            Self::Add {
+                policy,
+                rule,
+                position,
+                review,
+            } => {
+                let (when, notes) = rule.clauses(&policy)?;
+                let serve = rule.choice()?;
+                let edit = Edit::AddRule {
+                    id: rule.id,
+                    when,
+                    serve,
+                    position,
+                };
+                (review, policy, edit, notes)
+            }
+            Self::Edit { fields, target } => {
+                let (when, notes) = fields.clauses(&target.policy)?;
+                let serve = fields.serve.first().or(fields.bucket_by.as_ref());
+                let serve = serve.map(|_| fields.choice()).transpose()?;
+                let edit = Edit::ChangeRule {
+                    rule: target.rule,
+                    when: Some(when).filter(|when| !when.is_empty()),
+                    serve,
+                    id: fields.id,
+                };
+                (target.review, target.policy, edit, notes)
+            }
+            Self::Move { to, target } => {
+                let (rule, position) = (target.rule, to);
+                let edit = Edit::MoveRule { rule, position };
+                (target.review, target.policy, edit, Vec::new())
+            }
+            Self::Remove(target) => {
+                let edit = Edit::RemoveRule(target.rule);
+                (target.review, target.policy, edit, Vec::new())
+            }
+        };
+        review.edit(asking, &policy, edit, notes).await
+    }
+}
+
+async fn list(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure> {
+    let terminal = &asking.terminal;
+    let (stored, mut targeting) = args.read(asking).await?;
+    let flag = describe::rules(asking, &args.scope.env, &args.flag).await?;
+    if !terminal.is_table() {
+        if stored.is_null() {
+            targeting.policy = Policy::serving(targeting.flag.on_variant(), false);
+        }
+        let Policy { rules, default, .. } = targeting.policy;
+        return terminal.value(&json!({"items": rules, "default": default, "description": flag}));
+    }
+    let rows = flag.rules.iter().zip(1..).map(|(rule, n)| {
+        let rollout = rule.rollout.as_ref().map(|key| format!(" (rollout {key})"));
+        let serves = rule.serves.clone() + &rollout.unwrap_or_default();
+        [
+            format!("{n}"),
+            rule.id.clone(),
+            rule.condition.clone(),
+            serves,
+        ]
+    });
+    let default = ["-", "default", "all others", &flag.default].map(String::from);
+    let rows = rows.chain([default]).map(|row| row.map(Into::into).into());
+    terminal.line(terminal.table(&["#", "RULE", "WHEN", "SERVES"], rows))?;
+    match flag.state.as_str() {
+        "on" => {}
+        "unconfigured" => terminal.note(format!(
+            "The flag has no targeting here. Enabling it now serves the default above; \
+             adding a rule first makes {} the default.",
+            shown(&targeting.flag.off_variant)
+        )),
+        state => terminal.note(format!(
+            "The flag is {state}, so these rules do not apply now."
+        )),
+    }
+    for activity in &flag.activity {
+        let reason = activity
+            .reason
+            .as_ref()
+            .map_or(String::new(), |why| format!(" ({why})"));
+        terminal.note(shown(&format!("{}{reason}", activity.text)));
+    }
+    Ok(())
+}
+
+/// Reads `VARIANT=PERCENT` pairs.
+pub(super) fn read_split(shares: &[String], bucket_by: Option<String>) -> Result<Split, Failure> {
+    let mut read = Split {
+        bucket_by,
+        ..Split::default()
+    };
+    for share in shares {
+        let (variant, text) = split("the share", share)?;
+        let percent = percent(text).map_err(|why| Failure::usage(format!("{share:?}: {why}")))?;
+        if read.percentages.insert(variant.into(), percent).is_some() {
+            return Err(Failure::usage(format!(
+                "the variant {variant:?} is given twice"
+            )));
+        }
+    }
+    Ok(read)
+}
+
+impl RuleFields {
+    fn clauses(&self, policy: &PolicyArgs) -> Result<(Vec<Clause>, Vec<Warning>), Failure> {
+        let mut when = Vec::new();
+        let mut notes = Vec::new();
+        for text in &self.when {
+            let (mut clause, values) = self.clause(text)?;
+            notes.extend(values::fill(&mut clause, values).map_err(|why| policy.failure(why))?);
+            when.push(clause);
+        }
+        if self.bucket_by.is_some() && matches!(self.choice()?, Choice::Variant(_)) {
+            let text = "--bucket-by has no effect, because the rule serves one variant";
+            notes.push(Warning::new("note", text.to_owned()));
+        }
+        Ok((when, notes))
+    }
+
+    fn choice(&self) -> Result<Choice, Failure> {
+        Ok(match &self.serve[..] {
+            [variant] if !variant.contains('=') => Choice::Variant(variant.clone()),
+            shares => Choice::Split(read_split(shares, self.bucket_by.clone())?),
+        })
+    }
+
+    /// Reads `[not] [ATTRIBUTE] [not] OPERATOR VALUES`, and returns the values as text.
+    fn clause<'a>(&self, text: &'a str) -> Result<(Clause, &'a str), Failure> {
+        let invalid = || {
+            Failure::usage(format!(
+                "--when {text:?}: expected ATTRIBUTE [not] OPERATOR VALUES"
+            ))
+            .hint(format!("Operators: {}", Op::ALL.map(Op::as_str).join(", ")))
+        };
+        let mut rest = text;
+        let mut attribute = None;
+        let mut negate = false;
+        let op = loop {
+            let word;
+            (word, rest) = rest
+                .trim()
+                .split_once(char::is_whitespace)
+                .unwrap_or((rest.trim(), ""));
+            negate ^= matches!(word, "not" | "!=" | "not_in");
+            match word {
+                "not" => {}
+                "in_segment" => break Op::InSegment,
+                "" => return Err(invalid()),
+                _ if attribute.is_none() => attribute = Some(word),
+                "=" | "==" | "!=" | "not_in" => break Op::In,
+                "<" => break Op::Lt,
+                "<=" => break Op::Lte,
+                ">" => break Op::Gt,
+                ">=" => break Op::Gte,
+                _ => break Op::named(word).ok_or_else(invalid)?,
+            }
+        };
+        let unquoted: Vec<_> = rest
+            .split('"')
+            .step_by(2)
+            .flat_map(str::split_whitespace)
+            .collect();
+        if op != Op::Matches
+            && unquoted.iter().any(|word| {
+                ["and", "or", "&&", "||"].contains(&word.to_lowercase().as_str())
+                    || word.starts_with('[')
+            })
+        {
+            let message = format!(
+                "--when {text:?}: separate values with commas, and repeat --when for several \
+                 conditions"
+            );
+            let hint = "To match such text literally, put it in double quotes.";
+            return Err(Failure::usage(message).hint(hint));
+        }
+        let mut clause = Clause::new(attribute, op, Vec::new());
+        clause.negate = negate;
+        clause.ignore_case = self.ignore_case && op.is_textual();
+        clause.lenient = !self.strict && (op.is_temporal() || op.is_semver());
+        Ok((clause, rest))
+    }
+}

@@ -1,0 +1,153 @@
+//! `pennon events import`.
+//!
+//! The file is streamed up to three times. The first pass checks it and sends nothing, because a recorded event cannot
+//! be taken back. Then the exposures are sent, and last the outcomes, so that those without a time follow them.
+
+mod convert;
+mod experiments;
+mod ids;
+mod mapping;
+mod number;
+mod reader;
+mod report;
+mod rows;
+#[cfg(test)]
+mod tests;
+mod time;
+mod upload;
+
+use std::io;
+use std::path::PathBuf;
+
+use clap::Args;
+use pennon_client::api::Event;
+use serde_json::json;
+
+use self::reader::{EventReader, ReadOptions};
+use self::report::Report;
+use self::upload::Upload;
+use super::FileFormat;
+use super::writer::EventWriter;
+use crate::failure::{Exit, Failure};
+use crate::input::source::Source;
+use crate::input::values::EnvArgs;
+use crate::output::terminal::counted;
+use crate::remote::connection::Asking;
+
+#[derive(Args, Debug)]
+#[command(after_help = "Fields or columns:
+  outcome    subject_key, metric; optional: id, at, value
+  exposure   subject_key, flag, variant; optional: id, at, experiment, version, unit, attributes
+
+Example:
+  pennon events import --env production -f orders.csv.gz --set metric=revenue \\
+      --map id=order_id,subject_key=user_id,at=created_at,value=total --timezone Europe/Berlin
+
+Importing a file again is safe: an id counts once, and a row without one gets an id from its contents.
+Invalid rows are reported, the others are recorded, and the exit code is 7.")]
+pub struct Import {
+    #[command(flatten)]
+    env: EnvArgs,
+    /// File to read, or - for standard input. It may be compressed with gzip
+    #[arg(short, long)]
+    file: PathBuf,
+    #[command(flatten)]
+    options: Box<ReadOptions>,
+    /// Check the file and print its events as NDJSON, without recording them
+    #[arg(long)]
+    dry_run: bool,
+    /// Print every rejected row, instead of ten for each reason
+    #[arg(long)]
+    all_rejections: bool,
+}
+
+/// An event or why its row is rejected, with the line number.
+type Numbered = (u64, Result<Event, String>);
+
+impl Import {
+    pub(super) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+        let report = Report::new(asking.terminal, self.all_rejections);
+        let source = Source::open(&self.file).map_err(|why| self.unreadable(why))?;
+        let mut reader =
+            EventReader::new(source, &self.options, &report).map_err(|why| self.unreadable(why))?;
+        let mut upload = Upload::new(asking, &self.env.env, &report);
+        if !self.dry_run {
+            // An empty batch finds a wrong environment or token before a large file is read.
+            upload.send().await?;
+        }
+        let exposed = reader.check().map_err(|why| self.unreadable(why))?;
+        exposed.check(asking, &self.env.env, &report).await;
+        report.print_warnings();
+
+        let done = match self.dry_run {
+            true => self.print(&mut reader, &report),
+            false => self.record(&mut reader, &mut upload, &report).await,
+        };
+        let rejected = report.finish();
+        let valid = done?;
+        let (accepted, duplicate) = (upload.accepted, upload.duplicate);
+        if self.dry_run {
+            let events = counted(valid, "event");
+            report.note(&format!("dry run: {events} to send, {rejected} rejected"));
+        } else if asking.terminal.is_table() {
+            asking.terminal.line(format!(
+                "{accepted} accepted, {duplicate} already recorded, {rejected} rejected"
+            ))?;
+        } else {
+            let counts =
+                json!({"accepted": accepted, "duplicate": duplicate, "rejected": rejected});
+            asking.terminal.value(&counts)?;
+        }
+        match rejected {
+            0 => Ok(()),
+            _ => Err(Failure::silent(Exit::CheckFailed)),
+        }
+    }
+
+    fn unreadable(&self, why: io::Error) -> Failure {
+        Failure::usage(format!("cannot read {}: {why}", self.file.display()))
+    }
+
+    /// Returns the number of valid events.
+    async fn record(
+        &self,
+        reader: &mut EventReader<'_>,
+        upload: &mut Upload<'_>,
+        report: &Report,
+    ) -> Result<usize, Failure> {
+        let mut valid = 0;
+        while let Some((line, event)) = self.next_valid(reader, report)? {
+            upload.add(line, &event).await?;
+            valid += 1;
+        }
+        upload.send().await?;
+        Ok(valid)
+    }
+
+    /// Returns the number of valid events.
+    fn print(&self, reader: &mut EventReader<'_>, report: &Report) -> Result<usize, Failure> {
+        let is_terminal = io::IsTerminal::is_terminal(&io::stdout());
+        let mut writer = EventWriter::new(io::stdout(), FileFormat::Ndjson, is_terminal)?;
+        let mut valid = 0;
+        while let Some((_, event)) = self.next_valid(reader, report)? {
+            report.clear_progress();
+            writer.write(&[event])?;
+            valid += 1;
+        }
+        Ok(valid)
+    }
+
+    fn next_valid(
+        &self,
+        reader: &mut EventReader<'_>,
+        report: &Report,
+    ) -> Result<Option<(u64, Event)>, Failure> {
+        loop {
+            match reader.next_event().map_err(|why| self.unreadable(why))? {
+                Some((line, Ok(event))) => return Ok(Some((line, event))),
+                Some((line, Err(why))) => report.reject(line, &why),
+                None => return Ok(None),
+            }
+        }
+    }
+}

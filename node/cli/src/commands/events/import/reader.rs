@@ -1,0 +1,194 @@
+//! The passes over a file: one that checks it, one for its exposures and one for its outcomes.
+
+use std::io;
+
+use clap::Args;
+use jiff::tz::TimeZone;
+use pennon_client::api::Event;
+use serde_json::Value;
+
+use super::experiments::Exposed;
+use super::ids::DerivedIds;
+use super::mapping::{Fields, Mapping, parse_pair};
+use super::number::{DecimalMark, Numbers};
+use super::report::Report;
+use super::rows::{Row, Rows};
+use super::time::{DateOrder, parse_zone};
+use super::{Numbered, convert};
+use crate::commands::events::FileFormat;
+use crate::input::source::Source;
+
+const ROWS_PER_PROGRESS: u64 = 2_000;
+
+#[derive(Args, Debug)]
+pub(super) struct ReadOptions {
+    /// File format [default: detected from the content]
+    #[arg(long, value_enum)]
+    format: Option<FileFormat>,
+    /// Read a field from another column, or with FIELD= from none. attributes.NAME is one attribute
+    #[arg(long, value_name = "FIELD=COLUMN", value_delimiter = ',', value_parser = parse_pair)]
+    map: Vec<(String, String)>,
+    /// Give a field the same value in every row, such as metric=revenue
+    #[arg(long, value_name = "FIELD=VALUE", value_delimiter = ',', value_parser = parse_pair)]
+    set: Vec<(String, String)>,
+    /// Time zone of the times that have none: UTC, a name such as Europe/Berlin, or an offset
+    #[arg(long, value_name = "ZONE", value_parser = parse_zone, allow_hyphen_values = true)]
+    pub(super) timezone: Option<TimeZone>,
+    /// Order of day, month and year in dates such as 03/01/2026
+    #[arg(long, value_enum, value_name = "ORDER")]
+    pub(super) date_order: Option<DateOrder>,
+    /// Decimal mark of the values. The other mark may then separate thousands
+    #[arg(long, value_enum, value_name = "MARK")]
+    decimal: Option<DecimalMark>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Check,
+    Exposures,
+    /// Also reports the rows that are unreadable.
+    Outcomes,
+}
+
+pub(super) struct EventReader<'a> {
+    source: Source,
+    options: &'a ReadOptions,
+    report: &'a Report,
+    mapping: Mapping,
+    numbers: Numbers,
+    ids: DerivedIds,
+    pass: Pass,
+    rows: Rows,
+    /// In this pass.
+    rows_read: u64,
+}
+
+impl<'a> EventReader<'a> {
+    /// Reads no further than the header.
+    pub(super) fn new(
+        source: Source,
+        options: &'a ReadOptions,
+        report: &'a Report,
+    ) -> io::Result<Self> {
+        let mut mapping = Mapping::new(&options.map, &options.set).map_err(io::Error::other)?;
+        let rows = Rows::open(&source, options.format)?;
+        if let Some(table) = rows.table() {
+            mapping
+                .check_header(&table.header)
+                .map_err(io::Error::other)?;
+        }
+        let has_semicolons = rows.table().is_some_and(|table| table.delimiter == b';');
+        Ok(Self {
+            source,
+            options,
+            report,
+            mapping,
+            numbers: Numbers::new(options.decimal, has_semicolons),
+            ids: DerivedIds::default(),
+            pass: Pass::Check,
+            rows,
+            rows_read: 0,
+        })
+    }
+
+    /// Reads the whole file for its warnings, and for what the other passes need to know in advance.
+    pub(super) fn check(&mut self) -> io::Result<Exposed> {
+        let mut exposed = Exposed::default();
+        let mut has_exposures = false;
+        while let Some((line, row)) = self.next_row()? {
+            let Ok(row) = row else { continue };
+            self.mapping.observe(&row);
+            let Ok(mut fields) = self.fields(&row) else {
+                continue;
+            };
+            has_exposures |= !convert::is_outcome(&fields);
+            if let Some(Value::String(value)) = fields.remove("value") {
+                self.numbers.observe(&value);
+            }
+            let Ok(event) = convert::event(&fields, self.options, &self.numbers) else {
+                continue;
+            };
+            for warning in convert::warnings(&fields, &event) {
+                self.report.warn(line, 1, &warning);
+            }
+            if event.id.is_empty() {
+                self.ids.observe(&event);
+            }
+            exposed.observe(line, event);
+        }
+        self.mapping.check().map_err(io::Error::other)?;
+        if let Some(columns) = self.mapping.ignored() {
+            self.report.note(&format!("ignored columns: {columns}"));
+        }
+        self.start(if has_exposures {
+            Pass::Exposures
+        } else {
+            Pass::Outcomes
+        })?;
+        Ok(exposed)
+    }
+
+    /// After [`Self::check`], returns the exposures and then the outcomes.
+    pub(super) fn next_event(&mut self) -> io::Result<Option<Numbered>> {
+        loop {
+            let Some((line, row)) = self.next_row()? else {
+                if self.pass == Pass::Outcomes {
+                    return Ok(None);
+                }
+                self.start(Pass::Outcomes)?;
+                continue;
+            };
+            let fields = row.and_then(|row| self.fields(&row));
+            if fields.as_ref().map_or(true, convert::is_outcome) == (self.pass == Pass::Outcomes) {
+                return Ok(Some((
+                    line,
+                    fields.and_then(|fields| self.event(line, &fields)),
+                )));
+            }
+        }
+    }
+
+    fn event(&mut self, line: u64, fields: &Fields) -> Result<Event, String> {
+        let mut event = convert::event(fields, self.options, &self.numbers)?;
+        if event.id.is_empty() {
+            let (id, is_repeat) = self.ids.derive(&event);
+            event.id = id;
+            if is_repeat {
+                let warning =
+                    "the row has no id and equals an earlier one; each counts as an event";
+                self.report.warn(line, 1, warning);
+            }
+        }
+        Ok(event)
+    }
+
+    fn fields(&self, row: &Row) -> Result<Fields, String> {
+        let mut fields = self.mapping.fields(row)?;
+        if self.rows.table().is_some() {
+            convert::clear_nulls(&mut fields);
+        }
+        Ok(fields)
+    }
+
+    fn start(&mut self, pass: Pass) -> io::Result<()> {
+        self.pass = pass;
+        self.rows = Rows::open(&self.source, self.options.format)?;
+        self.rows_read = 0;
+        Ok(())
+    }
+
+    fn next_row(&mut self) -> io::Result<Option<(u64, Result<Row, String>)>> {
+        self.rows_read += 1;
+        if self.rows_read.is_multiple_of(ROWS_PER_PROGRESS) {
+            let action = match self.pass {
+                Pass::Check => "checking",
+                Pass::Exposures => "importing exposures",
+                Pass::Outcomes => "importing outcomes",
+            };
+            let percent = self.source.percent();
+            self.report
+                .progress(&format!("{action}: {percent}%, {} rows", self.rows_read));
+        }
+        self.rows.next_row()
+    }
+}

@@ -1,0 +1,105 @@
+//! `pennon explain`: what one subject gets and why, for people who have to know at once.
+//!
+//! The answer comes first, on two lines, then everything that was looked at on the way to it
+//! (`present`). With `-o json` or `-o yaml` it is the answer of the node.
+//!
+//! What must hold: the answer is that of `pennon eval`, and so are its refusals: an unknown flag is
+//! exit code 3.
+
+use clap::Args;
+use pennon_client::api::{Evaluation, Explanation, TraceLine, ops};
+use pennon_editing::present::explanation::tree;
+
+use crate::commands::evaluate::{self, SubjectArgs, reason, served};
+use crate::failure::Failure;
+use crate::output::terminal::{Paint, Terminal, brief, cut, or_dash, shown};
+use crate::remote::connection::Asking;
+use crate::remote::hints;
+
+/// The longest value shown, in characters; `-o json` shows all of it.
+const VALUE_CHARS_MAX: usize = 200;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  pennon explain checkout.new-ui --env production --subject user-42 --attr country=DE
+  pennon explain payments.apple-pay -e production -s u1 -a country=DE --attr-str app_version=2.4
+  pennon explain search.ranking-v2 --env staging --subject u1 --attr-json 'groups=[\"a\",\"b\"]' -o json
+
+✓ matched, ✗ did not match. Only evaluated steps are shown: the first failing clause ends a
+rule, and the first matching rule ends evaluation. The range [0, 50) includes 0 and excludes 50.")]
+pub struct ExplainCommand {
+    /// Key of the flag
+    flag: String,
+
+    #[command(flatten)]
+    subject: SubjectArgs,
+}
+
+/// Explains one flag.
+pub async fn run(command: ExplainCommand, asking: Asking) -> Result<(), Failure> {
+    let (flag, (env, subject)) = (&command.flag, command.subject.read(&asking)?);
+    let found = asking.question(ops::ExplainFlag::new(env, flag, &subject).trial());
+    let found = hints::in_environment(&asking, env, found.await).await?;
+    evaluate::check(&asking, flag, env, &found.evaluation, &found.json()).await?;
+    match asking.terminal.is_table() {
+        true => show(&asking, flag, env, &found),
+        false => Ok(()),
+    }
+}
+
+fn show(asking: &Asking, flag: &str, env: &str, explanation: &Explanation) -> Result<(), Failure> {
+    let evaluation = &explanation.evaluation;
+    let terminal = &asking.terminal;
+    let value = cut(&shown(&brief(served(evaluation))), VALUE_CHARS_MAX);
+    let value = terminal.paint(value, Paint::Bold);
+    let variant = shown(evaluation.variant.as_deref().unwrap_or("-"));
+    terminal.line(format!("{} = {value}  (variant {variant})", shown(flag)))?;
+    terminal.line(format!(
+        "  {}; last changed at version {}, decided at version {}, {}",
+        reason(evaluation, None),
+        evaluation.config_version,
+        or_dash(evaluation.snapshot_version),
+        shown(evaluation.freshness.as_deref().unwrap_or("?"))
+    ))?;
+    terminal.line("")?;
+    let tree = tree(&explanation.trace, evaluation.variant.as_deref());
+    for line in &tree.lines {
+        terminal.line(step(terminal, line))?;
+    }
+    if tree.lines.is_empty() {
+        terminal.line(format!("  {}", without_steps(flag, env, evaluation)))?;
+    }
+    evaluate::suggest_text(asking, &tree);
+    Ok(())
+}
+
+/// One line of an explanation, indented and marked.
+pub(super) fn step(terminal: &Terminal, line: &TraceLine) -> String {
+    let mark = match line.holds {
+        Some(true) => terminal.paint("✓", Paint::Good),
+        Some(false) => terminal.paint("✗", Paint::Warn),
+        None => terminal.paint("·", Paint::Dim),
+    };
+    let text = match line.decisive {
+        true => terminal.paint(shown(&line.text), Paint::Bold),
+        false => shown(&line.text),
+    };
+    format!("{}{mark} {text}", "  ".repeat(line.depth + 1))
+}
+
+/// Why nothing was looked at.
+fn without_steps(flag: &str, env: &str, evaluation: &Evaluation) -> String {
+    let (flag, env) = (shown(flag), shown(env));
+    match (evaluation.reason.as_str(), evaluation.detail.as_deref()) {
+        ("DISABLED", _) => format!(
+            "The flag is disabled in {env}, so every subject gets its off variant.\n  \
+             To enable it: pennon flag enable {flag} --env {env}"
+        ),
+        (_, Some("GRAPH_UNSOUND")) => {
+            "The flag cannot be evaluated: its dependencies form a cycle or exceed a limit."
+                .to_owned()
+        }
+        _ => "No rules were evaluated.".to_owned(),
+    }
+}

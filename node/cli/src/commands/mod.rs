@@ -1,0 +1,21 @@
+//! One module per command or group of commands.
+
+pub mod audit;
+pub mod change_sets;
+pub mod cluster;
+pub mod delivery;
+pub mod doctor;
+pub mod edit;
+pub mod evaluate;
+pub mod events;
+pub mod explain;
+pub mod login;
+pub mod objects;
+pub mod pending;
+mod projects;
+pub mod replay;
+pub mod repository;
+pub(crate) mod token;
+pub mod usage;
+pub mod watch;
+pub mod write;

@@ -1,0 +1,287 @@
+//! Builds one command per row of [`KINDS`].
+//!
+//! Every kind gets the generic verbs. A kind is named here only to add verbs or examples; tokens
+//! have their own verbs, because the CLI generates their secret.
+
+use clap::error::ErrorKind;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches, Subcommand};
+use pennon_editing::kinds::{KINDS, KindSpec};
+use pennon_raft_store::command::ObjectKind;
+
+use super::autopilot::AutopilotVerb;
+use super::experiment::ExperimentVerb;
+use super::flag::FlagVerb;
+use super::metric::MetricVerb;
+use super::past::{DiffCommand, RevertCommand};
+use super::webhook::WebhookVerb;
+use crate::commands::edit::ReviewArgs;
+use crate::commands::edit::fields::EnvironmentFields;
+use crate::commands::edit::segment::SegmentVerb;
+use crate::commands::pending::PendingVerb;
+use crate::commands::projects::ListCommand;
+use crate::commands::token::TokenCommand;
+use crate::commands::write::{DeleteCommand, PutCommand, WriteArgs};
+use crate::input::values::EnvArgs;
+
+const POLICY_HELP: &str = r#"Example: serve "on" to one email domain and to 10% of all other subjects.
+  pennon policy put checkout.new-ui --env production --value '{
+    "enabled": true,
+    "rules": [{
+      "id": "staff",
+      "when": [{"attribute": "email", "op": "ends_with", "values": ["@example.com"]}],
+      "serve": {"variant": "on"}
+    }],
+    "default": {"rollout": {"weights": [
+      {"variant": "on", "weight": 10},
+      {"variant": "off", "weight": 90}
+    ]}}
+  }'
+
+Rules are evaluated in order, and the first one whose clauses all match is served.
+All fields and operators: pennon schema policy"#;
+
+const APPLICATION_HELP: &str = r#"Example:
+  pennon app put shop --value '{"tags": ["checkout", "search"]}'
+
+An application receives the flags with any of its tags, plus their segments and prerequisites."#;
+
+const RETENTION_HELP: &str = r#"Example:
+  pennon retention put production --value '{"days": 120, "events": 50000000}'
+
+The defaults are 90 days and the node's --exposures-held. To see the usage: pennon events status"#;
+
+const SETTING_HELP: &str = r#"Examples:
+  pennon setting get limits       effective values, defaults and maximums
+  pennon setting put limits --value '{"flags": 200000, "rules": 2000}'
+  pennon setting put history --value '{"per_object": 500, "days": 90}'
+
+Omitted fields and deleted settings use their defaults. A new limit applies only to later writes."#;
+
+#[derive(Debug)]
+pub enum ObjectCommand {
+    Generic {
+        kind: ObjectKind,
+        env: Option<String>,
+        verb: Verb,
+    },
+    Autopilot(AutopilotVerb),
+    Pending(PendingVerb),
+    Webhook(WebhookVerb),
+    Flag(FlagVerb),
+    DeleteWithPolicies(DeleteCommand),
+    Segment(SegmentVerb),
+    ListFlags(ListCommand),
+    Experiment(ExperimentVerb),
+    Metric(MetricVerb),
+    Environment(EnvironmentVerb),
+    Token(TokenCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Verb {
+    /// List {objects}
+    List,
+    /// Show {object}
+    Get(KeyArgs),
+    /// Create or replace {object}
+    Put(PutCommand),
+    /// Delete {object}
+    Delete(DeleteCommand),
+    /// Show the change history of {object}
+    History {
+        #[command(flatten)]
+        args: KeyArgs,
+        /// Show only the newest N changes
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        limit: Option<u32>,
+    },
+    /// Compare two versions of {object}
+    Diff(DiffCommand),
+    /// Undo all changes to {object} after a version, even its deletion
+    #[command(alias = "revert")]
+    Undo(RevertCommand),
+}
+
+#[derive(Args, Debug)]
+pub struct KeyArgs {
+    /// Key of the object
+    pub(super) key: String,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum EnvironmentVerb {
+    /// Create an empty environment
+    Create {
+        /// Key of the environment, for example production
+        key: String,
+
+        #[command(flatten)]
+        why: WriteArgs,
+    },
+    /// Change single settings of an environment, and keep the others
+    Edit {
+        /// Key of the environment
+        key: String,
+        #[command(flatten)]
+        fields: EnvironmentFields,
+        #[command(flatten)]
+        review: ReviewArgs,
+    },
+}
+
+fn kind_command(spec: &KindSpec) -> Command {
+    let empty = || Command::new(spec.command);
+    let generic = Verb::augment_subcommands(empty()).mut_subcommands(|verb| specialize(verb, spec));
+    let command = match spec.kind {
+        ObjectKind::Flag => {
+            FlagVerb::augment_subcommands(generic.mut_subcommands(with_flag_options))
+        }
+        ObjectKind::Environment => EnvironmentVerb::augment_subcommands(generic),
+        ObjectKind::Policy => generic.mut_subcommand("put", |put| put.after_help(POLICY_HELP)),
+        ObjectKind::Application => generic.after_help(APPLICATION_HELP),
+        ObjectKind::Experiment => ExperimentVerb::augment_subcommands(generic),
+        ObjectKind::Segment => SegmentVerb::augment_subcommands(generic),
+        ObjectKind::Metric => MetricVerb::augment_subcommands(generic),
+        ObjectKind::Autopilot => AutopilotVerb::augment_subcommands(generic),
+        ObjectKind::Webhook => WebhookVerb::augment_subcommands(generic),
+        ObjectKind::Pending => PendingVerb::augment_subcommands(empty()),
+        ObjectKind::Retention => generic.after_help(RETENTION_HELP),
+        ObjectKind::Setting => generic.after_help(SETTING_HELP),
+        ObjectKind::Token => TokenCommand::augment_subcommands(empty()),
+        #[allow(unreachable_patterns, reason = "a new kind needs no arm here")]
+        _ => generic,
+    };
+    command
+        .about(spec.about)
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+}
+
+/// Names the kind in a verb's help, and adds `--env` if the kind is scoped.
+fn specialize(verb: Command, spec: &KindSpec) -> Command {
+    let about = verb
+        .get_about()
+        .map(ToString::to_string)
+        .unwrap_or_default()
+        .replace("{objects}", spec.plural)
+        .replace("{object}", &spec.with_article());
+    let verb = verb
+        .about(about)
+        .mut_args(|arg| match arg.get_id() == "key" {
+            true => arg.help(format!("Key of the {}", spec.key_parameter)),
+            false => arg,
+        });
+    match spec.kind.is_scoped() {
+        true => EnvArgs::augment_args(verb),
+        false => verb,
+    }
+}
+
+fn with_flag_options(verb: Command) -> Command {
+    let env = Arg::new("env").short('e').long("env").value_name("ENV");
+    match verb.get_name() {
+        "list" => ListCommand::augment_args(verb),
+        "delete" => verb.arg(
+            Arg::new("with_policies")
+                .long("with-policies")
+                .action(ArgAction::SetTrue)
+                .help("Also delete its policies in all environments, atomically"),
+        ),
+        "history" | "diff" | "undo" => verb
+            .arg(env.help("Use the flag's policy in this environment instead of its definition")),
+        _ => verb,
+    }
+}
+
+fn find(command: &str) -> Option<ObjectKind> {
+    KINDS
+        .iter()
+        .find(|spec| spec.command == command)
+        .map(|spec| spec.kind)
+}
+
+impl Subcommand for ObjectCommand {
+    fn augment_subcommands(command: Command) -> Command {
+        command.subcommands(KINDS.iter().map(kind_command))
+    }
+
+    fn augment_subcommands_for_update(command: Command) -> Command {
+        Self::augment_subcommands(command)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        find(name).is_some()
+    }
+}
+
+/// Reads the verb, if it is one of `V`.
+fn own_verb<V: Subcommand>(
+    matches: &ArgMatches,
+    command: fn(V) -> ObjectCommand,
+) -> Option<Result<ObjectCommand, Error>> {
+    V::has_subcommand(matches.subcommand_name()?).then(|| V::from_arg_matches(matches).map(command))
+}
+
+impl FromArgMatches for ObjectCommand {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
+        let missing = || Error::new(ErrorKind::MissingSubcommand);
+        let (name, matches) = matches.subcommand().ok_or_else(missing)?;
+        let (verb, args) = matches.subcommand().ok_or_else(missing)?;
+        let kind = find(name).ok_or_else(missing)?;
+        let special = match kind {
+            ObjectKind::Flag if verb == "list" => {
+                Some(ListCommand::from_arg_matches(args).map(Self::ListFlags))
+            }
+            ObjectKind::Flag if verb == "delete" && args.get_flag("with_policies") => {
+                Some(DeleteCommand::from_arg_matches(args).map(Self::DeleteWithPolicies))
+            }
+            ObjectKind::Flag => own_verb(matches, Self::Flag),
+            ObjectKind::Token => own_verb(matches, Self::Token),
+            ObjectKind::Pending => own_verb(matches, Self::Pending),
+            ObjectKind::Webhook => own_verb(matches, Self::Webhook),
+            ObjectKind::Environment => own_verb(matches, Self::Environment),
+            ObjectKind::Experiment => own_verb(matches, Self::Experiment),
+            ObjectKind::Autopilot => own_verb(matches, Self::Autopilot),
+            ObjectKind::Metric => own_verb(matches, Self::Metric),
+            ObjectKind::Segment => own_verb(matches, Self::Segment),
+            _ => None,
+        };
+        let env = args.try_get_one("env").ok().flatten().cloned();
+        let generic = |verb| Self::Generic { kind, env, verb };
+        special.unwrap_or_else(|| Verb::from_arg_matches(matches).map(generic))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_except_tokens_has_the_generic_verbs() {
+        let verbs = "list,get k,put k --value {},delete k,history k,diff k,undo k --to 1";
+        for spec in KINDS
+            .iter()
+            .filter(|spec| !matches!(spec.kind, ObjectKind::Token | ObjectKind::Pending))
+        {
+            for verb in verbs.split(',') {
+                let scoped = spec.kind.is_scoped();
+                let scope = if scoped { " -e prod" } else { "" };
+                let line = format!("pennon {} {verb}{scope}", spec.command);
+                let matches = crate::cli::command().try_get_matches_from(line.split(' '));
+                let parsed = ObjectCommand::from_arg_matches(&matches.unwrap()).unwrap();
+                let (kind, env) = match parsed {
+                    ObjectCommand::Generic { kind, env, .. } => (kind, env),
+                    ObjectCommand::ListFlags(_) => (ObjectKind::Flag, None),
+                    _ => panic!("{line}: {parsed:?}"),
+                };
+                assert_eq!(kind, spec.kind, "{line}");
+                assert!(!scoped || env.as_deref() == Some("prod"), "{line}");
+            }
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! `pennon flag create`, `enable` and `disable`.
+
+use clap::{Args, Subcommand};
+
+use pennon_client::api::ObjectName;
+use pennon_evaluator::document::{Document, Flag};
+use pennon_raft_store::command::ObjectKind;
+use serde_json::{Map, Value, json};
+
+use crate::commands::edit::PolicyArgs;
+use crate::commands::edit::flag::EditVerb;
+use crate::commands::projects::{CleanupCommand, LabelArgs};
+use crate::commands::write::{self, WriteArgs};
+use crate::failure::Failure;
+use crate::input::document;
+use crate::input::values::split;
+use crate::remote::connection::{Asking, decode};
+
+#[derive(Debug, Subcommand)]
+pub enum FlagVerb {
+    /// Create a flag from options
+    Create(CreateCommand),
+    /// Enable a flag in an environment
+    Enable(SwitchCommand),
+    /// Disable a flag in an environment, so that it serves its off variant
+    Disable(SwitchCommand),
+    /// List the flags that are overdue, unused or fully rolled out in all environments
+    Cleanup(CleanupCommand),
+    #[command(flatten)]
+    Edit(EditVerb),
+}
+
+#[derive(Args, Debug)]
+pub struct SwitchCommand {
+    #[command(flatten)]
+    policy: PolicyArgs,
+
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  pennon flag create checkout.new-ui --tag checkout
+  pennon flag create search.ranking --type string --variant control=bm25 --variant new=hybrid
+
+Target it with pennon rule add or pennon flag rollout, then run pennon flag enable.")]
+pub struct CreateCommand {
+    /// Key of the flag
+    key: String,
+
+    /// Value type; json allows lists and mixed values
+    #[arg(long = "type", value_name = "TYPE", value_parser = ["boolean", "string", "number", "object", "json"], default_value = "boolean")]
+    value_type: String,
+
+    /// Variant and its value; may be repeated. Boolean flags default to on=true and off=false
+    #[arg(long = "variant", value_name = "NAME=VALUE")]
+    variants: Vec<String>,
+
+    /// Variant served while the flag is off [default: off if there is one, else the first]
+    #[arg(long, value_name = "NAME")]
+    off_variant: Option<String>,
+
+    /// Description of the flag
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+
+    /// Tag; may be repeated
+    #[arg(long = "tag", value_name = "TAG")]
+    tags: Vec<String>,
+
+    /// Hide the flag from browser tokens
+    #[arg(long)]
+    server_only: bool,
+
+    #[command(flatten)]
+    labels: LabelArgs,
+
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+impl FlagVerb {
+    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        let on = matches!(self, Self::Enable(_));
+        match self {
+            Self::Edit(verb) => verb.run(asking).await,
+            Self::Cleanup(command) => command.run(asking).await,
+            Self::Create(command) => {
+                let place = ObjectName::new(ObjectKind::Flag.as_str(), None, &command.key);
+                write::create(asking, &place, &command.value()?, &command.why).await
+            }
+            Self::Enable(args) | Self::Disable(args) => {
+                let PolicyArgs { flag, scope } = &args.policy;
+                write::switch(asking, &scope.env, flag, on, &args.why).await
+            }
+        }
+    }
+}
+
+/// Reads `NAME=VALUE` for a flag of a type.
+pub(crate) fn read_variant(pair: &str, value_type: &str) -> Result<(String, Value), Failure> {
+    let (name, text) = split("--variant", pair)?;
+    let value = match value_type {
+        "string" => text.into(),
+        _ => document::json(text).map_err(|why| {
+            Failure::usage(format!("--variant {pair:?}: the value is not JSON: {why}"))
+                .hint("For string values, use --type string.")
+        })?,
+    };
+    Ok((name.to_owned(), value))
+}
+
+impl CreateCommand {
+    /// Makes the FlagConfig that the options describe.
+    fn value(&self) -> Result<Value, Failure> {
+        let mut variants = Map::new();
+        for pair in &self.variants {
+            let (name, value) = read_variant(pair, &self.value_type)?;
+            variants.insert(name, value);
+        }
+        if variants.is_empty() && self.value_type == "boolean" {
+            variants = Map::from_iter([
+                ("on".to_owned(), true.into()),
+                ("off".to_owned(), false.into()),
+            ]);
+        }
+        let first = if variants.contains_key("off") {
+            Some("off")
+        } else {
+            variants.keys().next().map(String::as_str)
+        };
+        let Some(first) = first else {
+            return Err(Failure::usage(format!(
+                "a {} flag requires at least one --variant NAME=VALUE",
+                self.value_type
+            )));
+        };
+        let off = self.off_variant.as_deref().unwrap_or(first).to_owned();
+        let mut flag = build!(Flag {
+            key: Some(self.key.clone()),
+            value_type: decode(&json!(self.value_type))?,
+            variants,
+            off_variant: off,
+            description: self.description.clone().unwrap_or_default(),
+            tags: self.tags.clone(),
+            server_only: self.server_only
+        });
+        self.labels.apply(&mut flag);
+        Ok(flag.to_json())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flag_from_options_is_a_flag_config() {
+        let create = |value_type, variants: &[&str]| CreateCommand {
+            key: "f".into(),
+            value_type,
+            variants: variants.iter().map(|pair| (*pair).to_owned()).collect(),
+            off_variant: None,
+            description: None,
+            tags: vec!["t".into()],
+            server_only: false,
+            labels: LabelArgs::default(),
+            why: WriteArgs::default(),
+        };
+        let key = "f".parse().unwrap();
+        for (value_type, variants, off) in [
+            ("boolean".into(), &[][..], "off"),
+            ("string".into(), &["a=1", "b=x=y"], "a"),
+            ("number".into(), &["a=1", "off=2.5"], "off"),
+            ("object".into(), &["a={}"], "a"),
+        ] {
+            let value = create(value_type, variants).value().unwrap();
+            let config = pennon_evaluator::FlagConfig::parse(&key, &value.to_string()).unwrap();
+            assert_eq!(config.off_variant, off);
+        }
+        assert_eq!(create("number".into(), &[]).value().unwrap_err().code(), 2);
+        assert_eq!(
+            create("number".into(), &["a=x"])
+                .value()
+                .unwrap_err()
+                .code(),
+            2
+        );
+    }
+}

@@ -1,0 +1,393 @@
+//! Lists of objects, whole or as tables, and the words in which a table sums an object up.
+
+use std::collections::BTreeMap;
+
+use pennon_client::admin::Response;
+use pennon_client::api::{
+    Application, Environment, FlagConfig, FlagDescription, Object, ObjectName, Token, ops,
+};
+use pennon_editing::edits::list;
+use pennon_editing::present::diff;
+use pennon_evaluator::Setting;
+use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::values::ExperimentConfig;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use crate::commands::change_sets::id_of;
+use crate::compact::Compact;
+use crate::failure::Failure;
+use crate::output::terminal::{Cell, Paint, cut, or_dash};
+use crate::remote::connection::{Asking, decode, objects};
+use crate::remote::describe;
+
+/// The longest description or value shown in a table, in characters.
+const TEXT_CHARS_MAX: usize = 60;
+
+/// A heading, and the cell of an object.
+pub(crate) type Column<'a> = (&'a str, Cells);
+
+#[derive(Clone, Copy)]
+pub(crate) enum Cells {
+    Stored(fn(&Object) -> Cell),
+    /// From what the object's flag does in an environment.
+    Described(fn(&FlagDescription) -> Cell),
+}
+use Cells::{Described, Stored};
+
+pub(crate) const FLAG: Column<'_> = ("FLAG", Stored(key));
+pub(crate) const PROJECT: Column<'_> = ("PROJECT", Stored(|item| label(item, "project")));
+pub(crate) const OWNER: Column<'_> = ("OWNER", Stored(|item| label(item, "owner")));
+pub(crate) const TYPE: Column<'_> = ("TYPE", Stored(flag_type));
+pub(crate) const STATE: Column<'_> = ("STATE", Described(state));
+pub(crate) const SERVES: Column<'_> = ("SERVES", Described(serves));
+pub(crate) const ACTIVITY: Column<'_> = ("ACTIVITY", Described(activity));
+pub(crate) const VERSION: Column<'_> = ("VERSION", Stored(|item| item.version.to_string().into()));
+const UPDATED: Column<'_> = ("UPDATED", Stored(updated));
+pub(crate) const DESCRIPTION: Column<'_> = (
+    "DESCRIPTION",
+    Stored(|item| brief(item.value["description"].as_str().unwrap_or_default())),
+);
+
+/// A list that is collected page by page, and printed only when it is complete.
+#[derive(Default, Deserialize)]
+pub(crate) struct Listing {
+    /// For a table.
+    #[serde(skip)]
+    pub(crate) rows: Vec<Vec<Cell>>,
+    /// For JSON and YAML, with the other fields of the last page.
+    pub(crate) items: Vec<Compact>,
+    #[serde(flatten)]
+    pub(crate) rest: Map<String, Value>,
+}
+
+impl Listing {
+    /// Takes the other fields of a page, and returns its items as the node sent them.
+    pub(crate) fn open<T>(&mut self, page: &Response<T>) -> Vec<Compact> {
+        let Self { items, rest, .. } = serde_json::from_slice(page.bytes()).unwrap_or_default();
+        self.rest = rest;
+        items
+    }
+
+    /// Adds a page's JSON or, for a table, these rows.
+    pub(crate) fn add<T>(
+        &mut self,
+        asking: &Asking,
+        page: &Response<T>,
+        rows: impl Iterator<Item = Vec<Cell>>,
+    ) {
+        if asking.terminal.is_table() {
+            return self.rows.extend(rows);
+        }
+        let items = self.open(page);
+        self.items.extend(items);
+    }
+
+    /// Leaves out the columns for projects, owners and activity if no row has one.
+    pub(crate) fn print<'a>(
+        mut self,
+        asking: &Asking,
+        header: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(), Failure> {
+        if !asking.terminal.is_table() {
+            return asking.terminal.list("items", &self.items, &self.rest);
+        }
+        let mut header = Vec::from_iter(header);
+        for label in [PROJECT.0, OWNER.0, ACTIVITY.0] {
+            if let Some(n) = header.iter().skip(1).position(|name| *name == label)
+                && self
+                    .rows
+                    .iter()
+                    .all(|row| matches!(&*row[n + 1].text, "-" | ""))
+            {
+                header.remove(n + 1);
+                self.rows.iter_mut().for_each(|row| drop(row.remove(n + 1)));
+            }
+        }
+        print_rows(asking, &header, self.rows.into_iter())
+    }
+}
+
+/// The cells of an object. It has no row if they need a description that is missing.
+pub(crate) fn row(
+    columns: &[Column<'_>],
+    item: &Object,
+    flag: Option<&FlagDescription>,
+) -> Option<Vec<Cell>> {
+    let mut row = Vec::with_capacity(columns.len());
+    for (_, cells) in columns {
+        row.push(match cells {
+            Stored(cell) => cell(item),
+            Described(cell) => cell(flag?),
+        });
+    }
+    Some(row)
+}
+
+/// Lists a kind. One without its own columns shows its values.
+pub(crate) async fn run(
+    asking: &Asking,
+    kind: ObjectKind,
+    env: Option<&str>,
+) -> Result<(), Failure> {
+    let own: &[Column<'_>] = match kind {
+        ObjectKind::Environment => &[
+            ("NAME", Stored(|item| text(value::<Environment>(item).name))),
+            ("PROTECTED", Stored(protected)),
+            VERSION,
+            UPDATED,
+        ],
+        ObjectKind::Application => &[("TAGS", Stored(tags)), VERSION, UPDATED, DESCRIPTION],
+        // Without the secret.
+        ObjectKind::Webhook => &[("URL", Stored(|item| label(item, "url"))), UPDATED],
+        ObjectKind::Experiment => &[
+            ("STATE", Stored(experiment_state)),
+            ("PHASE", Stored(phase)),
+            ("FLAG", Stored(|item| label(item, "flag"))),
+            ("METRICS", Stored(metrics)),
+            DESCRIPTION,
+        ],
+        ObjectKind::Token => &[
+            ("NAME", Stored(|item| text(holder(item)))),
+            ("KIND", Stored(|item| label(item, "kind"))),
+            ("ENVIRONMENTS", Stored(token_environments)),
+            ("RESTRICTIONS", Stored(restrictions)),
+            UPDATED,
+            ("BY", Stored(|item| text(item.updated_by.as_deref()))),
+            DESCRIPTION,
+        ],
+        ObjectKind::Segment => &[
+            PROJECT,
+            ("INCLUDED", Stored(|item| count(item, "included"))),
+            ("EXCLUDED", Stored(|item| count(item, "excluded"))),
+            ("RULES", Stored(|item| count(item, "rules"))),
+            VERSION,
+            UPDATED,
+        ],
+        ObjectKind::Policy => &[STATE, VERSION, UPDATED, SERVES, ACTIVITY],
+        _ => &[VERSION, UPDATED, ("VALUE", Stored(stored_value))],
+    };
+    let described_in = env.filter(|_| kind == ObjectKind::Policy && asking.terminal.is_table());
+    let heading = described_in.map_or(kind.as_str().to_uppercase(), |_| FLAG.0.into());
+    let columns = [&[(heading.as_str(), FLAG.1)], own].concat();
+    let mut listing = Listing::default();
+    let mut pages = asking.admin.call_pages(objects(kind, env));
+    while let Some(page) = pages.next().await? {
+        let flags = describe(asking, described_in, &page.items).await?;
+        let rows = page.items.iter();
+        let rows = rows.filter_map(|item| row(&columns, item, flags.get(&item.key)));
+        listing.add(asking, &page, rows);
+    }
+    // Settings that are not stored are listed too.
+    for name in Setting::ALL.map(Setting::as_str) {
+        if kind == ObjectKind::Setting && listing.rows.iter().all(|row| row[0].text != name) {
+            let see = format!("defaults; see pennon setting get {name}");
+            let dim = ["-", "-", &see].map(|text| Cell::painted(text, Paint::Dim));
+            listing.rows.push([&[name.into()], &dim[..]].concat());
+        }
+    }
+    listing.print(asking, columns.iter().map(|column| column.0))
+}
+
+/// The value of an object. One that this release cannot read leaves its cells empty.
+pub(crate) fn value<T: DeserializeOwned + Default>(item: &Object) -> T {
+    decode(&item.value).unwrap_or_default()
+}
+
+/// Prints a table.
+pub fn print_rows(
+    asking: &Asking,
+    header: &[&str],
+    rows: impl Iterator<Item = Vec<Cell>>,
+) -> Result<(), Failure> {
+    let rows: Vec<_> = rows.collect();
+    if rows.is_empty() {
+        asking.terminal.note("no results");
+        return Ok(());
+    }
+    asking.terminal.line(asking.terminal.table(header, rows))
+}
+
+/// The flags with the keys of these objects, in words. Without an environment there are none.
+pub async fn describe<'a>(
+    asking: &Asking,
+    env: Option<&str>,
+    objects: impl IntoIterator<Item = &'a Object>,
+) -> Result<BTreeMap<String, FlagDescription>, Failure> {
+    let Some(env) = env else {
+        return Ok(BTreeMap::new());
+    };
+    let keys = Vec::from_iter(objects.into_iter().map(|item| item.key.clone()));
+    let described = describe::flags(asking, env, &keys).await?.into_iter();
+    Ok(described.map(|one| (one.key.clone(), one)).collect())
+}
+
+/// Shows the history of one object, from the newest.
+pub(crate) async fn history(
+    asking: &Asking,
+    place: &ObjectName,
+    limit: Option<u32>,
+) -> Result<(), Failure> {
+    let list = ops::ListHistory::new(place).values(asking.values());
+    let history = match limit {
+        Some(count) => asking.admin.call_first(list, count).await?,
+        None => asking.admin.call_all(list).await?,
+    };
+    if !asking.terminal.is_table() {
+        return asking.terminal.value(&history.json());
+    }
+    let (id, has_more) = (id_of(place)?, history.next.is_some());
+    let rows = history.into_inner().items.into_iter().map(|line| {
+        let value = match line.value {
+            None if line.op == "put" => Cell::painted("(large value)", Paint::Dim),
+            None => Cell::painted("deleted", Paint::Warn),
+            Some(value) => {
+                let mut lines =
+                    diff::of(&id, line.before.value().unwrap_or(&json!(null)), &value).lines;
+                lines.retain(|line| !line.starts_with(' '));
+                cut(&lines.join("; "), 2 * TEXT_CHARS_MAX).into()
+            }
+        };
+        vec![
+            line.version.to_string().into(),
+            or_dash(line.previous_version).into(),
+            Cell::painted(moment(&line.origin.updated_at), Paint::Dim),
+            crate::commands::audit::who(&line.origin).into(),
+            line.origin.reason.unwrap_or_default().into(),
+            value,
+        ]
+    });
+    let header = ["VERSION", "BEFORE", "WHEN", "WHO", "WHY", "CHANGE"];
+    print_rows(asking, &header, rows)?;
+    if has_more {
+        asking.terminal.note("--limit leaves out older changes");
+    }
+    Ok(())
+}
+
+fn flag_type(item: &Object) -> Cell {
+    let flag: FlagConfig = value(item);
+    match flag.server_only {
+        Some(true) => format!("{} (server-only)", flag.r#type).into(),
+        _ => flag.r#type.into(),
+    }
+}
+
+fn label(item: &Object, field: &str) -> Cell {
+    or_dash(item.value[field].as_str()).into()
+}
+
+fn count(item: &Object, field: &str) -> Cell {
+    list(&item.value[field]).len().to_string().into()
+}
+
+fn stored_value(item: &Object) -> Cell {
+    brief(&item.value.to_string())
+}
+
+fn tags(item: &Object) -> Cell {
+    brief(&value::<Application>(item).tags.join(", "))
+}
+
+fn metrics(item: &Object) -> Cell {
+    value::<ExperimentConfig>(item).metrics.join(", ").into()
+}
+
+fn key(item: &Object) -> Cell {
+    item.key.as_str().into()
+}
+
+fn text(text: Option<impl Into<Cell>>) -> Cell {
+    text.map_or_else(|| "".into(), Into::into)
+}
+
+fn brief(text: &str) -> Cell {
+    cut(text, TEXT_CHARS_MAX).into()
+}
+
+fn protected(item: &Object) -> Cell {
+    match value::<Environment>(item).protected {
+        Some(true) => Cell::painted("yes", Paint::Warn),
+        _ => Cell::painted("no", Paint::Dim),
+    }
+}
+
+fn experiment_state(item: &Object) -> Cell {
+    let config: ExperimentConfig = value(item);
+    match &config.shipped {
+        Some(variant) => format!("shipped {variant}").into(),
+        None => config.state().into(),
+    }
+}
+
+fn phase(item: &Object) -> Cell {
+    let config: ExperimentConfig = value(item);
+    or_dash(config.phases.last().map(|phase| phase.number)).into()
+}
+
+pub(crate) fn holder(item: &Object) -> Option<String> {
+    let token: Token = value(item);
+    token.person.map(|person| person.name).or(token.name)
+}
+
+fn token_environments(item: &Object) -> Cell {
+    let token: Token = value(item);
+    brief(&token.environments.unwrap_or_default().join(", "))
+}
+
+fn restrictions(item: &Object) -> Cell {
+    let token: Token = value(item);
+    let mut all = token_roles(&token);
+    all.extend(token.application.map(|app| format!("app {app}")));
+    all.extend(token.expires_at.map(|time| format!("until {time}")));
+    all.extend(token.rate_limit.map(|rate| format!("{rate}/s")));
+    all.join(", ").into()
+}
+
+/// A role under `*` holds in the token's environments, which need not be all.
+pub(crate) fn token_roles(token: &Token) -> Vec<String> {
+    let limited = token.limited_roles.iter().flatten();
+    let limited = limited.flat_map(|(name, roles)| roles.iter().map(move |role| (name, role)));
+    let all = token.roles.iter().flatten().chain(limited);
+    Vec::from_iter(all.map(|(name, role)| match name.as_str() {
+        "*" => role.to_string(),
+        _ => format!("{role} in {name}"),
+    }))
+}
+
+fn updated(item: &Object) -> Cell {
+    let time = item.updated_at.as_deref().unwrap_or_default();
+    Cell::painted(moment(time), Paint::Dim)
+}
+
+/// Shows a time to the minute.
+pub(crate) fn moment(text: &str) -> String {
+    match text.parse::<jiff::Timestamp>() {
+        Ok(at) => at.strftime("%Y-%m-%d %H:%MZ").to_string(),
+        Err(_) => text.to_owned(),
+    }
+}
+
+/// Whether a flag is on.
+pub fn state(flag: &FlagDescription) -> Cell {
+    match flag.state.as_str() {
+        "on" => Cell::painted("on", Paint::Good),
+        "off" => Cell::painted("off", Paint::Warn),
+        "unconfigured" => Cell::painted("-", Paint::Dim),
+        other => Cell::painted(other, Paint::Dim),
+    }
+}
+
+pub fn serves(flag: &FlagDescription) -> Cell {
+    match flag.state.as_str() {
+        "off" => format!("when on: {}", flag.summary).into(),
+        "archived" => "the default in the code".into(),
+        _ => flag.summary.as_str().into(),
+    }
+}
+
+fn activity(flag: &FlagDescription) -> Cell {
+    let all = flag.activity.iter().map(|one| one.text.as_str());
+    Vec::from_iter(all).join("; ").into()
+}

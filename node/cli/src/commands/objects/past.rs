@@ -1,0 +1,200 @@
+//! `diff` and `revert`: what an object was, and making it that again.
+//!
+//! What must hold: a revert is a conditional write of the value at a version, against exactly the
+//! version that was current a moment ago, so that somebody else's change in between is a conflict
+//! and never lost (I2); what is not kept any more, or was not there, is refused and nothing is
+//! written.
+//!
+//! Left out: how two values are compared (`differ.rs`), and deleting.
+
+use clap::Args;
+use pennon_client::Version;
+use pennon_client::api::{Expected, Object, ObjectName, Replaced, ops};
+use serde_json::{Value, json};
+
+use crate::commands::write::{self, WriteArgs};
+use crate::failure::{Exit, Failure};
+use crate::output::differ::{self, print_lines};
+use crate::output::terminal::{Paint, shown};
+use crate::remote::connection::Asking;
+use crate::remote::hints;
+
+#[derive(Args, Clone, Debug)]
+#[command(after_help = "\
+--to defaults to the current version, and --from to the version that it replaced.
+With neither option, shows the most recent change.")]
+pub struct DiffCommand {
+    /// Key of the object
+    pub key: String,
+
+    /// Version to compare from
+    #[arg(long, value_name = "VERSION")]
+    from: Option<Version>,
+
+    /// Version to compare to
+    #[arg(long, value_name = "VERSION")]
+    to: Option<Version>,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct RevertCommand {
+    /// Key of the object
+    pub key: String,
+
+    /// Version to go back to
+    #[arg(long, value_name = "VERSION")]
+    to: Version,
+
+    /// Fail unless the object is currently at this version
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<Version>,
+
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+/// One side of a comparison; both are missing where the object was not there.
+#[derive(Debug, Default)]
+struct Side {
+    version: Option<Version>,
+    value: Option<Value>,
+}
+
+impl Side {
+    fn of(object: Object) -> Side {
+        Side {
+            version: Some(object.version),
+            value: Some(object.value),
+        }
+    }
+
+    /// A side that was not there is none at all when the other was not there either.
+    fn or_missing(found: Result<Side, Failure>) -> Result<(Side, Option<Failure>), Failure> {
+        match found {
+            Ok(side) => Ok((side, None)),
+            Err(failure) if is_missing(&failure) => Ok((Side::default(), Some(failure))),
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+impl DiffCommand {
+    /// Shows what differs.
+    pub async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
+        let after = match self.to {
+            Some(version) => as_of(asking, place, version).await,
+            None => asking.get(place).await.map(Side::of),
+        };
+        let (after, missing) = Side::or_missing(after)?;
+        let before = match self.from {
+            Some(version) => Side::or_missing(as_of(asking, place, version).await)?.0,
+            None => match replaced(asking, place, self.to).await {
+                Err(failure) if missing.is_some() && failure.exit() == Exit::NotFound => {
+                    Side::default()
+                }
+                found => found?,
+            },
+        };
+        match missing {
+            Some(failure) if before.value.is_none() => Err(failure),
+            _ => print(asking, place, &before, &after),
+        }
+    }
+}
+
+impl RevertCommand {
+    /// Writes the object as it was.
+    pub async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
+        let then = as_of(asking, place, self.to).await;
+        let then = then.map_err(|failure| match is_missing(&failure) {
+            true => failure.hint(format!(
+                "The object did not exist at that version. To delete it:  {}",
+                hints::command(place, "delete")
+            )),
+            false => failure,
+        })?;
+        let precondition = match self.if_version {
+            Some(version) => Expected::At(version),
+            None => write::current(asking, place).await?,
+        };
+        let value = then.value.unwrap_or_default();
+        let why = self.why.or(format!("revert to version {}", self.to));
+        let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);
+        let put = write::put(asking, place, &value, Some(precondition), &why).await;
+        put.map_err(|failure| match failure.current_version() {
+            None => failure,
+            Some(version) => failure
+                .hint("The object was modified concurrently; nothing was written.")
+                .hint(format!(
+                    "To replace that change:  {retry} --if-version {version}"
+                )),
+        })
+    }
+}
+
+/// Whether the node said that the object is not, or was not, there.
+fn is_missing(failure: &Failure) -> bool {
+    failure.refusal().r#type == "/problems/not-found"
+}
+
+async fn as_of(asking: &Asking, place: &ObjectName, version: Version) -> Result<Side, Failure> {
+    let object = asking.call(ops::GetObjectAt::new(place, version)).await?;
+    Ok(Side::of(object.into_inner()))
+}
+
+/// What the newest change up to a version replaced.
+async fn replaced(
+    asking: &Asking,
+    place: &ObjectName,
+    to: Option<Version>,
+) -> Result<Side, Failure> {
+    let before = to.and_then(|to| to.checked_add(1));
+    let before = before.map(|version| version.to_string());
+    let list = ops::ListHistory::new(place)
+        .limit(1)
+        .before(before.as_deref());
+    let page = asking.call(list).await?.into_inner();
+    match page.items.into_iter().next() {
+        Some(line) if line.before != Replaced::NotRetained => Ok(Side {
+            version: line.previous_version,
+            value: line.before.value().cloned(),
+        }),
+        _ => {
+            let message = format!(
+                "the previous value of {} is no longer retained; choose a version with --from",
+                place.key
+            );
+            Err(Failure::new(Exit::NotFound, message))
+        }
+    }
+}
+
+fn print(asking: &Asking, place: &ObjectName, before: &Side, after: &Side) -> Result<(), Failure> {
+    let (old, new) = (before.value.as_ref(), after.value.as_ref());
+    let terminal = &asking.terminal;
+    if !terminal.is_table() {
+        let mut body = json!({
+            "key": place.key, "from": before.version, "to": after.version,
+            "changes": differ::pointers(old, new),
+        });
+        if let Some(environment) = &place.environment {
+            body["environment"] = json!(environment);
+        }
+        return terminal.value(&body);
+    }
+    let version = |side: &Side| match side.version {
+        Some(version) => format!("version {version}"),
+        None => "absent".to_owned(),
+    };
+    terminal.line(format!(
+        "{}  {} -> {}",
+        terminal.paint(shown(&place.key), Paint::Bold),
+        version(before),
+        version(after)
+    ))?;
+    let lines = differ::lines(old, new);
+    match lines.is_empty() {
+        true => terminal.line("no differences"),
+        false => print_lines(terminal, "", &lines),
+    }
+}

@@ -1,0 +1,305 @@
+//! The commands that only `pennon webhook` has.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use clap::builder::PossibleValuesParser;
+use clap::{Args, Subcommand};
+use pennon_client::api::{
+    Expected, ObjectName, Operation, WebhookQueueChanged, WebhookStatus, WebhookTest, ops,
+};
+use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::values::Webhook;
+use rand::RngExt;
+use rand::rngs::StdRng;
+use serde_json::{Value, json};
+
+use crate::commands::pending::now_ms;
+use crate::commands::write::{DryRunArgs, WriteArgs};
+use crate::failure::{Exit, Failure};
+use crate::output::terminal::{counted, shown};
+use crate::output::warnings;
+use crate::remote::connection::{Asking, decode};
+
+#[derive(Debug, Subcommand)]
+pub enum WebhookVerb {
+    /// Create a webhook and print its signing secret
+    Create {
+        /// Key of the webhook
+        key: String,
+        /// URL to post to; the nodes' --webhook-allow must cover it
+        destination: String,
+        /// Send Slack messages instead of JSON events
+        #[arg(long)]
+        slack: bool,
+        /// Only these groups of events [default: all except token]
+        #[arg(long, value_name = "GROUP,…", value_delimiter = ',', value_parser = PossibleValuesParser::new(Webhook::ALL_GROUPS))]
+        events: Vec<String>,
+        /// Only events that affect these environments [default: all]
+        #[arg(short, long, value_name = "ENV,…", value_delimiter = ',')]
+        env: Vec<String>,
+        #[command(flatten)]
+        why: WriteArgs,
+    },
+    /// Show how far delivery has come
+    Status(Named),
+    /// Send a test event and show the result
+    Test(Named),
+    /// List undelivered events
+    Deliveries(Named),
+    /// Send undelivered events again now, including the failed ones
+    Redeliver {
+        /// Key of the webhook
+        key: String,
+        /// ID of one event [default: all]
+        id: Option<String>,
+        #[command(flatten)]
+        dry: DryRunArgs,
+    },
+    /// Discard the failed events, and reset the counts of lost ones
+    Discard {
+        /// Key of the webhook
+        key: String,
+        /// Discard only this event, even if it is still retried
+        id: Option<String>,
+        #[command(flatten)]
+        dry: DryRunArgs,
+    },
+    /// Resume a webhook that a 410 response disabled
+    Enable {
+        /// Key of the webhook
+        key: String,
+        #[command(flatten)]
+        dry: DryRunArgs,
+    },
+    /// Replace the signing secret and print the new one
+    RotateSecret {
+        /// Key of the webhook
+        key: String,
+        /// How long requests are also signed with the old secret
+        #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = pennon_editing::duration::parse)]
+        overlap: Duration,
+        #[command(flatten)]
+        why: WriteArgs,
+    },
+}
+
+#[derive(Args, Debug)]
+pub struct Named {
+    /// Key of the webhook
+    key: String,
+}
+
+/// Something that is wrong with a webhook.
+pub(crate) struct WebhookProblem {
+    pub(crate) text: String,
+    pub(crate) remedy: String,
+    /// Whether it can end without an admin.
+    pub(crate) is_retried: bool,
+}
+
+pub(crate) fn problems(key: &str, status: &WebhookStatus) -> Vec<WebhookProblem> {
+    let events = |count: u64| counted(count as usize, "event");
+    let mut found = Vec::new();
+    if status.old_leader == Some(true) {
+        found.push(WebhookProblem {
+            text: "failures are unknown, because the leader runs an older release".into(),
+            remedy: format!("Ask the leader: pennon webhook status {key} --url LEADER"),
+            is_retried: true,
+        });
+    } else if status.disabled {
+        found.push(WebhookProblem {
+            text: format!(
+                "disabled after 410 Gone; {} waiting",
+                events(status.waiting)
+            ),
+            remedy: format!(
+                "Delete it, or repair the receiver and run: pennon webhook enable {key}"
+            ),
+            is_retried: false,
+        });
+    } else if let Some(error) = &status.error {
+        found.push(WebhookProblem {
+            text: format!("retrying: {error}"),
+            remedy: format!("See: pennon webhook deliveries {key}"),
+            is_retried: true,
+        });
+    }
+    if status.failed > 0 {
+        found.push(WebhookProblem {
+            text: format!("gave up on {}", events(status.failed)),
+            remedy: format!(
+                "Run: pennon webhook redeliver {key}, or: pennon webhook discard {key}"
+            ),
+            is_retried: false,
+        });
+    }
+    if status.dropped > 0 || status.history_gaps > 0 {
+        found.push(WebhookProblem {
+            text: format!(
+                "lost events after version {}: {} dropped, {} in the history",
+                status.delivered_version,
+                status.dropped,
+                counted(status.history_gaps as usize, "gap")
+            ),
+            remedy: format!(
+                "Bring the receiver up to date, then run: pennon webhook discard {key}"
+            ),
+            is_retried: false,
+        });
+    }
+    found
+}
+
+impl WebhookVerb {
+    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        match self {
+            Self::Create {
+                key,
+                destination,
+                slack,
+                events,
+                env,
+                why,
+            } => {
+                let value = json!(build!(Webhook {
+                    url: destination,
+                    slack,
+                    events,
+                    environments: env
+                }));
+                put_with_new_secret(asking, &key, value, Expected::Absent, &why).await
+            }
+            Self::Status(Named { key }) => status(asking, &key).await,
+            Self::Test(Named { key }) => test(asking, &key).await,
+            Self::Deliveries(Named { key }) => deliveries(asking, &key).await,
+            Self::Redeliver { key, id, dry } => {
+                let redeliver = ops::RedeliverWebhook::new(&key).id(id.as_deref());
+                change_queue(asking, dry, redeliver, "queued").await?;
+                if asking
+                    .call(ops::GetWebhookStatus::new(&key))
+                    .await?
+                    .disabled
+                {
+                    asking.terminal.note(format!(
+                        "warning: nothing is sent until you run: pennon webhook enable {key}"
+                    ));
+                }
+                Ok(())
+            }
+            Self::Discard { key, id, dry } => {
+                let discard = ops::DiscardWebhookEvents::new(&key).id(id.as_deref());
+                change_queue(asking, dry, discard, "discarded").await
+            }
+            Self::Enable { key, dry } => {
+                let enable = ops::EnableWebhook::new(&key);
+                change_queue(asking, dry, enable, "enabled; sending").await
+            }
+            Self::RotateSecret { key, overlap, why } => {
+                rotate_secret(asking, &key, overlap, &why).await
+            }
+        }
+    }
+}
+
+fn name(key: &str) -> ObjectName {
+    ObjectName::new(ObjectKind::Webhook.as_str(), None, key)
+}
+
+async fn put_with_new_secret(
+    asking: &Asking,
+    key: &str,
+    mut value: Value,
+    precondition: Expected,
+    why: &WriteArgs,
+) -> Result<(), Failure> {
+    let bytes = rand::make_rng::<StdRng>().random::<[u8; 32]>();
+    let secret = format!("whsec_{}", BASE64_STANDARD.encode(bytes));
+    value["secret"] = secret.as_str().into();
+    let written = why
+        .write(asking, &name(key), Some(&value), precondition)
+        .await?;
+    warnings::report(&asking.terminal, &written.warnings);
+    if asking.terminal.is_table() {
+        return asking.terminal.line(secret);
+    }
+    let mut body = written.json();
+    body["secret"] = secret.into();
+    asking.terminal.value(&body)
+}
+
+async fn rotate_secret(
+    asking: &Asking,
+    key: &str,
+    overlap: Duration,
+    why: &WriteArgs,
+) -> Result<(), Failure> {
+    let object = asking.get(&name(key)).await?;
+    let mut webhook: Webhook = decode(&object.value)?;
+    let now_ms = now_ms();
+    if !overlap.is_zero() && webhook.previous_secret_until_ms > Some(now_ms) {
+        asking
+            .terminal
+            .note("the secret from before the last rotation stops signing now");
+    }
+    let overlap_ms = u64::try_from(overlap.as_millis()).unwrap_or(u64::MAX);
+    webhook.previous_secret = (overlap_ms > 0).then(|| webhook.secret.clone());
+    webhook.previous_secret_until_ms = (overlap_ms > 0).then(|| now_ms.saturating_add(overlap_ms));
+    let precondition = Expected::At(object.version);
+    put_with_new_secret(asking, key, json!(webhook), precondition, why).await
+}
+
+async fn status(asking: &Asking, key: &str) -> Result<(), Failure> {
+    let status = asking.call(ops::GetWebhookStatus::new(key)).await?;
+    let mut text = format!(
+        "delivered up to version {} of {}",
+        status.delivered_version, status.version
+    );
+    for problem in problems(key, &status) {
+        text += &format!("; {}", problem.text);
+    }
+    asking.print(&status, shown(&text))
+}
+
+async fn test(asking: &Asking, key: &str) -> Result<(), Failure> {
+    let response = asking.call(ops::TestWebhook::new(key)).await?;
+    let WebhookTest { node, error, .. } = &*response;
+    match error {
+        None => asking.print(&response, shown(&format!("{node} delivered a test event"))),
+        Some(why) => Err(Failure::new(
+            Exit::CheckFailed,
+            format!("{node} could not deliver a test event: {why}"),
+        )),
+    }
+}
+
+async fn deliveries(asking: &Asking, key: &str) -> Result<(), Failure> {
+    let response = asking.call(ops::ListWebhookDeliveries::new(key)).await?;
+    let items = response.items.clone();
+    if items.is_empty() {
+        return asking.print(&response, "no undelivered events".into());
+    }
+    let rows = items.into_iter().map(|item| {
+        vec![
+            item.id.into(),
+            item.event.into(),
+            item.state.into(),
+            item.attempts.to_string().into(),
+            item.error.unwrap_or_default().into(),
+        ]
+    });
+    let header = ["ID", "EVENT", "STATE", "ATTEMPTS", "ERROR"];
+    asking.print(&response, asking.terminal.table(&header, rows))
+}
+
+async fn change_queue(
+    asking: &Asking,
+    dry: DryRunArgs,
+    operation: impl Operation<Response = WebhookQueueChanged>,
+    done: &str,
+) -> Result<(), Failure> {
+    let changed = dry.call(asking, operation).await?;
+    let events = counted(changed.events as usize, "event");
+    asking.print(&changed, format!("{done} {events}"))
+}

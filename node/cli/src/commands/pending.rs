@@ -1,0 +1,260 @@
+//! `pennon pending` names a pending change by its id, and `pennon rollout` by its flag.
+
+mod print;
+mod start;
+
+use clap::{Args, Subcommand, ValueEnum};
+use pennon_client::Version;
+use pennon_client::api::ops::{ApprovePending, CancelPending, PausePending, ResumePending};
+use pennon_client::api::{Approval, Expected, Object, Operation, PendingWritten};
+use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::values::{PendingChange, PendingState};
+
+pub(crate) use self::print::{now_ms, report};
+use self::start::StartArgs;
+
+use super::{edit::PolicyArgs, write::DryRunArgs};
+use crate::failure::{Exit, Failure};
+use crate::output::terminal::{agree, is_interactive};
+use crate::remote::connection::{Asking, decode};
+
+#[derive(Args, Debug)]
+pub struct ListArgs {
+    /// Include finished changes
+    #[arg(long)]
+    all: bool,
+    /// Only those that affect this environment
+    #[arg(short, long, env = "PENNON_ENV", value_name = "ENV")]
+    env: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub struct IdArgs {
+    /// ID of the pending change
+    id: String,
+}
+
+#[derive(Args, Debug)]
+pub struct ActionArgs<T: Args> {
+    #[command(flatten)]
+    target: T,
+    /// Reason to record in the timeline
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    #[command(flatten)]
+    dry: DryRunArgs,
+}
+
+/// What a change waits for.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum PendingKind {
+    Approval,
+    Schedule,
+    Rollout,
+}
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:
+  pennon flag enable new-search --env production --at 2027-01-05T09:00:00Z
+  pennon flag enable new-search --env production --request-approval
+  pennon pending approve production-42      (as another person)")]
+pub enum PendingVerb {
+    /// List pending changes
+    List {
+        #[command(flatten)]
+        args: ListArgs,
+        /// Only this kind of change
+        #[arg(long)]
+        kind: Option<PendingKind>,
+    },
+    /// Show a change with its diff and timeline
+    #[command(alias = "show")]
+    Get(IdArgs),
+    /// Approve another person's change
+    Approve {
+        #[command(flatten)]
+        action: ActionArgs<IdArgs>,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+        /// Fail unless the change is still at this version, which pending get prints
+        #[arg(long, value_name = "VERSION")]
+        if_version: Option<Version>,
+        /// As an admin, approve your own change; audited
+        #[arg(long = "override", requires = "reason")]
+        is_override: bool,
+    },
+    /// Cancel or reject a change, or dismiss one that has lapsed
+    #[command(alias = "reject")]
+    Cancel(ActionArgs<IdArgs>),
+    /// Hold back a change
+    Pause(ActionArgs<IdArgs>),
+    /// Resume a paused or suspended change
+    Resume(ActionArgs<IdArgs>),
+}
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = "Examples:
+  pennon rollout start new-search --env production --steps 1,5,25,50,100 --every 1h --guard search-ok
+  pennon rollout start new-search --env production --steps 10,50,100 --every 15m \\
+      --guard-query 'sum(rate(search_errors_total[5m]))' --guard-max 0.5 --failures 3
+  pennon rollout start new-search --env production --steps 5,50,100 --every 1d --hold-max 3d \\
+      --guard purchase --guard crashes --tolerate crashes=0.1pp
+  pennon rollout get new-search --env production")]
+pub enum RolloutCommand {
+    /// Enable a flag and roll out a variant in timed steps. To set a percentage once, use flag rollout
+    Start(Box<StartArgs>),
+    /// List rollouts
+    List(ListArgs),
+    /// Show the latest rollout of a flag
+    #[command(alias = "status")]
+    Get(PolicyArgs),
+    /// Hold back further steps; the guard keeps watching
+    Pause(ActionArgs<PolicyArgs>),
+    /// Resume a paused or suspended rollout
+    Resume(ActionArgs<PolicyArgs>),
+    /// Stop a rollout and take it back
+    #[command(alias = "abort")]
+    Cancel(ActionArgs<PolicyArgs>),
+}
+
+/// The matching changes, oldest first.
+pub(crate) async fn find(
+    asking: &Asking,
+    is_wanted: impl Fn(&PendingChange) -> bool,
+) -> Result<Vec<(Object, PendingChange)>, Failure> {
+    let mut found = Vec::new();
+    let all = asking.list(ObjectKind::Pending, None).await?;
+    for object in all.into_inner().items {
+        let change = decode(&object.value)?;
+        found.extend(is_wanted(&change).then_some((object, change)));
+    }
+    found.sort_by_key(|(_, change)| change.timeline.first().map(|created| created.version));
+    Ok(found)
+}
+
+impl ListArgs {
+    async fn run(&self, asking: &Asking, kind: Option<PendingKind>) -> Result<(), Failure> {
+        let is_wanted = |change: &PendingChange| {
+            let is_of_kind = kind.is_none_or(|kind| match kind {
+                PendingKind::Approval => {
+                    change.state == PendingState::AwaitingApproval
+                        || (self.all && change.needs_approval)
+                }
+                PendingKind::Schedule => change.at_ms.is_some(),
+                PendingKind::Rollout => change.rollout.is_some(),
+            });
+            let is_current = change.state.is_open() || change.obstacle(now_ms()).is_some();
+            is_of_kind && (self.all || is_current)
+        };
+        let mut found = find(asking, is_wanted).await?;
+        let total = found.len();
+        if let Some(env) = &self.env {
+            found.retain(|(_, one)| one.environments.is_empty() || one.environments.contains(env));
+        }
+        print::list(asking, &found)?;
+        if let (Some(env), more @ 1..) = (&self.env, total - found.len()) {
+            asking.terminal.note(format!(
+                "{more} more in other environments; --env or PENNON_ENV limits this list to {env}"
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl PolicyArgs {
+    /// The id of the flag's latest rollout.
+    async fn rollout(&self, asking: &Asking) -> Result<String, Failure> {
+        let (flag, env) = (&self.flag, &self.scope.env);
+        let is_it = |change: &PendingChange| {
+            change.rollout.is_some()
+                && change
+                    .writes
+                    .iter()
+                    .any(|write| write.key == *flag && write.environment.as_ref() == Some(env))
+        };
+        let latest = find(asking, is_it).await?.pop();
+        let missing = format!("flag {flag} has no rollout in {env}");
+        Ok(latest.ok_or(Failure::new(Exit::NotFound, missing))?.0.key)
+    }
+}
+
+enum Action {
+    Cancel,
+    Pause,
+    Resume,
+}
+
+impl<T: Args> ActionArgs<T> {
+    async fn post(
+        &self,
+        asking: &Asking,
+        operation: impl Operation<Response = PendingWritten>,
+    ) -> Result<(), Failure> {
+        let written = self.dry.call(asking, operation).await?;
+        report(asking, &written.json(), &written).await
+    }
+
+    async fn act(&self, asking: &Asking, id: &str, action: Action) -> Result<(), Failure> {
+        let why = self.reason.as_deref();
+        match action {
+            Action::Cancel => self.post(asking, CancelPending::new(id).reason(why)).await,
+            Action::Pause => self.post(asking, PausePending::new(id).reason(why)).await,
+            Action::Resume => self.post(asking, ResumePending::new(id).reason(why)).await,
+        }
+    }
+}
+
+impl PendingVerb {
+    /// The aliases `approval` and `schedule` list only their own kind.
+    pub async fn run(self, asking: &Asking, own: Option<PendingKind>) -> Result<(), Failure> {
+        let (args, action) = match self {
+            Self::Cancel(args) => (args, Action::Cancel),
+            Self::Pause(args) => (args, Action::Pause),
+            Self::Resume(args) => (args, Action::Resume),
+            Self::List { args, kind } => return args.run(asking, kind.or(own)).await,
+            Self::Get(IdArgs { id }) => return print::show(asking, &id).await.map(drop),
+            Self::Approve {
+                action,
+                yes,
+                if_version,
+                is_override,
+            } => {
+                let (id, mut seen) = (&action.target.id, if_version);
+                if asking.terminal.is_table() && !action.dry.dry_run {
+                    seen = seen.or(Some(print::show(asking, id).await?));
+                    asking.terminal.line("")?;
+                    if !yes && is_interactive() {
+                        agree("Approve?", "use --yes to approve")?;
+                    }
+                }
+                let mut approve = ApprovePending::new(id)
+                    .reason(action.reason.as_deref())
+                    .approval(is_override.then_some(Approval::Override));
+                if let Some(version) = seen {
+                    approve = approve.expecting(Expected::At(version));
+                }
+                return action.post(asking, approve).await;
+            }
+        };
+        args.act(asking, &args.target.id, action).await
+    }
+}
+
+impl RolloutCommand {
+    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        let (args, action) = match self {
+            Self::Cancel(args) => (args, Action::Cancel),
+            Self::Pause(args) => (args, Action::Pause),
+            Self::Resume(args) => (args, Action::Resume),
+            Self::Start(args) => return args.run(asking).await,
+            Self::List(args) => return args.run(asking, Some(PendingKind::Rollout)).await,
+            Self::Get(args) => {
+                let id = args.rollout(asking).await?;
+                return print::show(asking, &id).await.map(drop);
+            }
+        };
+        let id = args.target.rollout(asking).await?;
+        args.act(asking, &id, action).await
+    }
+}

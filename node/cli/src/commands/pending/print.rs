@@ -1,0 +1,248 @@
+//! Pending changes on the terminal.
+
+use pennon_client::Version;
+use pennon_client::api::{GuardStatuses, Object, ObjectName, PendingWritten, ops};
+use pennon_editing::releases::wording;
+use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::values::{Obstacle, PendingChange, PendingState};
+use serde_json::{Value, json};
+
+use crate::commands::objects::lists::print_rows;
+use crate::failure::{Exit, Failure};
+use crate::output::differ::print_diff;
+use crate::output::terminal::{Cell, Paint, object_name, shown};
+use crate::output::warnings;
+use crate::remote::connection::{Asking, decode};
+use crate::remote::describe;
+
+/// This machine's time, in Unix milliseconds.
+pub(crate) fn now_ms() -> u64 {
+    u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0)
+}
+
+fn time(ms: u64) -> String {
+    jiff::Timestamp::from_second((ms / 1_000) as i64)
+        .unwrap_or_default()
+        .to_string()
+}
+
+/// Where it stands, and what comes next.
+fn status(change: &PendingChange) -> String {
+    let reached = change
+        .started_rollout()
+        .and_then(|ramp| ramp.steps.get(change.step - 1))
+        .map_or(String::new(), |percent| format!(" at {percent}%"));
+    let status = match (change.state, &change.held) {
+        (PendingState::Active, Some(_)) if change.step == 0 => "held before its first step".into(),
+        (PendingState::Active, Some(_)) => format!("held{reached}"),
+        (PendingState::Active, _) if change.is_at_last_step() => {
+            format!("watched{reached} until {}", time(change.due_ms))
+        }
+        (PendingState::Active, _) if change.step > 0 => {
+            format!("running{reached}, next step at {}", time(change.due_ms))
+        }
+        (PendingState::Active, _) if change.at_ms.is_none() => "due, but not applied yet".into(),
+        (PendingState::Active, _) => format!("scheduled for {}", time(change.due_ms)),
+        (state @ (PendingState::AwaitingApproval | PendingState::Paused), _)
+            if let (Some(at_ms), 0) = (change.at_ms, change.step) =>
+        {
+            format!("{}, for {}", state.words(), time(at_ms))
+        }
+        (state, _) => format!("{}{reached}", state.words()),
+    };
+    match change.obstacle(now_ms()) {
+        Some((Obstacle::Overdue, _)) => status + " (overdue)",
+        _ => status + change.blind.as_ref().map_or("", |_| " (guard is blind)"),
+    }
+}
+
+/// What the guards see now, unless the rollout is over or the node is too old to say.
+async fn guards(
+    asking: &Asking,
+    id: &str,
+    change: &PendingChange,
+) -> Result<Option<GuardStatuses>, Failure> {
+    if !change.state.is_open()
+        || change
+            .rollout
+            .as_ref()
+            .is_none_or(|ramp| !ramp.is_guarded())
+    {
+        return Ok(None);
+    }
+    match asking.call(ops::ReadGuards::new(id)).await {
+        Err(failure) if failure.exit() == Exit::NotFound => Ok(None),
+        found => Ok(Some(found?.into_inner())),
+    }
+}
+
+/// Why it stands where it does.
+fn reasons(change: &PendingChange, guards: Option<GuardStatuses>) -> Vec<String> {
+    let stored = change.obstacle(now_ms()).map(|(_, why)| why.to_owned());
+    let Some(GuardStatuses { items, .. }) = guards else {
+        let evidence = change
+            .evidence
+            .iter()
+            .map(|evidence| format!("Guard: {}", evidence.summary));
+        return stored.into_iter().chain(evidence).collect();
+    };
+    // The current readings replace the stored ones, unless they do not explain the hold.
+    let is_explained =
+        change.state == PendingState::Active && items.iter().any(|one| one.verdict != "safe");
+    let lines = items.iter().map(|one| {
+        format!(
+            "Guard {} ({}): {}",
+            one.guard,
+            one.verdict.replace('_', " "),
+            one.text
+        )
+    });
+    stored
+        .filter(|_| !is_explained)
+        .into_iter()
+        .chain(lines)
+        .collect()
+}
+
+pub(super) fn list(asking: &Asking, found: &[(Object, PendingChange)]) -> Result<(), Failure> {
+    if !asking.terminal.is_table() {
+        return asking
+            .terminal
+            .value(&json!({"items": Vec::from_iter(found.iter().map(|(object, _)| object))}));
+    }
+    let rows = found.iter().map(|(object, change)| {
+        let author = change
+            .authors
+            .last()
+            .map(|author| author.actor.clone())
+            .unwrap_or_default();
+        Vec::from([object.key.clone(), status(change), change.summary(), author].map(Cell::from))
+    });
+    print_rows(asking, &["ID", "STATE", "CHANGE", "AUTHOR"], rows)
+}
+
+/// Shows one change, and returns the version that was shown.
+pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> {
+    let terminal = &asking.terminal;
+    let name = ObjectName::new(ObjectKind::Pending.as_str(), None, id);
+    let object = asking.call(ops::GetObject::new(&name)).await;
+    let object = object.map_err(|failure| match failure.exit() {
+        Exit::NotFound => failure.hint("To find its ID: pennon pending list"),
+        _ => failure,
+    })?;
+    let change: PendingChange = decode(&object.value)?;
+    let guards = guards(asking, id, &change).await?;
+    if !terminal.is_table() {
+        let mut body = object.json();
+        if let Some(guards) = guards {
+            body["guards"] = json!(guards.items);
+        }
+        return terminal.value(&body).map(|()| object.version);
+    }
+    let review = asking.call(ops::ReviewPending::new(id)).await?;
+    let version = match change.state {
+        PendingState::AwaitingApproval => format!(" (version {})", object.version),
+        _ => String::new(),
+    };
+    let key = terminal.paint(shown(&object.key), Paint::Bold);
+    terminal.line(format!("{key}  {}{version}", status(&change)))?;
+    for text in reasons(&change, guards) {
+        terminal.line(shown(&text))?;
+    }
+    terminal.line("")?;
+    review
+        .diffs
+        .iter()
+        .try_for_each(|diff| print_diff(terminal, &object_name(&diff.object), &diff.lines))?;
+    warnings::report(terminal, &review.warnings);
+    terminal.line("")?;
+    let rows = change.timeline.iter().map(|event| {
+        let (at, what) = (time(event.at_ms), event.event.replace('_', " "));
+        Vec::from([&*at, &what, &event.by, &event.detail].map(Cell::from))
+    });
+    print_rows(asking, &["TIME", "EVENT", "BY", "DETAIL"], rows).map(|()| object.version)
+}
+
+/// Prints the response to a creation or an action.
+pub(crate) async fn report(
+    asking: &Asking,
+    body: &Value,
+    written: &PendingWritten,
+) -> Result<(), Failure> {
+    let (terminal, id) = (&asking.terminal, shown(&written.pending));
+    let change = match &written.change {
+        _ if !terminal.is_table() => return terminal.value(body),
+        Some(value) => decode::<PendingChange>(value)?,
+        None => return terminal.line(format!("{id}: recorded as version {}", written.version)),
+    };
+    terminal.line(shown(&format!(
+        "{id} ({}): {}",
+        change.summary(),
+        status(&change)
+    )))?;
+    let is_new = change
+        .timeline
+        .first()
+        .is_some_and(|created| created.version == written.version.get());
+    for ramp in change.rollout.iter().filter(|_| is_new) {
+        for line in wording::plan(ramp, &change.definitions) {
+            terminal.line(format!("  {}", shown(&line)))?;
+        }
+    }
+    warnings::report(terminal, &written.warnings);
+    match (change.state, change.obstacle(now_ms())) {
+        (PendingState::AwaitingApproval, _) => terminal.note(format!(
+            "Nothing is applied until another person runs:\n  pennon pending approve {id}"
+        )),
+        (_, Some((_, why))) => terminal.note(shown(why)),
+        _ => {}
+    }
+    if let (PendingState::Cancelled, Some(write), 1..) =
+        (change.state, change.writes.first(), change.step)
+    {
+        // The abort is done whether or not this read succeeds.
+        let (flag, environment) = (&write.key, write.environment.as_deref().unwrap_or_default());
+        for now in describe::flags(asking, environment, std::slice::from_ref(flag))
+            .await
+            .into_iter()
+            .flatten()
+        {
+            let verb = if now.state == "on" {
+                "serves"
+            } else {
+                "would serve"
+            };
+            terminal.line(shown(&format!(
+                "{flag} is {} in {environment}, and {verb}: {}",
+                now.state, now.summary
+            )))?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_with_a_time_is_called_scheduled() {
+        let mut change = PendingChange::default();
+        (change.state, change.due_ms) = (PendingState::Active, 1_000);
+        assert_eq!(status(&change), "due, but not applied yet");
+        change.at_ms = Some(1_000);
+        assert_eq!(status(&change), "scheduled for 1970-01-01T00:00:01Z");
+    }
+
+    #[test]
+    fn a_paused_change_shows_its_time_and_whether_it_has_passed() {
+        let mut change = PendingChange::default();
+        (change.state, change.at_ms) = (PendingState::Paused, Some(32_472_144_000_000));
+        assert_eq!(status(&change), "paused, for 2999-01-01T00:00:00Z");
+        change.at_ms = Some(1_000);
+        assert_eq!(
+            status(&change),
+            "paused, for 1970-01-01T00:00:01Z (overdue)"
+        );
+    }
+}

@@ -1,0 +1,202 @@
+//! The options for projects, owners and removal dates, and `pennon flag cleanup`.
+
+use std::time::Duration;
+
+use clap::Args;
+use pennon_client::api::{FlagConfig, Object, ops};
+use pennon_evaluator::document::Flag;
+use pennon_raft_store::command::ObjectKind;
+use serde_json::json;
+
+use super::objects::lists::Cells::Described;
+use super::objects::lists::{
+    self, ACTIVITY, Column, DESCRIPTION, FLAG, Listing, OWNER, PROJECT, SERVES, STATE, TYPE,
+    VERSION, moment,
+};
+use super::usage::StaleArgs;
+use crate::failure::Failure;
+use crate::output::terminal::{Cell, or_dash, shown};
+use crate::remote::connection::Asking;
+
+#[derive(Args, Debug, Default)]
+pub(crate) struct LabelArgs {
+    /// Project whose editors may change the flag; '' for none
+    #[arg(long, value_name = "NAME")]
+    project: Option<String>,
+    /// Person or team to ask about the flag; '' for none
+    #[arg(long, value_name = "TEXT")]
+    owner: Option<String>,
+    /// Date after which the flag is overdue, such as 2027-03-31; '' for none
+    #[arg(long, value_name = "DATE")]
+    remove_by: Option<String>,
+}
+
+impl LabelArgs {
+    pub(crate) fn apply(&self, flag: &mut Flag) {
+        for (given, field) in [
+            (&self.project, &mut flag.project),
+            (&self.owner, &mut flag.owner),
+            (&self.remove_by, &mut flag.remove_by),
+        ] {
+            if let Some(text) = given {
+                *field = Some(text.clone()).filter(|text| !text.is_empty());
+            }
+        }
+    }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct FilterArgs {
+    /// Only the flags of this project
+    #[arg(long, value_name = "NAME")]
+    project: Option<String>,
+    /// Only the flags of this owner
+    #[arg(long, value_name = "TEXT")]
+    owner: Option<String>,
+}
+
+#[derive(Args, Debug)]
+#[command(mut_group("StaleArgs", |stale| stale.conflicts_with_all(["project", "owner", "tag", "search", "state", "long"])))]
+pub struct ListCommand {
+    /// Also show each flag's state in this environment
+    #[arg(short, long, env = "PENNON_ENV", value_name = "ENV")]
+    env: Option<String>,
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// Only the flags with this tag; if repeated, with all of them
+    #[arg(long)]
+    tag: Vec<String>,
+    /// Only the flags whose key or description contains this text
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
+    /// Only the flags in this state
+    #[arg(long, requires = "env", value_parser = ["on", "off", "unconfigured", "archived"])]
+    state: Option<String>,
+    /// Show each flag's project, owner, creation and removal date
+    #[arg(long)]
+    long: bool,
+    #[command(flatten)]
+    stale: StaleArgs,
+}
+
+impl ListCommand {
+    fn matches(&self, item: &Object) -> bool {
+        let flag: FlagConfig = lists::value(item);
+        let (tags, about) = (flag.tags.unwrap_or_default(), flag.description);
+        let text = format!("{}\n{}", item.key, about.unwrap_or_default()).to_lowercase();
+        let is_found = |wanted: &String| text.contains(&wanted.to_lowercase());
+        self.tag.iter().all(|tag| tags.contains(tag)) && self.search.as_ref().is_none_or(is_found)
+    }
+
+    pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        if self.stale.period().is_some() {
+            return self.stale.run(asking, self.env).await;
+        }
+        let list = ops::ListFlags::new()
+            .project(self.filter.project.as_deref())
+            .owner(self.filter.owner.as_deref());
+        let mut env = self.env.clone();
+        if env.is_none() && self.long && asking.terminal.is_table() {
+            // The creation of a flag is the same in any environment.
+            let all = asking.list(ObjectKind::Environment, None).await?;
+            env = all.items.first().map(|one| one.key.clone());
+        }
+        let columns: &[Column<'_>] = match (&env, &self.env, self.long) {
+            (None, ..) => &[FLAG, PROJECT, OWNER, TYPE, VERSION, DESCRIPTION],
+            (_, None, _) => &[FLAG, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
+            (.., true) => &[FLAG, STATE, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
+            (.., false) => &[FLAG, PROJECT, OWNER, STATE, TYPE, SERVES, ACTIVITY],
+        };
+        let mut listing = Listing::default();
+        let mut pages = asking.admin.call_pages(list);
+        while let Some(page) = pages.next().await? {
+            let mut found = Vec::from_iter(page.items.iter().enumerate());
+            found.retain(|(_, item)| self.matches(item));
+            let wanted = found.iter().map(|(_, item)| *item);
+            let flags = lists::describe(asking, env.as_deref(), wanted).await?;
+            let sent = (!asking.terminal.is_table()).then(|| listing.open(&page));
+            for (at, item) in found {
+                let flag = flags.get(&item.key);
+                match (&sent, flag) {
+                    _ if self.state.is_some()
+                        && self.state.as_ref() != flag.map(|one| &one.state) => {}
+                    (None, _) => listing.rows.extend(lists::row(columns, item, flag)),
+                    (Some(_), Some(flag)) if self.long => listing.items.push(json!(flag).into()),
+                    (Some(sent), None) => listing.items.push(sent[at].clone()),
+                    (Some(sent), Some(flag)) => {
+                        let mut json = sent[at].value();
+                        json["enabled"] = json!(flag.enabled);
+                        json["state"] = json!(flag.state);
+                        json["activity"] = json!(flag.activity);
+                        listing.items.push(json.into());
+                    }
+                }
+            }
+        }
+        listing.print(asking, columns.iter().map(|column| column.0))
+    }
+}
+
+const REMOVE_BY: Column<'_> = (
+    "REMOVE BY",
+    Described(|flag| or_dash(flag.remove_by.as_ref()).into()),
+);
+const CREATED: Column<'_> = (
+    "CREATED",
+    Described(|flag| known(flag.created_at.as_deref().map(moment))),
+);
+const BY: Column<'_> = ("BY", Described(|flag| known(flag.created_by.clone())));
+
+fn known(text: Option<String>) -> Cell {
+    text.as_deref().unwrap_or("unknown").into()
+}
+
+#[derive(Args, Debug)]
+pub struct CleanupCommand {
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// How long a flag must have been unused or fully rolled out
+    #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse, default_value = "30d")]
+    period: Duration,
+}
+
+impl CleanupCommand {
+    pub(crate) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+        let list = ops::ListCleanup::new()
+            .period(self.period)
+            .project(self.filter.project.as_deref())
+            .owner(self.filter.owner.as_deref());
+        let found = asking.call(list).await?;
+        let rows = found.items.iter().cloned().map(|one| {
+            let next = match (one.can_archive, one.usage.as_str(), one.variant) {
+                (true, ..) => format!("pennon flag archive {}", one.key),
+                (_, "unused", _) => {
+                    "end the flags, experiments and pending changes that need it".into()
+                }
+                (_, _, Some(variant)) => format!("keep variant {variant} in the code"),
+                _ => "ask its owner".into(),
+            };
+            vec![
+                one.key.into(),
+                or_dash(one.project).into(),
+                or_dash(one.owner).into(),
+                one.reasons.join(", ").replace('_', " ").into(),
+                one.usage.into(),
+                next.into(),
+            ]
+        });
+        let mut listing = Listing::default();
+        listing.add(asking, &found, rows);
+        listing.print(asking, ["FLAG", "PROJECT", "OWNER", "WHY", "USAGE", "NEXT"])?;
+        for why in found
+            .unknown_because
+            .iter()
+            .filter(|_| asking.terminal.is_table())
+        {
+            asking
+                .terminal
+                .note(shown(&format!("usage is unknown: {why}")));
+        }
+        Ok(())
+    }
+}

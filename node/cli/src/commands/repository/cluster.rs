@@ -1,0 +1,244 @@
+//! What is in a cluster, and what became of it since an export.
+//!
+//! What must hold: a value comes with the version that it has; what the history does not have any more is never taken for
+//! something that did not happen.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use pennon_client::api::{HistoryLine, Object, ops};
+use pennon_editing::edits::list;
+use pennon_editing::managed::Owner;
+use pennon_editing::present::named;
+use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::level::{EXPERIMENTS, Features};
+use pennon_raft_store::values::Ramp;
+use serde_json::{Map, Value};
+
+use super::files::{Files, exported_kinds, object_of};
+use super::is_applied;
+use super::plan::differing;
+use crate::commands::change_sets::id_of;
+use crate::commands::objects::lists::moment;
+use crate::compact::Compact;
+use crate::failure::{Exit, Failure};
+use crate::output::warnings::Configuration;
+use crate::remote::connection::Asking;
+use crate::remote::describe;
+
+/// Changes read at a time.
+const PAGE: u32 = 50;
+
+/// The ground state of a cluster, but for its tokens.
+pub(super) struct Cluster {
+    pub(super) id: String,
+    pub(super) feature_level: u32,
+    pub(super) objects: BTreeMap<ObjectId, Held>,
+}
+
+/// What is at a place now.
+#[derive(Clone, Debug)]
+pub(super) struct Held {
+    pub(super) version: u64,
+    pub(super) value: Compact,
+}
+
+/// What became of an object after a version.
+#[derive(Debug, Default)]
+pub(super) struct Past {
+    /// Its changes, from the newest, each also as the node sent it.
+    pub(super) changes: Vec<(HistoryLine, Value)>,
+    /// Whether there were no others.
+    pub(super) is_whole: bool,
+    /// What the object was at that version, if it had that version and that is kept.
+    pub(super) began_as: Option<Value>,
+}
+
+impl Cluster {
+    /// Reads it. What equals one of the `files` shares its memory.
+    pub(super) async fn read(asking: &Asking, files: &Files) -> Result<Cluster, Failure> {
+        let status = asking.admin.cluster().await?;
+        let mut cluster = Cluster {
+            id: status.cluster_id,
+            feature_level: status.feature_level,
+            objects: BTreeMap::new(),
+        };
+        for spec in exported_kinds(false) {
+            cluster.add(asking, files, spec.kind, None).await?;
+        }
+        let environments = cluster.objects.keys();
+        let environments = environments.filter(|object| object.kind() == ObjectKind::Environment);
+        // They came from a node, which has no other ones.
+        let environments = environments.filter_map(|one| EnvironmentKey::try_from(one.key()).ok());
+        for within in environments.collect::<Vec<_>>() {
+            for spec in exported_kinds(true) {
+                cluster.add(asking, files, spec.kind, Some(&within)).await?;
+            }
+        }
+        Ok(cluster)
+    }
+
+    /// The values alone.
+    pub(super) fn configuration(&self) -> Configuration {
+        let objects = self.objects.iter();
+        Configuration(
+            objects
+                .map(|(object, held)| (object.clone(), held.value.clone()))
+                .collect(),
+        )
+    }
+
+    pub(super) async fn add(
+        &mut self,
+        asking: &Asking,
+        files: &Files,
+        kind: ObjectKind,
+        environment: Option<&EnvironmentKey>,
+    ) -> Result<(), Failure> {
+        let is_recent = Features::THIS.of_kind(kind) >= EXPERIMENTS;
+        let visit = |one: Object| {
+            let Some(object) = object_of(kind, environment, &one.key) else {
+                return;
+            };
+            let (version, value) = (one.version.get(), Compact::of(&one.value));
+            let (object, value) = match files.objects.get_key_value(&object) {
+                Some((same, file)) if *file.value == *value => (same.clone(), file.value.clone()),
+                _ => (object, value),
+            };
+            self.objects.insert(object, Held { version, value });
+        };
+        let within = environment.map(EnvironmentKey::as_str);
+        match asking.each(kind, within, visit).await {
+            // A node that does not know the kind has no such objects.
+            Err(failure) if is_recent && failure.exit() == Exit::NotFound => Ok(()),
+            read => read,
+        }
+    }
+}
+
+/// The objects that were deleted by hand, as far as the history goes. `None` if that takes more than `lines_max` to find out.
+pub(super) async fn deleted_by_hand(asking: &Asking, lines_max: u64) -> Option<BTreeSet<ObjectId>> {
+    let (mut deleted, mut read) = (BTreeSet::new(), 0);
+    let mut pages = asking
+        .admin
+        .call_pages(ops::ListAudit::new().values("small"));
+    while read < lines_max {
+        let Some(page) = pages.next().await.ok()? else {
+            return Some(deleted);
+        };
+        read += page.scanned.max(page.items.len() as u64);
+        let lines = page
+            .items
+            .iter()
+            .filter(|line| line.op == "delete" && !is_applied(&line.origin));
+        for line in lines {
+            deleted.insert(id_of(&line.object).ok()?);
+        }
+    }
+    None
+}
+
+impl Past {
+    /// What files said last that the cluster had, too, field by field. An export is the first to say something.
+    pub(super) fn said_by_files(&self) -> Map<String, Value> {
+        let mut known = match &self.began_as {
+            Some(Value::Object(fields)) => fields.clone(),
+            _ => Map::new(),
+        };
+        let changes = self.changes.iter().rev().map(|(change, _)| change);
+        for change in changes.filter(|change| is_applied(&change.origin)) {
+            let after = change.value.as_ref();
+            for field in differing(change.before.value(), after) {
+                match after.and_then(|value| value.get(&field)) {
+                    Some(value) => known.insert(field, value.clone()),
+                    None => known.shift_remove(&field),
+                };
+            }
+        }
+        known
+    }
+
+    /// Reads what became of an object after a version that it had; all of it when it never had that one.
+    pub(super) async fn of(
+        asking: &Asking,
+        object: &ObjectId,
+        since: u64,
+    ) -> Result<Past, Failure> {
+        let mut past = Past::default();
+        let mut before: Option<String> = None;
+        loop {
+            let read = ops::ListHistory::new(&named(object)).limit(PAGE);
+            let page = match asking.call(read.before(before.as_deref())).await {
+                Err(failure) if failure.exit() == Exit::NotFound => break,
+                page => page?,
+            };
+            let json = page.json();
+            let page = page.into_inner();
+            for (line, json) in page.items.into_iter().zip(list(&json["items"])) {
+                if line.version.get() == since {
+                    past.began_as = line.value;
+                    past.is_whole = true;
+                    return Ok(past);
+                }
+                past.changes.push((line, json.clone()));
+            }
+            before = page.next;
+            if before.is_none() {
+                break;
+            }
+        }
+        past.is_whole = match past.changes.last() {
+            Some((oldest, _)) => oldest
+                .previous_version
+                .is_none_or(|before| before.get() == since),
+            None => was_missing(asking, object, since).await?,
+        };
+        Ok(past)
+    }
+}
+
+/// The rollout that manages an object. The node is asked only about a policy with a rule that a rollout wrote.
+pub(super) async fn rollout_of(
+    asking: &Asking,
+    object: &ObjectId,
+    value: &str,
+) -> Result<Option<Owner>, Failure> {
+    let has_rule =
+        Policy::parse(value).is_ok_and(|policy| policy.rules.iter().any(Ramp::has_written));
+    let Some(environment) = object.environment().filter(|_| has_rule) else {
+        return Ok(None);
+    };
+    let flag = describe::rules(asking, environment.as_str(), object.key()).await?;
+    Ok(describe::owners(&flag).rollout().cloned())
+}
+
+/// Whether it is certain that an object was not there at a version.
+async fn was_missing(asking: &Asking, object: &ObjectId, at: u64) -> Result<bool, Failure> {
+    if at == 0 {
+        return Ok(true);
+    }
+    let get = ops::GetObjectAt::new(&named(object), Version::new(at).unwrap_or(Version::MAX));
+    match asking.call(get.wait(Duration::from_millis(1))).await {
+        Ok(_) => Ok(false),
+        Err(failure) if failure.refusal().r#type == "/problems/not-retained" => Ok(false),
+        // No object had a version yet that the cluster has not reached.
+        Err(failure) if matches!(failure.exit(), Exit::NotFound | Exit::Stale) => Ok(true),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// `changed by ana, 2026-12-23 03:12Z: incident 42`.
+pub(super) fn who(change: &HistoryLine) -> String {
+    let origin = &change.origin;
+    let what = match change.op.as_str() {
+        "delete" => "deleted",
+        _ => "changed",
+    };
+    let (by, at) = (&origin.updated_by, moment(&origin.updated_at));
+    match origin.reason.as_deref().unwrap_or_default() {
+        "" => format!("{what} by {by}, {at}"),
+        reason => format!("{what} by {by}, {at}: {reason}"),
+    }
+}

@@ -1,0 +1,268 @@
+//! `pennon token`: who may do what.
+//!
+//! What must hold: a token is made here and shown once, alone on stdout so that it can go into a file; the cluster
+//! gets its hash.
+
+use clap::{Args, Subcommand};
+use jiff::Timestamp;
+use pennon_client::admin::NewToken;
+use pennon_client::api::{Expected, ObjectName, Token};
+use pennon_evaluator::{TokenId, TokenKind};
+use pennon_raft_store::command::ObjectKind;
+use serde_json::{Value, json};
+
+use crate::commands::objects::lists;
+use crate::commands::write::{self, WriteArgs};
+use crate::failure::{Exit, Failure};
+use crate::input::values::{seconds, set_given};
+use crate::output::terminal::shown;
+use crate::remote::connection::{Asking, decode};
+use crate::remote::hints;
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = "\
+Examples:
+  pennon token create --kind admin > admin.token
+  pennon token create --kind server --env production --description \"the shop\" > shop.token
+  pennon token create --kind writer --env staging,test --name ci --expires 90d --rate-limit 20
+  pennon token create --kind browser --env production --app storefront
+  pennon token revoke k3v9x0q2m5t7
+
+Creating the first token turns on authentication; until then, anyone has full access.
+Pass a token to the CLI with --token-file or PENNON_TOKEN_FILE, to applications with PENNON_TOKEN.")]
+pub enum TokenCommand {
+    /// Create a token and print it; it cannot be shown again
+    Create(CreateCommand),
+    /// List tokens
+    List,
+    /// Revoke a token and close its open streams
+    Revoke(RevokeCommand),
+}
+
+#[derive(Args, Debug)]
+pub struct CreateCommand {
+    /// Token kind: admin (full access), writer (change flags), server (fetch rules) or browser
+    /// (evaluate only). With --role or --project, the default is writer
+    #[arg(long, value_name = "KIND", value_parser = parse_kind, required_unless_present_any = ["role", "project"])]
+    kind: Option<TokenKind>,
+
+    /// Environment: one for server and browser, one or several for writer, or '*' for all
+    #[arg(
+        short,
+        long,
+        alias = "environment",
+        value_name = "ENV,…",
+        value_delimiter = ','
+    )]
+    env: Vec<String>,
+
+    /// Role of a writer token in its environments [default: editor]
+    #[arg(long, value_parser = ["viewer", "editor", "approver", "admin", "on-call"])]
+    role: Option<String>,
+
+    /// Limit the editor or approver role to these projects
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    project: Vec<String>,
+
+    /// Owner or purpose of the token
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+
+    /// Name to show in lists and in the history
+    #[arg(long)]
+    name: Option<String>,
+
+    /// Reject the token after a duration such as 90d, or from an RFC 3339 time
+    #[arg(long, value_name = "WHEN", value_parser = parse_expiry)]
+    expires: Option<String>,
+
+    /// Restrict a server or browser token to the flags of one application
+    #[arg(long, value_name = "APP")]
+    app: Option<String>,
+
+    /// Requests per second that each node accepts with the token. Disabling a flag is never limited
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    rate_limit: Option<u32>,
+
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct RevokeCommand {
+    /// Token ID or name, or the full token
+    #[arg(value_name = "TOKEN")]
+    id: String, // `token` is what --token gives.
+
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+fn parse_kind(word: &str) -> Result<TokenKind, String> {
+    TokenKind::from_word(word).ok_or_else(|| {
+        let known = TokenKind::ALL.map(TokenKind::as_str).join(", ");
+        format!("unknown token kind {word:?}; expected one of {known}")
+    })
+}
+
+fn parse_expiry(text: &str) -> Result<String, &'static str> {
+    let now = jiff::Timestamp::now().as_second();
+    let time = text
+        .parse()
+        .ok()
+        .or_else(|| Timestamp::from_second(now + i64::from(seconds(text).ok()?)).ok());
+    match time.ok_or("expected a duration such as 90d, or a time such as 2027-01-05T09:00:00Z")? {
+        time if time.as_second() <= now => Err("this time has passed"),
+        time => Ok(time.to_string()),
+    }
+}
+
+/// `pennon token`.
+pub(crate) async fn run(command: TokenCommand, asking: Asking) -> Result<(), Failure> {
+    match command {
+        TokenCommand::Create(command) => create(command, &asking).await,
+        TokenCommand::List => lists::run(&asking, ObjectKind::Token, None).await,
+        TokenCommand::Revoke(command) => revoke(command, &asking).await,
+    }
+}
+
+async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> {
+    let (kind, env) = (command.kind.unwrap_or(TokenKind::Writer), &command.env);
+    let mut token = NewToken::of(kind, env.clone());
+    if let Some(description) = &command.description {
+        token = token.described(description);
+    }
+    let mut value = token.value();
+    let (field, roles) = roles(command.role.as_deref(), &command.project)?;
+    let given = json!({
+        "name": command.name, field: roles, "expires_at": command.expires,
+        "application": command.app, "rate_limit": command.rate_limit,
+    });
+    set_given(&mut value, &given);
+    let name = ObjectName::new(ObjectKind::Token.as_str(), None, token.id());
+    let created = command
+        .why
+        .write(asking, &name, Some(&value), Expected::Absent)
+        .await;
+    let option = |pointer: &str| match pointer {
+        "/name" => Some("--name".to_owned()),
+        "/environments" => Some("--env".to_owned()),
+        "/roles" => Some("--role".to_owned()),
+        "/limited_roles" => Some("--role or --project".to_owned()),
+        "/application" => Some("--app".to_owned()),
+        _ => None,
+    };
+    let created = created.map_err(|failure| failure.with_places(option));
+    let created = match env.first() {
+        Some(env) => hints::in_environment(asking, env, created).await,
+        None => created,
+    };
+    // The first one may have closed the cluster, and nobody else has it.
+    if matches!(&created, Err(failure) if failure.exit() == Exit::OutcomeUnknown) {
+        let shown = made(&token, &value);
+        asking.terminal.result(&shown, token.text())?;
+        asking.terminal.note(format!(
+            "Keep {}: the token may have been created, and it is not shown again.",
+            token.id()
+        ));
+    }
+    let written = created?.into_inner();
+    if !asking.terminal.is_table() {
+        let mut shown = made(&token, &value);
+        shown["version"] = json!(written.version);
+        return asking.terminal.value(&shown);
+    }
+    asking.terminal.line(token.text())?;
+    asking.terminal.note(format!(
+        "{0} is {1}. It is not shown again; to revoke it: pennon token revoke {0}",
+        token.id(),
+        described(&value)
+    ));
+    if kind == TokenKind::Admin {
+        asking.terminal.note(
+            "Authentication is on: every request needs a token, from --token-file or \
+             PENNON_TOKEN_FILE.",
+        );
+    }
+    // Only the token goes to stdout.
+    match written.delivery.filter(|delivery| !delivery.complete) {
+        Some(_) => Err(Failure::new(
+            Exit::CheckFailed,
+            "the token was created, but --ack timed out; see pennon cluster status",
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The field of a token that holds its roles, and its value.
+fn roles(role: Option<&str>, projects: &[String]) -> Result<(&'static str, Value), Failure> {
+    let limited = match (role, projects) {
+        (Some("on-call"), []) => vec!["on-call".to_owned()],
+        (_, []) => return Ok(("roles", json!(role.map(|role| json!({"*": role}))))),
+        (None | Some("editor" | "approver"), _) => {
+            let role = role.unwrap_or("editor");
+            Vec::from_iter(projects.iter().map(|name| format!("{role}:{name}")))
+        }
+        _ => {
+            return Err(Failure::usage(
+                "--project needs the role editor or approver",
+            ));
+        }
+    };
+    Ok(("limited_roles", json!({"*": limited})))
+}
+
+/// A token as programs get it.
+fn made(token: &NewToken, value: &Value) -> Value {
+    let mut shown = json!({"id": token.id(), "token": token.text()});
+    set_given(&mut shown, value);
+    shown
+}
+
+async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> {
+    let id = TokenId::of(&command.id).map(|id| id.to_string());
+    let wanted = id.unwrap_or(command.id);
+    let mut all = asking
+        .list(ObjectKind::Token, None)
+        .await?
+        .into_inner()
+        .items;
+    all.retain(|one| one.key == wanted || lists::holder(one).as_ref() == Some(&wanted));
+    let only = all.first().filter(|_| all.len() == 1);
+    let Some(found) = all.iter().find(|one| one.key == wanted).or(only) else {
+        let exit = all.first().map_or(Exit::NotFound, |_| Exit::Usage);
+        let text = format!("{} tokens have this ID or name", all.len());
+        return Err(Failure::new(exit, text).hint("To find its ID: pennon token list"));
+    };
+    let name = ObjectName::new(ObjectKind::Token.as_str(), None, &found.key);
+    let expected = Expected::At(found.version);
+    let written = command.why.write(asking, &name, None, expected).await?;
+    let was = described(&found.value);
+    write::report(asking, &found.key, &written, |(_, version)| {
+        format!(
+            "revoked at version {version}. It was {was}; its open streams are closed and further \
+             requests are rejected."
+        )
+    })
+}
+
+/// `a writer token for production with the role on-call (the pager)`.
+fn described(value: &Value) -> String {
+    let token: Token = decode(value).unwrap_or_default();
+    let roles = match shown(&lists::token_roles(&token).join(", ")).as_str() {
+        "" => String::new(),
+        roles => format!(" with the role {roles}"),
+    };
+    let place = match shown(&token.environments.unwrap_or_default().join(", ")).as_str() {
+        "" => "everything".to_owned(),
+        "*" => "all environments".to_owned(),
+        these => these.to_owned(),
+    };
+    let what = match shown(&token.description.unwrap_or_default()).as_str() {
+        "" => String::new(),
+        what => format!(" ({what})"),
+    };
+    let kind = shown(&token.kind);
+    let article = if kind == "admin" { "an" } else { "a" };
+    format!("{article} {kind} token for {place}{roles}{what}")
+}

@@ -1,0 +1,517 @@
+//! Writing: one object, several at once, the kill switch.
+//!
+//! What must hold: a write names what it expects to find. Unless told otherwise that is what was
+//! there a moment ago, so that somebody else's change in between is a conflict and never lost (I2).
+//! Every write says the old and the new version.
+//!
+//! Left out: reading (`objects.rs`).
+
+use std::path::PathBuf;
+
+use clap::Args;
+use pennon_client::Version;
+use pennon_client::admin::{self, Response};
+use pennon_client::api::{
+    Approval, Change, ChangesWritten, DryRun, Expected, ObjectName, Operation, WriteOperation,
+    Written, ops,
+};
+use pennon_raft_store::command::ObjectKind;
+use serde_json::{Value, json};
+
+use crate::commands::{delivery, edit};
+use crate::failure::{Exit, Failure};
+use crate::input::document::read_file;
+use crate::input::values::InputArgs;
+use crate::output::terminal::{Paint, object_name, shown};
+use crate::output::warnings;
+use crate::remote::connection::Asking;
+use crate::remote::{describe, hints};
+
+pub(crate) const DRY_RUN: &str = "dry run: nothing was changed";
+
+#[derive(Args, Clone, Debug)]
+pub struct PutCommand {
+    /// Key of the object
+    pub key: String,
+
+    #[command(flatten)]
+    input: InputArgs,
+
+    #[command(flatten)]
+    precondition: PutPrecondition,
+
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+#[derive(Args, Clone, Debug)]
+#[group(multiple = false)]
+struct PutPrecondition {
+    /// Fail unless the object is currently at this version
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<Version>,
+
+    /// Fail if the object already exists
+    #[arg(long)]
+    create: bool,
+
+    /// Skip the version check, overwriting any concurrent change
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct DeleteCommand {
+    /// Key of the object
+    pub key: String,
+
+    /// Fail unless the object is currently at this version
+    #[arg(long, value_name = "VERSION", conflicts_with = "force")]
+    if_version: Option<Version>,
+
+    /// Skip the version check, discarding any concurrent change
+    #[arg(long)]
+    force: bool,
+
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+#[derive(Args, Clone, Debug, Default)]
+pub struct WriteArgs {
+    #[command(flatten)]
+    dry: DryRunArgs,
+
+    /// Reason to record in the audit log
+    #[arg(long, value_name = "TEXT")]
+    pub(super) reason: Option<String>,
+
+    /// Wait until the write is committed, applied (on every node) or delivered (to every connected
+    /// client). Exits with 7 if it is not applied or delivered within --timeout
+    #[arg(
+        long,
+        value_enum,
+        value_name = "WHAT",
+        default_value_t,
+        hide_possible_values = true
+    )]
+    ack: Ack,
+
+    /// Apply the change at this time, with its time zone: 2027-01-05T09:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "ack")]
+    at: Option<String>,
+
+    /// Apply the change once another person approves it
+    #[arg(long, conflicts_with_all = ["ack", "is_override"])]
+    pub(super) request_approval: bool,
+
+    /// As an admin, skip a required approval; audited
+    #[arg(long = "override", requires = "reason")]
+    pub(super) is_override: bool,
+}
+
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub struct DryRunArgs {
+    /// Check the change and show its effects, without making it
+    #[arg(long)]
+    pub(super) dry_run: bool,
+}
+
+impl DryRunArgs {
+    /// Sends an operation. With `--dry-run`, this shows the node's review instead and ends the command.
+    pub(crate) async fn call<O: Operation>(
+        self,
+        asking: &Asking,
+        operation: O,
+    ) -> Result<Response<O::Response>, Failure> {
+        if !self.dry_run {
+            return asking.call(operation).await;
+        }
+        let preview = asking.question(DryRun::new(operation)).await?;
+        if asking.terminal.is_table() {
+            edit::print_review(&asking.terminal, &preview)?;
+        }
+        asking.print(&preview, DRY_RUN.into())?;
+        Err(Failure::finished())
+    }
+}
+
+fn time(text: &str) -> Result<String, &'static str> {
+    let time = text.parse::<jiff::Timestamp>().map_err(|_| {
+        "expected a time with its time zone, such as 2027-01-05T09:00:00Z or \
+         2027-01-05T10:00+01:00"
+    })?;
+    Ok(time.to_string())
+}
+
+/// What a write waits for.
+#[derive(clap::ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Ack {
+    #[default]
+    Committed,
+    Applied,
+    Delivered,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The file is a JSON list:
+  [{\"op\":\"put\", \"kind\":\"flag\", \"key\":\"a\", \"value\":{…}, \"expected_version\":0},
+   {\"op\":\"delete\", \"kind\":\"policy\", \"environment\":\"production\", \"key\":\"b\"}]
+Set expected_version to 0 if the object must not exist, or omit it to skip the version check.
+All writes are applied atomically, at one version. Full format: pennon schema change-set")]
+pub struct ChangeCommand {
+    /// JSON or YAML file with the change set; - for stdin
+    #[arg(short, long, value_name = "FILE")]
+    file: PathBuf,
+
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+impl PutCommand {
+    /// Creates or replaces the object.
+    pub async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
+        let value = self.input.read()?;
+        let given = &self.precondition;
+        let precondition = match given.if_version {
+            Some(version) => Some(Expected::At(version)),
+            None if given.create => Some(Expected::Absent),
+            None if given.force => None,
+            None => Some(current(asking, place).await?),
+        };
+        put(asking, place, &value, precondition, &self.why)
+            .await
+            .map_err(|failure| again(failure, place, "put"))
+    }
+}
+
+impl DeleteCommand {
+    /// Deletes the object.
+    pub async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
+        let precondition = match (self.force, self.if_version) {
+            (true, _) => Expected::Exists,
+            (false, Some(version)) => Expected::At(version),
+            (false, None) => Expected::At(asking.get(place).await?.version),
+        };
+        let answer = self.why.write(asking, place, None, precondition).await;
+        let answer = answer.map_err(|failure| again(failure, place, "delete"))?;
+        report(asking, &place.key, &answer, |versions| match versions {
+            (Some(previous), new) => format!("deleted, version {previous} -> {new}"),
+            (None, new) => format!("did not exist at version {new}"),
+        })
+    }
+
+    /// Deletes a flag and its policies in one change set.
+    pub(crate) async fn run_with_policies(&self, asking: &Asking) -> Result<(), Failure> {
+        let delete =
+            |object, version| Change::new(object, None, Some(version).filter(|_| !self.force));
+        let flag = ObjectName::new(ObjectKind::Flag.as_str(), None, &self.key);
+        let current = asking.get(&flag).await?.version;
+        let mut changes = Vec::new();
+        for environment in &asking.list(ObjectKind::Environment, None).await?.items {
+            let policy = ObjectName::policy(&environment.key, &self.key);
+            if let Some(found) = asking.find(&policy).await? {
+                changes.push(delete(policy, found.version));
+            }
+        }
+        changes.push(delete(flag, self.if_version.unwrap_or(current)));
+        post_and_report(asking, &json!(changes), &self.why).await
+    }
+}
+
+/// Creates an object that must not exist.
+pub(crate) async fn create(
+    asking: &Asking,
+    place: &ObjectName,
+    value: &Value,
+    why: &WriteArgs,
+) -> Result<(), Failure> {
+    put(asking, place, value, Some(Expected::Absent), why)
+        .await
+        .map_err(|failure| again(failure, place, "put"))
+}
+
+/// Writes an object under a precondition, and prints the old and the new version.
+pub(crate) async fn put(
+    asking: &Asking,
+    place: &ObjectName,
+    value: &Value,
+    precondition: Option<Expected>,
+    why: &WriteArgs,
+) -> Result<(), Failure> {
+    let answer = match precondition {
+        Some(expected) => why.write(asking, place, Some(value), expected).await?,
+        // A PUT always has a precondition; a change set need not.
+        None => {
+            let change = Change::new(place.clone(), Some(value.clone()), None);
+            let set = post(asking, &json!([change]), why).await?;
+            set.map(only_write)
+        }
+    };
+    report(asking, &place.key, &answer, |versions| match versions {
+        (Some(previous), new) if previous == new => format!("unchanged, version {new}"),
+        (Some(previous), new) => format!("version {previous} -> {new}"),
+        (None, new) => format!("created at version {new}"),
+    })
+}
+
+fn only_write(set: ChangesWritten) -> Written {
+    let result = set.results.first();
+    build!(Written {
+        version: result.map_or(set.version, |one| one.version),
+        previous_version: result.and_then(|one| one.previous_version),
+        delivery: set.delivery,
+        warnings: set.warnings
+    })
+}
+
+/// What a write must find to replace nothing but what is there now.
+pub(crate) async fn current(asking: &Asking, place: &ObjectName) -> Result<Expected, Failure> {
+    let found = asking.find(place).await?;
+    Ok(found.map_or(Expected::Absent, |object| Expected::At(object.version)))
+}
+
+/// Switches a flag on or off in an environment.
+pub(crate) async fn switch(
+    asking: &Asking,
+    environment: &str,
+    flag: &str,
+    on: bool,
+    why: &WriteArgs,
+) -> Result<(), Failure> {
+    let policy = ObjectName::policy(environment, flag);
+    let sent = match on {
+        true => send(asking, ops::EnableFlag::new(environment, flag), why).await,
+        false => send(asking, ops::DisableFlag::new(environment, flag), why).await,
+    };
+    let answer = hints::at(asking, &policy, sent).await?;
+    let state = match on {
+        true => asking.terminal.paint("enabled", Paint::Good),
+        false => asking.terminal.paint("disabled", Paint::Warn),
+    };
+    let place = shown(environment);
+    report(asking, flag, &answer, |versions| match versions {
+        (Some(previous), new) if previous == new => {
+            format!("already {state} in {place}, version {new}")
+        }
+        (Some(previous), new) => format!("{state} in {place}, version {previous} -> {new}"),
+        (None, new) => format!("{state} in {place}, policy created at version {new}"),
+    })?;
+    if on && asking.terminal.is_table() && answer.previous_version != Some(answer.version) {
+        serves(asking, environment, flag).await;
+    }
+    Ok(())
+}
+
+/// Says what a flag serves that was just enabled without targeting, or in vain.
+async fn serves(asking: &Asking, environment: &str, flag: &str) {
+    // The write is done whether or not this read succeeds.
+    let described = describe::flags(asking, environment, &[flag.into()]).await;
+    for one in described.into_iter().flatten() {
+        let note = match one.state.as_str() {
+            "archived" => format!(
+                "the flag is archived, so callers still get the default in their code. To \
+                 restore it: pennon flag archive {flag} --restore"
+            ),
+            _ if one.summary == one.default => format!(
+                "the flag has no rules or targets, and serves {} to all subjects",
+                one.default
+            ),
+            _ => continue,
+        };
+        asking.terminal.note(shown(&note));
+    }
+}
+
+/// `pennon change`.
+pub async fn change(command: ChangeCommand, asking: Asking) -> Result<(), Failure> {
+    post_and_report(&asking, &read_file(&command.file)?, &command.why).await
+}
+
+async fn post_and_report(asking: &Asking, changes: &Value, why: &WriteArgs) -> Result<(), Failure> {
+    let written = post(asking, changes, why).await?;
+    let terminal = &asking.terminal;
+    if !terminal.is_table() {
+        terminal.value(&written.json())?;
+        return delivery::report(asking, written.into_inner().delivery);
+    }
+    for result in &written.results {
+        let object = shown(&object_name(&result.object));
+        let from = result
+            .previous_version
+            .map_or_else(|| "new".to_owned(), |version| version.to_string());
+        terminal.line(format!("{object}: {from} -> {}", result.version))?;
+    }
+    terminal.line(format!("all at version {}", written.version))?;
+    warnings::report(terminal, &written.warnings);
+    delivery::report(asking, written.into_inner().delivery)
+}
+
+/// Sends a change set.
+pub(crate) async fn post(
+    asking: &Asking,
+    changes: &Value,
+    why: &WriteArgs,
+) -> Result<Response<ChangesWritten>, Failure> {
+    send(asking, ops::PostChanges::new(changes), why).await
+}
+
+/// Prints the outcome of a write to one object.
+pub(crate) fn report(
+    asking: &Asking,
+    key: &str,
+    written: &Response<Written>,
+    say: impl Fn((Option<Version>, Version)) -> String,
+) -> Result<(), Failure> {
+    let terminal = &asking.terminal;
+    if terminal.is_table() {
+        let outcome = say((written.previous_version, written.version));
+        terminal.line(format!("{}: {outcome}", shown(key)))?;
+        warnings::report(terminal, &written.warnings);
+    } else {
+        terminal.value(&written.json())?;
+    }
+    delivery::report(asking, written.delivery.clone())
+}
+
+/// Adds to a conflict how to try again.
+fn again(failure: Failure, place: &ObjectName, verb: &str) -> Failure {
+    if place.kind == "flag" && verb == "delete" && failure.refusal().r#type.ends_with("in-use") {
+        return failure.hint("To delete its policies too, add --with-policies.");
+    }
+    if failure.exit() != Exit::Conflict {
+        return failure;
+    }
+    let retry = hints::command(place, verb);
+    match failure.current_version() {
+        None if verb == "delete" => failure,
+        None => failure.hint(format!("To create it:  {retry} --create …")),
+        Some(version) => failure
+            .hint(format!("Review it:     {}", hints::command(place, "get")))
+            .hint(format!(
+                "Then, to {verb} that version:  {retry} --if-version {version} …"
+            )),
+    }
+}
+
+/// Sends a write. If it becomes a pending change, this reports that and ends the command.
+pub async fn send<O: WriteOperation>(
+    asking: &Asking,
+    operation: O,
+    why: &WriteArgs,
+) -> Result<Response<O::Response>, Failure> {
+    let response = why.send(asking, operation).await?;
+    if let Some(pending) = response.pending()? {
+        super::pending::report(asking, &response.json(), &pending).await?;
+        return Err(Failure::finished());
+    }
+    Ok(response)
+}
+
+impl WriteArgs {
+    /// The same, with a reason when none was given.
+    pub fn or(&self, reason: String) -> Self {
+        let mut why = self.clone();
+        why.reason.get_or_insert(reason);
+        why
+    }
+
+    /// The same, waiting only for the commit.
+    pub(crate) fn committed(&self) -> Self {
+        Self {
+            ack: Ack::Committed,
+            ..self.clone()
+        }
+    }
+
+    /// The same, for a write that needs no approval.
+    pub(crate) fn unapproved(&self) -> Self {
+        Self {
+            request_approval: false,
+            is_override: false,
+            ..self.clone()
+        }
+    }
+
+    /// The same, with a reason that begins with a text.
+    pub(crate) fn beginning(&self, text: &str) -> Self {
+        let mut why = self.clone();
+        why.reason = Some(match &self.reason {
+            Some(reason) => format!("{text}: {reason}"),
+            None => text.to_owned(),
+        });
+        why
+    }
+
+    pub fn is_dry_run(&self) -> bool {
+        self.dry.dry_run
+    }
+
+    pub(crate) fn is_scheduled(&self) -> bool {
+        self.at.is_some()
+    }
+
+    /// The scheduled time, in Unix milliseconds.
+    pub(crate) fn at_ms(&self) -> Option<u64> {
+        let time: jiff::Timestamp = self.at.as_ref()?.parse().ok()?;
+        time.as_millisecond().try_into().ok()
+    }
+
+    /// Whether the write becomes a pending change.
+    pub(crate) fn is_deferred(&self) -> bool {
+        self.at.is_some() || self.request_approval
+    }
+
+    /// Fails if this is the dry run of an override that the node would refuse.
+    pub(crate) async fn check_override(&self, asking: &Asking, set: &Value) -> Result<(), Failure> {
+        if self.is_override && self.is_dry_run() {
+            let post = ops::PostChanges::new(set).reason(self.reason.as_deref());
+            let post = post.approval(Some(Approval::Override));
+            asking.question(DryRun::new(post)).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the reason, time and approval to a write.
+    pub(crate) fn on<O: WriteOperation>(&self, operation: O) -> O {
+        let approval = match (self.request_approval, self.is_override) {
+            (true, _) => Some(Approval::Request),
+            (_, true) => Some(Approval::Override),
+            _ => None,
+        };
+        let operation = operation.reason(self.reason.as_deref());
+        operation.at(self.at.as_deref()).approval(approval)
+    }
+
+    /// Sends a write with these options. The response may be a pending change.
+    pub(crate) async fn send<O: WriteOperation>(
+        &self,
+        asking: &Asking,
+        operation: O,
+    ) -> Result<Response<O::Response>, Failure> {
+        let mut asking = asking.clone();
+        asking.admin = match self.ack {
+            Ack::Committed => asking.admin,
+            Ack::Applied => asking.admin.with_ack(admin::Ack::Applied),
+            Ack::Delivered => asking.admin.with_ack(admin::Ack::Delivered),
+        };
+        self.dry.call(&asking, self.on(operation)).await
+    }
+
+    /// Sends a conditional put, or without a value a delete.
+    pub async fn write(
+        &self,
+        asking: &Asking,
+        object: &ObjectName,
+        value: Option<&Value>,
+        expected: Expected,
+    ) -> Result<Response<Written>, Failure> {
+        let Some(value) = value else {
+            let delete = ops::DeleteObject::new(object).expecting(expected);
+            return send(asking, delete, self).await;
+        };
+        let put = ops::PutObject::new(object, value).expecting(expected);
+        send(asking, put, self).await
+    }
+}

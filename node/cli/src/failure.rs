@@ -1,0 +1,397 @@
+//! Why a command did not do what it was asked: one exit code, and what to say about it.
+//!
+//! What must hold: the exit codes are a stable interface and are chosen here alone; a write that may
+//! have happened is never called failed (I9); what a node said is shown whole: its faults with
+//! their places, who uses a thing, the version that is current.
+//!
+//! Left out: writing it to the terminal (`terminal.rs`).
+
+use std::fmt::Write as _;
+use std::io;
+use std::path::Path;
+
+use pennon_client::Error;
+use pennon_client::api::{Problem, VersionConflictProblem};
+use pennon_evaluator::Version;
+use serde_json::{Map, Value, json};
+
+use crate::output::terminal::{brief, shown};
+
+/// How a command ended, as a number that scripts look at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// Something else went wrong.
+    Failure = 1,
+    /// The command as it was given cannot be carried out; nothing was sent.
+    Usage = 2,
+    /// What was named does not exist.
+    NotFound = 3,
+    /// The object is at another version than the write was meant for.
+    Conflict = 4,
+    /// No node could be reached, or none has a leader.
+    Unreachable = 5,
+    /// The token does not allow it.
+    Denied = 6,
+    /// What was checked is not as it should be.
+    CheckFailed = 7,
+    /// The answer would be staler than asked for.
+    Stale = 8,
+    /// The write may have happened.
+    OutcomeUnknown = 9,
+    /// It took too long; nothing was changed.
+    Timeout = 124,
+}
+
+/// A command that failed.
+#[derive(Debug)]
+pub struct Failure {
+    exit: Exit,
+    message: String,
+    hints: Vec<String>,
+    problem: Option<Box<Map<String, Value>>>,
+    /// Everything is said already.
+    silent: bool,
+    /// The command ends early and successfully: its write is deferred, or nobody reads its output (`pennon … | head`).
+    is_finished: bool,
+}
+
+impl Failure {
+    /// A failure with one sentence.
+    pub fn new(exit: Exit, message: impl Into<String>) -> Failure {
+        Failure {
+            exit,
+            message: message.into(),
+            hints: Vec::new(),
+            problem: None,
+            silent: false,
+            is_finished: false,
+        }
+    }
+
+    /// A failure that has no exit code of its own.
+    pub fn other(message: impl Into<String>) -> Failure {
+        Failure::new(Exit::Failure, message)
+    }
+
+    /// The command line cannot be carried out.
+    pub fn usage(message: impl Into<String>) -> Failure {
+        Failure::new(Exit::Usage, message)
+    }
+
+    /// A file cannot be written.
+    pub fn unwritable(file: &Path, why: &io::Error) -> Failure {
+        let text = format!("cannot write {}: {why}", file.display());
+        Failure::other(text)
+    }
+
+    /// Everything is said already; only the exit code is left.
+    pub(crate) fn silent(exit: Exit) -> Failure {
+        Failure {
+            silent: true,
+            ..Failure::new(exit, "")
+        }
+    }
+
+    /// Ends the command with exit code 0.
+    pub(crate) fn finished() -> Failure {
+        Failure {
+            is_finished: true,
+            ..Failure::silent(Exit::Failure)
+        }
+    }
+
+    /// Adds a line about what to do.
+    #[must_use]
+    pub fn hint(mut self, hint: impl Into<String>) -> Failure {
+        self.hints.push(hint.into());
+        self
+    }
+
+    /// Names the places of faults in another way: what was sent is not what somebody wrote.
+    #[must_use]
+    pub(crate) fn with_places(mut self, name: impl Fn(&str) -> Option<String>) -> Failure {
+        let Some(problem) = &mut self.problem else {
+            return self;
+        };
+        let faults = problem.get_mut("faults").and_then(Value::as_array_mut);
+        let mut places = Vec::new();
+        for pointer in faults.into_iter().flatten().map(|one| &mut one["pointer"]) {
+            let place = pointer.as_str().and_then(&name);
+            if let (Some(place), Some(text)) = (place, pointer.as_str()) {
+                places.push((text.to_owned(), place.clone()));
+                *pointer = place.into();
+            }
+        }
+        // The text begins with the first of them.
+        if let (Some((pointer, place)), Some(Value::String(detail))) =
+            (places.first(), problem.get_mut("detail"))
+        {
+            *detail = detail.replacen(pointer, place, 1);
+            self.message = self.message.replacen(pointer, place, 1);
+        }
+        self
+    }
+
+    /// Returns the exit code.
+    pub fn exit(&self) -> Exit {
+        self.exit
+    }
+
+    /// Returns the exit code for the shell.
+    pub fn code(&self) -> u8 {
+        if self.is_finished { 0 } else { self.exit as u8 }
+    }
+
+    /// Says whether there is nothing left to say.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.silent
+    }
+
+    /// Returns the text for people, several lines.
+    pub fn text(&self) -> String {
+        // The faults follow below.
+        let message = self.message.replace("; see faults)", ")");
+        let mut text = format!("error: {}", shown(&message));
+        for line in self.problem.iter().flat_map(|problem| details(problem)) {
+            let _ = write!(text, "\n  {line}");
+        }
+        for hint in &self.hints {
+            let _ = write!(text, "\n  {}", shown(hint));
+        }
+        text
+    }
+
+    /// Returns the version that a conflicting object is at, if it exists.
+    pub(crate) fn current_version(&self) -> Option<Version> {
+        let conflict: VersionConflictProblem = serde_json::from_value(self.problem()).ok()?;
+        Some(conflict.current_version).filter(|version| version.get() > 0)
+    }
+
+    /// Returns what the node said; empty if it said nothing.
+    pub(crate) fn refusal(&self) -> Problem {
+        serde_json::from_value(self.problem()).unwrap_or_default()
+    }
+
+    /// Replaces the message and its hints.
+    pub(crate) fn reworded(mut self, message: String) -> Failure {
+        self.message = message;
+        self.hints.clear();
+        self
+    }
+
+    /// Returns the problem document: the node's own when it sent one.
+    pub(crate) fn problem(&self) -> Value {
+        match &self.problem {
+            Some(problem) => Value::Object(Map::clone(problem)),
+            None => {
+                let detail = std::iter::once(&self.message).chain(&self.hints);
+                let detail: Vec<&str> = detail.map(String::as_str).collect();
+                json!({"type": "about:blank", "title": self.exit.title(),
+                    "detail": detail.join("; "), "exit_code": self.exit as u8})
+            }
+        }
+    }
+}
+
+impl Exit {
+    fn title(self) -> &'static str {
+        match self {
+            Exit::Failure => "failure",
+            Exit::Usage => "wrong usage",
+            Exit::NotFound => "not found",
+            Exit::Conflict => "version conflict",
+            Exit::Unreachable => "no leader or unreachable",
+            Exit::Denied => "denied",
+            Exit::CheckFailed => "check failed",
+            Exit::Stale => "staler than asked for",
+            Exit::OutcomeUnknown => "outcome unknown",
+            Exit::Timeout => "timeout",
+        }
+    }
+
+    fn of(error: &Error) -> Exit {
+        // The order matters: the first that holds says most.
+        let questions = [
+            (error.outcome_unknown(), Exit::OutcomeUnknown), // I9
+            (error.slug() == "outcome-unknown", Exit::OutcomeUnknown),
+            (error.is_settings(), Exit::Usage),
+            (error.is_conflict(), Exit::Conflict),
+            (error.is_not_found(), Exit::NotFound),
+            (error.status() == Some(410), Exit::NotFound),
+            (
+                error.is_denied() || error.slug() == "approval-required",
+                Exit::Denied,
+            ),
+            (error.is_not_fresh_enough(), Exit::Stale),
+            (error.is_unreachable(), Exit::Unreachable),
+            (
+                error.is_timeout() || error.status() == Some(408),
+                Exit::Timeout,
+            ),
+            (error.status() == Some(503), Exit::Unreachable),
+        ];
+        questions
+            .into_iter()
+            .find(|(holds, _)| *holds)
+            .map_or(Exit::Failure, |(_, exit)| exit)
+    }
+}
+
+impl Failure {
+    /// The failure of a request that cannot have changed anything. An unknown outcome is then only a missing response.
+    pub(crate) fn of_question(error: Error, late: bool) -> Failure {
+        let is_from_proxy = error.status() >= Some(500) && error.slug().is_empty();
+        if !(error.outcome_unknown() || error.is_timeout() || is_from_proxy) {
+            return Failure::from(error);
+        }
+        let exit = match (error.status(), late || error.is_timeout()) {
+            (Some(408 | 504), _) | (None, true) => Exit::Timeout,
+            (None, false) => Exit::Unreachable,
+            (Some(_), _) => Exit::Failure,
+        };
+        let at = error.endpoint().unwrap_or("the node");
+        let unheard = match exit {
+            Exit::Timeout => format!("the request to {at} timed out"),
+            Exit::Unreachable => format!("{at} closed the connection before responding"),
+            _ => format!("{at} responded with status {}", error.status().unwrap_or(0)),
+        };
+        Failure::of(&error, exit, unheard)
+    }
+
+    fn of(error: &Error, exit: Exit, without_problem: String) -> Failure {
+        let problem = error.problem();
+        // A write can fail in a read that the node makes for it, whose advice is for HTTP readers.
+        let is_failed_read = problem.is_some_and(|problem| problem.detail().contains("=stale"));
+        let message = match problem {
+            Some(problem) if is_failed_read => problem.title().to_owned(),
+            Some(problem) => match (problem.title(), problem.detail()) {
+                ("", "") => without_problem,
+                ("", only) | (only, "") => only.to_owned(),
+                (title, detail) => format!("{title}\n  {detail}"),
+            },
+            None => without_problem,
+        };
+        // What was said last is about the last attempt alone. (I9)
+        let message = match (exit, problem) {
+            (Exit::OutcomeUnknown, Some(_)) => {
+                let message = message.replace("; nothing was changed", "");
+                format!(
+                    "the outcome is unknown, the write may have happened; the last attempt:\n  \
+                     {message}"
+                )
+            }
+            _ => message,
+        };
+        let mut failure = Failure::new(exit, message);
+        if is_failed_read && exit != Exit::OutcomeUnknown {
+            failure = failure.hint("Try again, or use another node with --url.");
+            failure = failure.hint("A command that only reads can use --stale.");
+        }
+        failure.problem = problem.map(|problem| Box::new(problem.fields().clone()));
+        match (exit, problem) {
+            (Exit::OutcomeUnknown, _) => failure.hint("Check the current state before retrying."),
+            (Exit::Unreachable, None) if error.to_string().contains("certificate") => failure.hint(
+                "Check that --ca-file FILE names the server's CA, and that its certificate \
+                 lists the URL's host name.",
+            ),
+            (Exit::Unreachable, None) if error.to_string().contains("TLS") => {
+                failure.hint("Check that the URL's scheme, http:// or https://, matches the node.")
+            }
+            (Exit::Unreachable, None) => failure.hint(
+                "Check that a node is running, and set its address with --url http://HOST:7400 or \
+                 PENNON_URL. To start a local cluster: pennon dev",
+            ),
+            _ if error.slug() == "approval-required" => failure.hint(
+                "An editor can add --request-approval, except to a restore. \
+                 An admin can use --override --reason TEXT.",
+            ),
+            (Exit::Denied, _) if error.status() == Some(401) => failure.hint(
+                "Provide a token with --token-file, --token or PENNON_TOKEN, or run pennon login.",
+            ),
+            (Exit::Denied, _) if error.to_string().contains("in no project") => {
+                failure.hint("To create a flag or segment in your project, add --project NAME.")
+            }
+            (Exit::Timeout, _) => {
+                failure.hint("Increase --timeout, or try another node with --url.")
+            }
+            _ => failure,
+        }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure::of(&error, Exit::of(&error), error.to_string())
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Failure {
+        match error.kind() {
+            io::ErrorKind::BrokenPipe => Failure::finished(),
+            _ => Failure::other(format!("cannot write the output: {error}")),
+        }
+    }
+}
+
+/// How many faults, and users of an object, the detail of a problem names by itself.
+const FAULTS_NAMED: usize = 1;
+const USERS_NAMED: usize = 3;
+
+/// The fields of a problem that say more than its detail, a line each.
+fn details(problem: &Map<String, Value>) -> Vec<String> {
+    let list = |name: &str| {
+        problem
+            .get(name)
+            .map_or(&[][..], pennon_editing::edits::list)
+    };
+    let faults = list("faults").iter().skip(FAULTS_NAMED).map(|fault| {
+        let place = fault["pointer"]
+            .as_str()
+            .filter(|pointer| !pointer.is_empty());
+        let place = place.unwrap_or("(the whole value)");
+        shown(&format!("{place}: {}", brief(&fault["message"])))
+    });
+    let users = list("users").iter().skip(USERS_NAMED);
+    let users = users.map(|user| format!("used by {}", shown(&brief(user))));
+    faults.chain(users).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_problem(problem: Value) -> String {
+        let mut failure = Failure::other("invalid");
+        failure.problem = problem.as_object().cloned().map(Box::new);
+        failure.text()
+    }
+
+    #[test]
+    fn what_a_node_said_is_shown_whole() {
+        let text = with_problem(json!({
+            "faults": [{"pointer": "/a", "message": "in the detail"}, {"pointer": "/rules/0", "message": "no"}, {"pointer": "", "message": "bad"}],
+            "users": ["a", "b", "c", "policy d in production"]}));
+        for part in [
+            "/rules/0: no",
+            "(the whole value): bad",
+            "used by policy d in production",
+        ] {
+            assert!(text.contains(part), "{part} is missing in {text}");
+        }
+    }
+
+    #[test]
+    fn text_from_a_node_cannot_steer_the_terminal() {
+        let text = with_problem(json!({"users": ["\u{1b}[2Jgone", "", "", ""]}));
+        assert!(!text.contains('\u{1b}'), "{text:?}");
+    }
+
+    #[test]
+    fn only_a_reader_that_went_away_is_no_failure() {
+        let gone = Failure::from(io::Error::from(io::ErrorKind::BrokenPipe));
+        assert_eq!((gone.code(), gone.is_silent()), (0, true));
+        assert_eq!(Failure::from(io::Error::other("disk full")).code(), 1);
+        assert_eq!(Failure::silent(Exit::CheckFailed).code(), 7);
+    }
+}

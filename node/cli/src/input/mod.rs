@@ -1,0 +1,5 @@
+//! Parses values from options, files and stdin.
+
+pub(crate) mod document;
+pub(crate) mod source;
+pub mod values;

@@ -1,0 +1,215 @@
+//! Values that people give: JSON from a file, stdin or the command line, and attributes.
+//!
+//! What must hold: nothing is sent that could not be read whole, and what could not be read is
+//! named with its place.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use pennon_editing::host_values::well_formed;
+use serde_json::{Map, Number, Value};
+
+use crate::failure::Failure;
+use crate::input::document::{self, parse, read_file, without_envelope};
+use crate::output::terminal::{Terminal, shown};
+
+#[derive(Args, Clone, Debug)]
+pub struct EnvArgs {
+    /// Environment
+    #[arg(short, long, env = "PENNON_ENV", value_name = "ENV")]
+    pub(crate) env: String,
+}
+
+#[derive(Args, Clone, Debug)]
+#[group(required = true, multiple = false)]
+pub(crate) struct InputArgs {
+    /// JSON or YAML file with the value, or with the output of get; - for stdin
+    #[arg(short, long, value_name = "FILE")]
+    file: Option<PathBuf>,
+
+    /// The value as JSON
+    #[arg(long, value_name = "JSON")]
+    value: Option<String>,
+}
+
+impl InputArgs {
+    /// Reads the value.
+    pub(crate) fn read(&self) -> Result<Value, Failure> {
+        match (&self.file, &self.value) {
+            (Some(file), _) => read_file(file).and_then(without_envelope),
+            (None, Some(text)) => parse("--value", text).and_then(without_envelope),
+            (None, None) => Err(Failure::usage("provide the value with --file or --value")),
+        }
+    }
+}
+
+#[derive(Args, Clone, Debug, Default)]
+pub struct AttributeArgs {
+    /// Subject attribute; parsed as a boolean or number if possible, otherwise a string
+    #[arg(short = 'a', long = "attr", value_name = "NAME=VALUE")]
+    plain: Vec<String>,
+
+    /// Subject attribute, always a string
+    #[arg(long = "attr-str", value_name = "NAME=TEXT")]
+    text: Vec<String>,
+
+    /// Subject attribute as JSON, for lists and objects
+    #[arg(long = "attr-json", value_name = "NAME=JSON")]
+    json: Vec<String>,
+}
+
+impl AttributeArgs {
+    /// Points out values that may have been meant as text, such as the version `1.10`.
+    pub(crate) fn note_numbers(&self, terminal: &Terminal) {
+        for (name, text) in self.plain.iter().filter_map(|pair| pair.split_once('=')) {
+            if let Ok(number) = text.parse::<Number>()
+                && (number.to_string() != text || name.to_lowercase().contains("version"))
+            {
+                terminal.note(shown(&format!(
+                    "note: --attr {name}={text} is read as the number {number}; for text use \
+                     --attr-str {name}={text}"
+                )));
+            }
+        }
+    }
+
+    /// The names of the `--attr`s that are read as something other than text.
+    pub(crate) fn guessed_types(&self) -> Vec<&str> {
+        let pairs = self.plain.iter().filter_map(|pair| pair.split_once('='));
+        let guesses = pairs.filter(|(_, text)| guessed(text).is_ok_and(|value| !value.is_string()));
+        guesses.map(|(name, _)| name.trim()).collect()
+    }
+
+    /// Reads the attributes.
+    pub(crate) fn read(&self) -> Result<Map<String, Value>, Failure> {
+        let mut attributes = Map::new();
+        for (option, given, read) in [
+            (
+                "--attr",
+                &self.plain,
+                guessed as fn(&str) -> Result<Value, String>,
+            ),
+            ("--attr-str", &self.text, |text| Ok(text.into())),
+            ("--attr-json", &self.json, |text| {
+                let text = well_formed(text.as_bytes());
+                document::json(&String::from_utf8_lossy(&text)).map_err(|why| why.to_string())
+            }),
+        ] {
+            for pair in given {
+                let (name, text) = split(option, pair)?;
+                let value = read(text)
+                    .map_err(|why| Failure::usage(format!("{option} {pair:?}: {why}")))?;
+                if attributes.insert(name.to_owned(), value).is_some() {
+                    return Err(Failure::usage(format!(
+                        "the attribute {name:?} is given twice"
+                    )));
+                }
+            }
+        }
+        Ok(attributes)
+    }
+}
+
+/// Sets the fields of a value for which an option was given.
+pub(crate) fn set_given(value: &mut Value, options: &Value) {
+    let all = options.as_object().into_iter().flatten();
+    for (name, given) in all.filter(|(_, given)| !given.is_null()) {
+        value[name] = given.clone();
+    }
+}
+
+/// Splits `NAME=VALUE`.
+pub(crate) fn split<'a>(option: &str, pair: &'a str) -> Result<(&'a str, &'a str), Failure> {
+    match pair.split_once('=') {
+        Some((name, value)) if !name.trim().is_empty() => Ok((name.trim(), value)),
+        _ => Err(Failure::usage(format!(
+            "{option} {pair:?} is not of the form NAME=VALUE"
+        ))),
+    }
+}
+
+/// Reads a boolean or a number where the text is exactly one.
+fn guessed(text: &str) -> Result<Value, String> {
+    Ok(match text {
+        "true" => true.into(),
+        "false" => false.into(),
+        text => text
+            .parse::<Number>()
+            .map_or_else(|_| text.into(), Value::Number),
+    })
+}
+
+pub(crate) fn finite(text: &str) -> Result<f64, &'static str> {
+    let number = text.trim().parse::<f64>().ok();
+    number
+        .filter(|number| number.is_finite())
+        .ok_or("expected a number")
+}
+
+pub(crate) fn percent(text: &str) -> Result<f64, &'static str> {
+    finite(text.trim().trim_end_matches('%')).map_err(|_| "expected a percentage such as 10 or 0.5")
+}
+
+/// Parses a duration such as `7d` into seconds.
+pub(crate) fn seconds(text: &str) -> Result<u32, &'static str> {
+    let seconds = pennon_editing::duration::parse(text)
+        .ok()
+        .and_then(|duration| u32::try_from(duration.as_secs()).ok());
+    seconds
+        .filter(|seconds| *seconds > 0)
+        .ok_or("expected a duration such as 30m, 72h or 7d")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn attributes(plain: &[&str], text: &[&str], json: &[&str]) -> Result<Value, Failure> {
+        let owned = |given: &[&str]| given.iter().map(|pair| (*pair).to_owned()).collect();
+        AttributeArgs {
+            plain: owned(plain),
+            text: owned(text),
+            json: owned(json),
+        }
+        .read()
+        .map(Value::Object)
+    }
+
+    #[test]
+    fn attributes_have_the_type_they_look_like() {
+        let read = attributes(
+            &[
+                "a=true", "b=1.5", "c=-2", "d=DE", "e=007", "f=", "g=x=y", "h=null", "i= 1",
+            ],
+            &["j=true", "k=1"],
+            &["l=[\"x\",1]"],
+        );
+        let expected = json!({"a": true, "b": 1.5, "c": -2, "d": "DE", "e": "007", "f": "", "g": "x=y",
+            "h": "null", "i": " 1", "j": "true", "k": "1", "l": ["x", 1]});
+        assert_eq!(read.unwrap(), expected);
+    }
+
+    #[test]
+    fn attributes_that_are_none_are_refused() {
+        for (plain, json) in [
+            (&["novalue"][..], &[][..]),
+            (&["=x"], &[]),
+            (&["a=1", "a=2"], &[]),
+            (&[], &["a=[1"]),
+        ] {
+            let failure = attributes(plain, &[], json).unwrap_err();
+            assert_eq!(failure.code(), 2, "{plain:?} {json:?}");
+        }
+    }
+
+    #[test]
+    fn json_that_is_none_is_named_with_its_place() {
+        let text = parse("f.json", "{\"a\":}").unwrap_err().text();
+        assert!(
+            text.contains("f.json") && text.contains("line 1 column 6"),
+            "{text}"
+        );
+        assert!(parse("stdin", " \n").unwrap_err().text().contains("empty"));
+    }
+}

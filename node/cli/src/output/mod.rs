@@ -1,0 +1,6 @@
+//! Formats and prints results.
+
+pub(crate) mod differ;
+pub(crate) mod results;
+pub mod terminal;
+pub mod warnings;

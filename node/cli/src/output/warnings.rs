@@ -1,0 +1,85 @@
+//! Shows the warnings of a write, and finds them in a configuration that was read whole.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
+
+use pennon_editing::lint::{self, Objects};
+use pennon_editing::managed::Owner;
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{EnvironmentKey, FlagKey, SegmentKey};
+use pennon_raft_store::command::{ObjectId, ObjectKind};
+
+use crate::compact::Compact;
+use crate::output::terminal::{Terminal, shown};
+
+/// Prints warnings to stderr, each once: the response to a write repeats those of its review.
+pub fn report<'a>(terminal: &Terminal, warnings: impl IntoIterator<Item = &'a Warning>) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
+    let all = warnings.into_iter().map(describe);
+    for text in all.filter(|text| printed.insert(text.clone())) {
+        terminal.note(terminal.wrap(&format!("warning: {text}")));
+    }
+}
+
+/// Prints only what a write did to pending changes, projects, other flags and events, for a command that has printed its own review.
+pub(crate) fn report_consequences(terminal: &Terminal, warnings: &[Warning]) {
+    let codes = "pending-change negated-prerequisite deletes-events other-project leaves-project";
+    let is_wanted = |one: &&Warning| codes.split(' ').any(|code| code == one.code);
+    report(terminal, warnings.iter().filter(is_wanted));
+}
+
+/// Prints the warnings that are not about a place in a written value.
+pub(crate) fn report_general(terminal: &Terminal, warnings: &[Warning]) {
+    report(
+        terminal,
+        warnings.iter().filter(|one| one.pointer.is_empty()),
+    );
+}
+
+/// One line, safe for a terminal.
+pub(crate) fn describe(warning: &Warning) -> String {
+    let Warning {
+        code,
+        pointer,
+        message,
+        ..
+    } = warning;
+    let separator = if pointer.is_empty() { "" } else { ": " };
+    shown(&format!("{pointer}{separator}{message} [{code}]"))
+}
+
+/// The JSON text of every object.
+pub struct Configuration(pub BTreeMap<ObjectId, Compact>);
+
+impl Configuration {
+    /// The warnings for writing an object's value over `previous`, which `rollout` manages.
+    pub(crate) fn warnings(
+        &self,
+        object: &ObjectId,
+        previous: Option<&str>,
+        rollout: Option<Owner>,
+    ) -> Vec<Warning> {
+        let write = self.text(object).map(|value| lint::Write {
+            object,
+            value,
+            previous,
+            rollout,
+        });
+        write.map_or_else(Vec::new, |write| write.warnings(self))
+    }
+}
+
+impl Objects for Configuration {
+    fn text(&self, object: &ObjectId) -> Option<&str> {
+        self.0.get(object).map(|text| &**text)
+    }
+
+    fn dependents(&self, environment: &EnvironmentKey, _: &SegmentKey) -> Vec<FlagKey> {
+        let first = ObjectId::policy(environment.clone(), "");
+        let here = self.0.range(&first..).take_while(|(id, _)| {
+            id.kind() == ObjectKind::Policy && id.environment() == Some(environment)
+        });
+        here.filter_map(|(id, _)| id.key().parse().ok()).collect()
+    }
+}

@@ -1,0 +1,71 @@
+//! Asks the node for flags in words.
+
+use pennon_client::api::{DescribeRequest, FlagDescription, ops};
+use pennon_editing::managed::{Owner, Owners};
+
+use super::connection::Asking;
+use crate::failure::Failure;
+
+pub(crate) async fn request(
+    asking: &Asking,
+    environment: &str,
+    request: &DescribeRequest,
+) -> Result<Vec<FlagDescription>, Failure> {
+    match asking
+        .question(ops::DescribeFlags::new(environment, request))
+        .await
+    {
+        Ok(response) => Ok(response.into_inner().items),
+        Err(failure) if failure.text().contains("unknown path") => {
+            // Not `Exit::NotFound`, which would tell a script that the flag does not exist.
+            let why = "this command needs a node of release 0.3.0 or later";
+            Err(Failure::other(why)
+                .hint("Put an upgraded node first in --url. To find one: pennon cluster status"))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// The state, summary and activity of any number of flags.
+pub(crate) async fn flags(
+    asking: &Asking,
+    environment: &str,
+    keys: &[String],
+) -> Result<Vec<FlagDescription>, Failure> {
+    let mut all = Vec::new();
+    for some in keys.chunks(DescribeRequest::FLAGS_MAX) {
+        let some = build!(DescribeRequest {
+            flags: some.to_vec()
+        });
+        all.extend(request(asking, environment, &some).await?);
+    }
+    Ok(all)
+}
+
+/// One flag with its rules. An unknown flag has none.
+pub(crate) async fn rules(
+    asking: &Asking,
+    environment: &str,
+    key: &str,
+) -> Result<FlagDescription, Failure> {
+    let one = build!(DescribeRequest {
+        flags: vec![key.into()],
+        detailed: Some(true)
+    });
+    Ok(request(asking, environment, &one)
+        .await?
+        .pop()
+        .unwrap_or_default())
+}
+
+pub(crate) fn owners(flag: &FlagDescription) -> Owners {
+    let owners = flag.rules.iter().filter_map(|rule| {
+        let rule_id = rule.id.clone();
+        let rollout = rule
+            .rollout
+            .clone()
+            .map(|key| Owner::Rollout { key, rule_id });
+        rollout.or(rule.experiment.clone().map(|key| Owner::Experiment { key }))
+    });
+    Owners(owners.collect())
+}

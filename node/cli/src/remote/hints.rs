@@ -1,0 +1,193 @@
+//! What was probably meant, when a flag or an environment does not exist, and why an answer takes long.
+//!
+//! What must hold: a hint is extra. Whatever goes wrong while looking for one, the failure stays what
+//! it was.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use pennon_client::api::{Object, ObjectName, ops};
+use pennon_editing::edits::list;
+use pennon_editing::kinds::KINDS;
+use pennon_raft_store::command::ObjectKind;
+use strsim::osa_distance;
+
+use crate::failure::{Exit, Failure};
+use crate::output::terminal::{shown, some_of};
+use crate::remote::connection::Asking;
+
+/// So many flags are compared with what was typed; in a larger cluster only the first ones.
+const FLAGS_MAX: u32 = 10_000;
+
+/// So many environments are named.
+const ENVIRONMENTS_MAX: usize = 10;
+
+/// A name is meant when at most one in so many of its letters has to change.
+const LETTERS_PER_SLIP: usize = 4;
+
+/// The longest name that is compared, in characters: keys may be longer, slips are not.
+const CHARS_MAX: usize = 256;
+
+/// So long somebody waits without a word.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// Says what is wrong with the cluster when a command takes long, if that is why.
+pub async fn why_it_takes_long(asking: Option<Asking>) {
+    let Some(asking) = asking else { return };
+    tokio::time::sleep(SILENCE_MAX).await;
+    let admin = asking.admin.with_timeout(SILENCE_MAX);
+    if let Ok(cluster) = admin.cluster().await
+        && !cluster.is_healthy()
+    {
+        asking
+            .terminal
+            .note(format!("still waiting; {}", shown(&cluster.verdict)));
+    }
+}
+
+/// Adds the flag that was probably meant.
+pub(crate) async fn with_flag(asking: &Asking, flag: &str, failure: Failure) -> Failure {
+    let keys = keys(asking, ops::ListObjects::new("flag", None).limit(FLAGS_MAX)).await;
+    match nearest(flag, &keys.unwrap_or_default()) {
+        Some(meant) => failure.hint(format!("Did you mean {}?", shown(meant))),
+        None => failure,
+    }
+}
+
+/// Warns if nothing uses a project. Projects need not be created, so a mistyped one is valid.
+pub async fn check_project(asking: &Asking, project: &str) -> Result<(), Failure> {
+    let mut asking = asking.clone();
+    asking.admin = asking.admin.with_timeout(SILENCE_MAX);
+    let first = ops::ListFlags::new().project(project).limit(1);
+    if !asking.call(first).await?.items.is_empty() {
+        return Ok(());
+    }
+    let mut used = BTreeSet::new();
+    let mut visit = |one: Object| {
+        used.extend(one.value["project"].as_str().map(String::from));
+        let roles = one.value["limited_roles"].as_object().into_iter().flatten();
+        let roles = roles.flat_map(|(_, roles)| list(roles));
+        used.extend(roles.filter_map(|role| Some(role.as_str()?.split_once(':')?.1.to_owned())));
+    };
+    asking.each(ObjectKind::Flag, None, &mut visit).await?;
+    for env in &asking.list(ObjectKind::Environment, None).await?.items {
+        asking
+            .each(ObjectKind::Segment, Some(&env.key), &mut visit)
+            .await?;
+    }
+    let users = match asking.each(ObjectKind::Token, None, visit).await {
+        Ok(()) => "flag, segment or token",
+        Err(_) => "flag or segment that you can see",
+    };
+    if !used.contains(project) {
+        let used = Vec::from_iter(used);
+        let meant = nearest(project, &used).map(|name| format!("; did you mean {name}?"));
+        let text = format!("warning: no {users} uses project {project} yet");
+        asking
+            .terminal
+            .note(shown(&(text + &meant.unwrap_or_default())));
+    }
+    Ok(())
+}
+
+/// The result of a request in an environment, with [`with_environment`] applied to its failure.
+pub(crate) async fn in_environment<T>(
+    asking: &Asking,
+    env: &str,
+    result: Result<T, Failure>,
+) -> Result<T, Failure> {
+    match result {
+        Ok(found) => Ok(found),
+        Err(failure) => Err(with_environment(asking, env, failure).await),
+    }
+}
+
+/// Adds, to a failure because something does not exist, the environment that was probably meant.
+async fn with_environment(asking: &Asking, env: &str, failure: Failure) -> Failure {
+    if failure.exit() != Exit::NotFound {
+        return failure;
+    }
+    let keys = match keys(asking, ops::ListObjects::new("environment", None)).await {
+        Some(keys) if keys.is_empty() => {
+            return failure.hint(format!(
+                "No environments exist yet: pennon env create {}",
+                shown(env)
+            ));
+        }
+        Some(keys) if !keys.iter().any(|key| key == env) => keys,
+        _ => return failure,
+    };
+    if let Some(meant) = nearest(env, &keys) {
+        return failure.hint(format!("Did you mean --env {}?", shown(meant)));
+    }
+    let names = some_of(&keys, ENVIRONMENTS_MAX);
+    failure.hint(format!("Available environments: {names}"))
+}
+
+/// Adds, to a failure because an object does not exist, the environment and the flag that were probably meant.
+pub(crate) async fn at<T>(
+    asking: &Asking,
+    place: &ObjectName,
+    result: Result<T, Failure>,
+) -> Result<T, Failure> {
+    let mut failure = match result {
+        Err(failure) if failure.exit() == Exit::NotFound => failure,
+        other => return other,
+    };
+    if let Some(env) = &place.environment {
+        failure = with_environment(asking, env, failure).await;
+    }
+    match place.kind.as_str() {
+        "flag" | "policy" => Err(with_flag(asking, &place.key, failure).await),
+        _ => Err(failure),
+    }
+}
+
+/// The command line that applies `verb` to an object.
+pub(crate) fn command(object: &ObjectName, verb: &str) -> String {
+    let spec = KINDS.iter().find(|spec| spec.name() == object.kind);
+    let command = spec.map_or(object.kind.as_str(), |spec| spec.command);
+    match &object.environment {
+        Some(env) => format!("pennon {command} {verb} {} --env {env}", object.key),
+        None => format!("pennon {command} {verb} {}", object.key),
+    }
+}
+
+/// The keys of the first page of a list; `None` when it cannot be read.
+async fn keys(asking: &Asking, list: ops::ListObjects) -> Option<Vec<String>> {
+    let list = asking.call(list).await.ok()?.into_inner();
+    Some(list.items.into_iter().map(|item| item.key).collect())
+}
+
+/// The name that is a slip or two away, if it is no other than what was typed.
+fn nearest<'a>(typed: &str, names: &'a [String]) -> Option<&'a str> {
+    if typed.chars().count() > CHARS_MAX || names.iter().any(|name| name == typed) {
+        return None;
+    }
+    let steps = names.iter().map(|name| (osa_distance(typed, name), name));
+    let (steps, name) = steps.min()?;
+    let most = (typed.chars().count() / LETTERS_PER_SLIP).max(1);
+    (steps <= most).then_some(name.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn swapped_letters_count_as_one_typo() {
+        let names = ["prod".to_owned()];
+        assert_eq!(nearest("prdo", &names), Some("prod"));
+        assert_eq!(nearest("rpdo", &names), None);
+    }
+
+    #[test]
+    fn only_what_is_near_is_meant() {
+        let names = ["checkout.new-ui", "search.ranking-v2", "a"].map(str::to_owned);
+        assert_eq!(nearest("chekcout.new_ui", &names), Some("checkout.new-ui"));
+        assert_eq!(nearest("checkout.new-ui", &names), None);
+        assert_eq!(nearest("payments", &names), None);
+        assert_eq!(nearest(&"a".repeat(CHARS_MAX + 1), &names), None);
+        assert_eq!(nearest("x", &[]), None);
+    }
+}

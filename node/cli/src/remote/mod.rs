@@ -1,0 +1,6 @@
+//! Access to a cluster: connection options, stored sign-ins and error hints.
+
+pub mod connection;
+pub(crate) mod credentials;
+pub(crate) mod describe;
+pub mod hints;

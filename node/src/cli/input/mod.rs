@@ -1,5 +1,0 @@
-//! Parses values from options, files and stdin.
-
-pub(crate) mod document;
-pub(crate) mod source;
-pub(crate) mod values;
