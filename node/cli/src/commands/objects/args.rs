@@ -272,7 +272,8 @@ mod tests {
                 let scoped = spec.kind.is_scoped();
                 let scope = if scoped { " -e prod" } else { "" };
                 let line = format!("pennon {} {verb}{scope}", spec.command);
-                let matches = crate::cli::command().try_get_matches_from(line.split(' '));
+                let matches = ObjectCommand::augment_subcommands(clap::Command::new("pennon"))
+                    .try_get_matches_from(line.split(' '));
                 let parsed = ObjectCommand::from_arg_matches(&matches.unwrap()).unwrap();
                 let (kind, env) = match parsed {
                     ObjectCommand::Generic { kind, env, .. } => (kind, env),
