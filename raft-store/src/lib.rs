@@ -8,7 +8,7 @@
 //!
 //! - [`command`]: the shapes that go into the log. [`plan`]: the leader's decision about a change
 //!   set. [`machine`]: the pure state machine. [`codec`]: format tag, length, crc, body.
-//! - [`level`]: what a release may ask of a cluster that is being upgraded.
+//! - [`level`]: what a release may ask of a cluster that is being upgraded. [`tail`]: how records gain fields.
 //! - [`backup`]: the whole state as one file, and clusters made anew.
 //! - [`log`], [`vote`], [`identity`], [`snapshot_file`], [`history`], [`disk`]: what is on disk.
 //! - [`changes`]: the history, read back.
@@ -31,4 +31,4 @@ mod storage;
 
 pub use consensus::{dice, raft};
 pub use model::{command, level, merge, values, window};
-pub use storage::{codec, directory, disk, identity, log, snapshot_file, vote};
+pub use storage::{codec, directory, disk, identity, log, snapshot_file, tail, vote};

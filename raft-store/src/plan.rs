@@ -58,7 +58,10 @@ pub use self::derive::{compile_extended, compile_one};
 pub use self::forecast::{Clash, clashes, expected_effect};
 pub use self::projects::check_projects;
 pub use self::rule_shares::RuleShare;
-pub use crate::model::compat::{Approval, Ask, AskedWrite, ChangeRequest};
+pub use crate::model::compat::{
+    APPLIED_REASON, Ask, AskedWrite, ChangeRequest, has_applied_reason,
+};
+pub use crate::model::origin::Approval;
 pub use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
 
 /// Bytes of one batch at most: values as written and compiled states. Half of the longest entry
@@ -138,6 +141,12 @@ impl Draft {
 
     /// Decides one change set.
     pub fn plan_request(&mut self, request: &Request) -> Planned {
+        if let Some(origin) = request.origin.downgraded(self.machine.level()) {
+            return self.plan_request(&Request {
+                origin,
+                ..request.clone()
+            }); // I11
+        }
         if request.writes.iter().any(|write| self.is_touched(write)) {
             return Planned::Later;
         }

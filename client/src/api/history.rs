@@ -54,6 +54,8 @@ api_types! {
         approved_by?: String,
         /// With `approved_by`: whether it was an admin's override.
         is_override?: bool,
+        /// Whether it applied files from version control. If absent, a reason that starts with "applied from files" says so.
+        from_files?: bool,
         /// The idempotency key, if one was given.
         request_id?: String,
     }

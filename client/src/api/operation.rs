@@ -90,6 +90,13 @@ pub trait WriteOperation: Operation {
         self
     }
 
+    /// Says whether the write applies files from version control. Nodes before 0.4.0 ignore it.
+    #[must_use]
+    fn applies_files(self, applies: bool) -> Self {
+        let value = HeaderValue::from_static(if applies { "true" } else { "false" });
+        self.header(HeaderName::from_static("pennon-from-files"), value)
+    }
+
     /// Schedules the write for an RFC 3339 time.
     #[must_use]
     fn at<'a>(mut self, time: impl Into<Option<&'a str>>) -> Self {

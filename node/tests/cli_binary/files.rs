@@ -88,6 +88,23 @@ fn files_are_reviewed_and_applied_as_one_change() {
 }
 
 #[test]
+fn a_reason_does_not_make_a_kill_switch_a_change_from_files() {
+    let here = Repository::new();
+    let reason = "applied from files: bad deploy";
+    here.node
+        .run_with("flag disable web/new:ui --env prod --reason", &[reason])
+        .exits(0);
+    here.run("apply --yes --keep")
+        .exits(0)
+        .prints("nothing to apply");
+    here.run("apply --yes --force").exits(0);
+    let audit = here.node.run("audit -o json").exits(0).json();
+    assert_eq!(audit["items"][0]["from_files"], true);
+    assert_eq!(audit["items"][1]["from_files"], false);
+    assert_eq!(audit["items"][1]["reason"], reason);
+}
+
+#[test]
 fn a_flag_that_somebody_switched_off_is_not_switched_on_by_files() {
     let here = Repository::new();
     here.node

@@ -256,7 +256,7 @@ pub struct Origin {
     pub actor: Arc<str>,
     /// The caller's name for the request.
     pub request: Option<RequestId>,
-    /// Why, in the caller's words.
+    /// Why, in the caller's words, and then the origin's [tail](crate::tail). To show it, use [`Origin::stated_reason`].
     pub reason: Option<Arc<str>>,
 }
 

@@ -10,8 +10,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::command::{Expected, ObjectId, Origin, Refusal};
+use super::level::{GUARDS, TAILS};
+use super::origin::Approval;
 use super::request::{Operation, Rejection, Request, RequestedWrite};
 use super::values::{PendingAction, PendingWrite};
+use crate::storage::tail;
 
 // These start the text of an `Ask::Put`. No JSON does, so an older release rejects it as invalid.
 const MEMBER_EDIT: char = '\0';
@@ -22,35 +25,41 @@ const STOP: char = '\u{2}';
 const FORBIDDEN: &str = "\0forbidden";
 
 /// Separates a reason from the approval after it. Nodes accept no control characters in a reason.
-const APPROVAL: char = '\u{3}';
+pub(super) const APPROVAL: char = '\u{3}';
 
-/// By whose approval a change was made.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Approval {
-    /// The approver, named like an actor.
-    pub by: String,
-    /// Whether an admin overrode the requirement.
-    pub is_override: bool,
+/// Starts the reason of `pennon apply`. Before 0.4.0, nothing else tells its changes from others.
+pub const APPLIED_REASON: &str = "applied from files";
+
+/// Whether a change without [`Origin::from_files`] was made by `pennon apply`.
+pub fn has_applied_reason(reason: Option<&str>) -> bool {
+    let rest = reason.and_then(|reason| reason.strip_prefix(APPLIED_REASON));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':') || rest.starts_with(" ("))
 }
 
 impl Origin {
-    /// The reason, without the approval that is stored with it.
-    pub fn stated_reason(&self) -> Option<&str> {
-        self.reason.as_deref()?.split(APPROVAL).next()
-    }
-
-    /// The approval, for changes since feature level 8.
-    pub fn approval(&self) -> Option<Approval> {
-        let (_, approval) = self.reason.as_deref()?.split_once(APPROVAL)?;
+    /// The approval of a change from feature levels 8 to 10.
+    pub(super) fn marked_approval(&self) -> Option<Approval> {
+        let (_, approval) = tail::head(self.reason.as_deref()?).split_once(APPROVAL)?;
         serde_json::from_str(approval).ok()
     }
 
-    /// Records an approval. Older nodes would show it as part of the reason, so this needs feature level 8.
-    pub fn set_approval(&mut self, by: String, is_override: bool) {
-        let reason = self.stated_reason().unwrap_or_default();
-        let approval = json!(Approval { by, is_override });
-        self.reason = Some(format!("{reason}{APPROVAL}{approval}").into());
+    /// The form for a cluster at this feature level, if that differs. Older nodes would show a tail as part of the reason.
+    pub fn downgraded(&self, level: u32) -> Option<Self> {
+        if level >= TAILS || !self.reason.as_deref()?.contains(tail::SEPARATOR) {
+            return None;
+        }
+        let stated = self.stated_reason();
+        let reason = match self.approval().filter(|_| level >= GUARDS) {
+            Some(approval) => {
+                let stated = stated.unwrap_or_default();
+                Some(format!("{stated}{APPROVAL}{}", json!(approval)).into())
+            }
+            None => stated.map(Into::into),
+        };
+        Some(Self {
+            reason,
+            ..self.clone()
+        })
     }
 }
 

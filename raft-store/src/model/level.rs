@@ -25,6 +25,7 @@
 //! | 8 | several guards, a watched last step, continued splits; browser events apart; approvers in the history; event epochs; a time that can fall |
 //! | 9 | units and attributes of exposures; derived metrics; CUPED; breakdowns and states of format 3; sums that become final later; a webhook's previous secret and token events; server-only flags; import records and the off variant of a policy |
 //! | 10 | projects and limited roles; the owner, removal date and creation of a flag |
+//! | 11 | tails of tagged fields on origins, events, side records and peer messages |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -40,7 +41,7 @@ pub const FIRST_LEVEL: u32 = 1;
 /// The level of this release: the highest that any of its features needs. Anything that an older
 /// release cannot read needs a new level.
 pub const FEATURE_LEVEL: u32 = {
-    let (mut highest, mut row) = (PROJECTS, 0);
+    let (mut highest, mut row) = (TAILS, 0);
     while row < BROUGHT.len() {
         if BROUGHT[row].1 > highest {
             highest = BROUGHT[row].1;
@@ -87,6 +88,9 @@ pub const IMPORT_RECORDS: u32 = 9;
 
 /// The level from which flags and segments have projects, tokens limited roles, and flags a lifecycle.
 pub const PROJECTS: u32 = 10;
+
+/// The level from which records and messages may have a [tail](crate::tail).
+pub const TAILS: u32 = 11;
 
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{

@@ -7,6 +7,7 @@ pub(crate) mod kind;
 pub mod level;
 pub(crate) mod line;
 pub mod merge;
+pub(crate) mod origin;
 pub(crate) mod request;
 pub mod values;
 pub mod window;

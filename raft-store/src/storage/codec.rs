@@ -9,8 +9,13 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::tail::Tail;
+
 /// Bytes before the body.
 pub const HEADER_LEN: usize = 9;
+
+/// Set in the format tag if a [`Tail`] ends the body.
+const HAS_TAIL: u8 = 0x80;
 
 /// Longest body accepted, in bytes. Above the longest entry the Writer makes.
 pub const BODY_LEN_MAX: usize = 256 << 20;
@@ -78,6 +83,35 @@ pub fn decode<T: DeserializeOwned>(format: u8, bytes: &[u8]) -> Result<T, Unread
     decode_borrowed(format, bytes)
 }
 
+/// Wraps a value and its tail. With an empty tail, the bytes are those of [`encode`].
+///
+/// # Errors
+/// As [`encode`].
+pub fn encode_with_tail<T: Serialize>(
+    format: u8,
+    value: &T,
+    tail: &Tail,
+) -> Result<Bytes, Unreadable> {
+    match tail.is_empty() {
+        true => encode(format, value),
+        false => encode(format | HAS_TAIL, &(value, tail)),
+    }
+}
+
+/// Unwraps a value and its tail, which is empty if it has none.
+///
+/// # Errors
+/// As [`decode`].
+pub fn decode_with_tail<T: DeserializeOwned>(
+    format: u8,
+    bytes: &[u8],
+) -> Result<(T, Tail), Unreadable> {
+    if bytes.first() == Some(&(format | HAS_TAIL)) {
+        return decode(format | HAS_TAIL, bytes);
+    }
+    Ok((decode(format, bytes)?, Tail::default()))
+}
+
 pub(crate) fn decode_borrowed<'a, T: Deserialize<'a>>(
     format: u8,
     bytes: &'a [u8],
@@ -134,6 +168,17 @@ mod tests {
                 "flip at {at}"
             );
         }
+    }
+
+    #[test]
+    fn the_bytes_of_a_tail_are_frozen() {
+        let mut tail = Tail::default();
+        assert_eq!(encode_with_tail(1, &7_u8, &tail), encode(1, &7_u8));
+        tail.set(&crate::tail::Field::new("n"), &5_u8);
+        let bytes = encode_with_tail(1, &7_u8, &tail).unwrap();
+        assert_eq!(bytes[0], 0x81);
+        assert_eq!(&bytes[HEADER_LEN..], b"\x07\x04\0\0\0\0\0\0\0\x1fn=5");
+        assert_eq!(decode_with_tail(1, &bytes), Ok((7_u8, tail)));
     }
 
     #[test]

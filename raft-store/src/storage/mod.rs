@@ -6,4 +6,5 @@ pub mod disk;
 pub mod identity;
 pub mod log;
 pub mod snapshot_file;
+pub mod tail;
 pub mod vote;

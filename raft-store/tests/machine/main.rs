@@ -19,6 +19,7 @@ mod import_records;
 mod large;
 mod levels;
 mod markers;
+mod origins;
 mod pending;
 mod projects;
 mod property;

@@ -22,6 +22,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use pennon_client::api::Origin;
+use pennon_raft_store::plan::has_applied_reason;
 
 use self::export::export_to;
 use self::plan::Plan;
@@ -32,9 +33,6 @@ use crate::failure::{Exit, Failure};
 use crate::output::terminal::agree;
 use crate::output::warnings::{self, Configuration};
 use crate::remote::connection::Asking;
-
-/// What the reason of a change begins with that came from files. What begins otherwise was done by hand.
-const APPLIED: &str = "applied from files";
 
 /// Histories that are asked for at a time.
 const ASKED_MAX: usize = 16;
@@ -155,7 +153,7 @@ pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure>
     if !command.yes {
         agree("Apply?", "use --yes to apply or pennon diff to preview")?;
     }
-    let why = command.why.beginning(APPLIED);
+    let why = command.why.applying_files();
     let Posted {
         written,
         pending,
@@ -188,9 +186,7 @@ pub async fn configuration(asking: &Asking) -> Result<Configuration, Failure> {
 
 /// Whether a change came from files.
 fn is_applied(origin: &Origin) -> bool {
-    let rest = origin
-        .reason
-        .as_ref()
-        .and_then(|reason| reason.strip_prefix(APPLIED));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':') || rest.starts_with(" ("))
+    origin
+        .from_files
+        .unwrap_or_else(|| has_applied_reason(origin.reason.as_deref()))
 }

@@ -16,6 +16,7 @@ use pennon_client::api::{
     Written, ops,
 };
 use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::plan::APPLIED_REASON;
 use serde_json::{Value, json};
 
 use crate::commands::{delivery, edit};
@@ -108,6 +109,9 @@ pub struct WriteArgs {
     /// As an admin, skip a required approval; audited
     #[arg(long = "override", requires = "reason")]
     pub(super) is_override: bool,
+
+    #[arg(skip)]
+    from_files: bool,
 }
 
 #[derive(Args, Clone, Copy, Debug, Default)]
@@ -434,6 +438,14 @@ impl WriteArgs {
         }
     }
 
+    /// The same, for `pennon apply`.
+    pub(crate) fn applying_files(&self) -> Self {
+        Self {
+            from_files: true,
+            ..self.beginning(APPLIED_REASON)
+        }
+    }
+
     /// The same, with a reason that begins with a text.
     pub(crate) fn beginning(&self, text: &str) -> Self {
         let mut why = self.clone();
@@ -481,6 +493,7 @@ impl WriteArgs {
             _ => None,
         };
         let operation = operation.reason(self.reason.as_deref());
+        let operation = operation.applies_files(self.from_files);
         operation.at(self.at.as_deref()).approval(approval)
     }
 

@@ -11,7 +11,7 @@ pub(crate) fn request(
     raft: &Raft,
     (id, name): (u64, &str),
     change: &MemberChange,
-    mut origin: Origin,
+    origin: Origin,
 ) -> Option<Request> {
     let verb = match change {
         _ if raft.view().level() < GUARDS => return None,
@@ -34,23 +34,14 @@ pub(crate) fn request(
         voters: names(true),
         learners: names(false)
     });
-    let reason = origin.reason.map_or(record.change.clone(), |why| {
+    let reason = origin.stated_reason().map_or(record.change.clone(), |why| {
         format!("{}: {why}", record.change)
     });
-    (origin.reason, origin.request) = (Some(reason.into()), None);
+    let origin = Origin::new(&origin.actor, Some(&reason));
     let object = ObjectId::new(ObjectKind::Autopilot, None, MemberRecord::KEY).ok()?;
     let operation = Operation::Put(serde_json::json!(record).to_string().into());
     Some(Request::new(
         vec![RequestedWrite::new(object, operation, Expected::Any)],
         origin,
     ))
-}
-
-/// The origin of a change that nobody asked for by hand.
-pub(crate) fn by(actor: &str, reason: Option<&str>) -> Origin {
-    Origin {
-        actor: actor.into(),
-        request: None,
-        reason: reason.map(Into::into),
-    }
 }

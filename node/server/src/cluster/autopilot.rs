@@ -107,7 +107,7 @@ pub(crate) async fn run(
         {
             Ok(()) => {
                 tracing::info!(member, reason, "autopilot {verb}d a member");
-                let origin = audit::by("autopilot", Some(reason));
+                let origin = Origin::new("autopilot", Some(reason));
                 if let Some(request) = audit::request(
                     &here.raft,
                     (action.member.id, member),

@@ -8,13 +8,13 @@ use futures_util::future::join_all;
 use http::StatusCode;
 use pennon_raft_store::codec;
 use pennon_raft_store::command::ClusterId;
+use pennon_raft_store::command::Origin;
 use pennon_raft_store::exposures::Batch;
 use pennon_raft_store::plan::ChangeRequest;
 use pennon_raft_store::raft::{MemberChange, Role, Rpc};
 use tokio::time::{Instant, timeout};
 
 use super::Core;
-use crate::cluster::audit;
 use crate::net::BoxFuture;
 use crate::peer::messages::{
     Announcement, AppliedCall, FORMAT, HoldCall, HoldEventsCall, MemberCall, MissedCall, OfferCall,
@@ -92,7 +92,7 @@ async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
                 core.audit_member(
                     (call.node, &member.name),
                     &change,
-                    audit::by("cluster", None),
+                    Origin::new("cluster", None),
                 )
                 .await;
             }

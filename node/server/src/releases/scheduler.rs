@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use pennon_evaluator::{Token, Version};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Origin};
-use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::Leader;
@@ -124,7 +123,7 @@ impl Entry {
                         .iter()
                         .map(|name| format!(", approved by {name}")),
                 );
-                // `apply` and `import` recognize their changes by how the reason begins.
+                // `import`, and `apply` before 0.4.0, recognize their changes by how the reason begins.
                 if let Some(why) = &change.reason {
                     reason = format!("{why} ({reason})");
                 }
@@ -143,21 +142,20 @@ impl Entry {
             _ => {}
         }
         let mut origin = origin(actor, reason);
-        if let (PendingAction::Apply(_), Some(name)) = (&action, &change.approved_by)
-            && core.view().level() >= GUARDS
-        {
-            origin.set_approval(name.clone(), change.is_overridden());
+        if let PendingAction::Apply(_) = action {
+            if let Some(name) = &change.approved_by {
+                origin.set_approval(name.clone(), change.is_overridden());
+            }
+            if let Some(from_files) = change.from_files {
+                origin.set_from_files(from_files);
+            }
         }
         write(core, vec![action.into_write(&self.key, expected)], origin).await
     }
 }
 
 pub(super) fn origin(actor: &str, reason: String) -> Origin {
-    Origin {
-        actor: actor.into(),
-        request: None,
-        reason: Some(reason.into()),
-    }
+    Origin::new(actor, Some(&reason))
 }
 
 pub(super) async fn write(core: &Core, writes: Vec<RequestedWrite>, origin: Origin) -> bool {

@@ -216,9 +216,13 @@ pub(crate) async fn write_through_leader(
     writer: &Writer,
     raft: &Raft,
     peers: &PeerClient,
-    request: Request,
+    mut request: Request,
     deadline: Instant,
 ) -> Result<Outcome, WriteError> {
+    // The leader may run an older release.
+    if let Some(origin) = request.origin.downgraded(raft.view().level()) {
+        request.origin = origin;
+    }
     let request = Arc::new(request);
     let repeatable = request.origin.request.is_some();
     let mut handed_over = false;

@@ -30,6 +30,9 @@ pub struct PendingChange {
     /// The author's reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Whether it applies files from version control.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_files: Option<bool>,
     /// The environments that it affects. An approver needs the role in each.
     pub environments: Vec<String>,
     /// What it writes.

@@ -148,7 +148,7 @@ impl Filter {
                 })
         };
         let mentions = |wanted: &String| {
-            let reason = change.origin.reason.as_deref().unwrap_or_default();
+            let reason = change.origin.stated_reason().unwrap_or_default();
             let texts = [object.key(), &*change.origin.actor, reason];
             texts
                 .iter()

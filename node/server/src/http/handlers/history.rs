@@ -176,6 +176,7 @@ pub(crate) fn origin(change: &Change) -> api::Origin {
         reason: origin.stated_reason().map(Into::into),
         approved_by: origin.approval().map(|approval| approval.by),
         is_override: origin.approval().map(|approval| approval.is_override),
+        from_files: origin.from_files(),
         request_id: origin.request.as_ref().map(|id| id.key.to_string())
     })
 }

@@ -10,7 +10,7 @@ use pennon_editing::edits::import::{Existing, HISTORY_MAX, Import, Options, Plan
 use pennon_editing::projects;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Fault, Version};
-use pennon_raft_store::command::{Change, Expected, ObjectId, Refusal};
+use pennon_raft_store::command::{Change, Expected, ObjectId, Origin, Refusal};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
 
 use super::write::{self, Submitted};
@@ -140,7 +140,7 @@ async fn plan(call: &Call, import: Import) -> Result<(Decided, Plan), Problem> {
         let value = |change: &Change| serde_json::from_str(change.value.as_deref()?).ok();
         let changes = changes.iter().map(|change| {
             (
-                change.origin.reason.as_deref().unwrap_or_default(),
+                change.origin.stated_reason().unwrap_or_default(),
                 value(change).unwrap_or_default(),
             )
         });
@@ -215,10 +215,8 @@ async fn switch_off(
     reason: String,
     report: &mut api::ImportReport,
 ) -> Result<Decided, Problem> {
-    let mut origin = write::origin(call)?;
     // The request id belongs to the other writes. A retry plans again, and finds these done.
-    origin.request = None;
-    origin.reason = Some(reason.into());
+    let origin = Origin::new(&write::origin(call)?.actor, Some(&reason));
     let request = Request::new(requested(call, &plan.switches)?, origin);
     let (decided, results) = write::decide(call, request, false).await?;
     let versions = BTreeMap::from_iter(

@@ -236,7 +236,9 @@ fn creation(
         change.at_ms = Some(at_ms);
     }
     let author = author(call)?;
-    change.reason = write::origin(call)?.reason.map(|reason| reason.to_string());
+    let origin = write::origin(call)?;
+    change.reason = origin.stated_reason().map(Into::into);
+    change.from_files = origin.from_files();
     change.needs_approval = call.param("approval") == Some("request");
     change.approved_by = write::is_override(call).then(|| author.actor.clone());
     change.authors.push(author);

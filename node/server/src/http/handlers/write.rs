@@ -18,7 +18,7 @@ use pennon_evaluator::{Digest, Token, TokenRole, Version};
 use pennon_raft_store::command::{
     Expected, ObjectId, ObjectKind, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
-use pennon_raft_store::level::{GUARDS, RELEASES};
+use pennon_raft_store::level::RELEASES;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{StoredValue, Webhook};
@@ -185,7 +185,7 @@ pub(crate) async fn submit_noting(
     let mut request = Request::new(writes, origin(call)?);
     request.onto = onto;
     request.overrides_approval = is_override(call) && core.view().level() >= RELEASES;
-    if request.overrides_approval && core.view().level() >= GUARDS {
+    if request.overrides_approval {
         request
             .origin
             .set_approval(request.origin.actor.to_string(), true);
@@ -471,6 +471,8 @@ async fn current(
     objects::as_of(&change?)
 }
 
+const FROM_FILES: &str = "Pennon-From-Files";
+
 /// Who writes, under which request id, and why.
 pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
     let actor = call.header("Pennon-Actor")?;
@@ -489,11 +491,13 @@ pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
         }
         reason => reason.map(String::from),
     };
-    Ok(Origin {
-        actor: name_of(&call.caller, actor)?.into(),
-        request: request_id(call)?,
-        reason: reason.map(Arc::from),
-    })
+    let mut origin = Origin::new(&name_of(&call.caller, actor)?, reason.as_deref());
+    origin.request = request_id(call)?;
+    if let Some(from_files) = call.header(FROM_FILES)? {
+        let invalid = |_| Problem::in_header(FROM_FILES, "must be true or false");
+        origin.set_from_files(from_files.parse().map_err(invalid)?);
+    }
+    Ok(origin)
 }
 
 /// Who writes: by what right, where there is one to name, and what they call themselves.

@@ -259,6 +259,11 @@ fn parameters(route: &Route) -> Vec<Value> {
             "The reason recorded in the history. ?reason= takes precedence.".into(),
         );
         header(
+            "Pennon-From-Files",
+            false,
+            "true if the write applies files from version control, else false.".into(),
+        );
+        header(
             "Pennon-Actor",
             false,
             "The actor recorded in the history, after the token id if there is one.".into(),

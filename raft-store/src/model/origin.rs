@@ -1,0 +1,75 @@
+//! The fields in the [tail](crate::tail) of an [`Origin`].
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::command::Origin;
+use super::compat;
+use crate::storage::tail::{Field, SEPARATOR};
+
+const APPROVAL: Field<Approval> = Field::new("approval");
+const FROM_FILES: Field<bool> = Field::new("files");
+
+/// The characters that end a stated reason.
+const REASON_ENDS: [char; 2] = [SEPARATOR, compat::APPROVAL];
+
+/// By whose approval a change was made.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Approval {
+    /// The approver, named like an actor.
+    pub by: String,
+    /// Whether an admin overrode the requirement.
+    pub is_override: bool,
+}
+
+impl Origin {
+    /// An origin without a request id. The reason may contain any text, such as a response of Prometheus.
+    pub fn new(actor: &str, reason: Option<&str>) -> Self {
+        Self {
+            actor: actor.into(),
+            request: None,
+            reason: reason.map(|reason| reason.replace(REASON_ENDS, "\u{fffd}").into()),
+        }
+    }
+
+    fn set<T: Serialize + DeserializeOwned>(&mut self, field: &Field<T>, value: &T) {
+        let reason = self.reason.as_deref().unwrap_or_default();
+        self.reason = Some(field.write(reason, Some(value)).into());
+    }
+
+    /// The reason, without the fields that are stored with it.
+    pub fn stated_reason(&self) -> Option<&str> {
+        let reason = self.reason.as_deref()?;
+        if reason.starts_with(SEPARATOR) {
+            return None;
+        }
+        reason.split(REASON_ENDS).next()
+    }
+
+    /// The approval, for changes since feature level 8.
+    pub fn approval(&self) -> Option<Approval> {
+        let approval = APPROVAL.read(self.reason.as_deref()?);
+        approval.or_else(|| self.marked_approval())
+    }
+
+    /// Records an approval. The history keeps it from feature level 8.
+    pub fn set_approval(&mut self, by: String, is_override: bool) {
+        self.set(&APPROVAL, &Approval { by, is_override });
+    }
+
+    /// Whether the change applies files from version control, if its sender said so.
+    pub fn from_files(&self) -> Option<bool> {
+        FROM_FILES.read(self.reason.as_deref()?)
+    }
+
+    /// Records whether the change applies files. `false` is stored only where the reason suggests otherwise.
+    pub fn set_from_files(&mut self, from_files: bool) {
+        if from_files
+            || self.from_files().is_some()
+            || compat::has_applied_reason(self.stated_reason())
+        {
+            self.set(&FROM_FILES, &from_files);
+        }
+    }
+}
