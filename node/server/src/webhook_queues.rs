@@ -16,8 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use pennon_raft_store::codec;
-use pennon_raft_store::command::{ClusterId, ObjectKind};
+use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::disk::Disk;
 use pennon_raft_store::exposures::Checkpoint;
 use pennon_raft_store::machine::Machine;
@@ -30,10 +29,7 @@ use tokio::time::{Instant, sleep};
 use self::queue::{Effect, Queue, QueueCommand, QueueEvent, QueueHealth};
 use crate::exposures::sharing::Sharing;
 use crate::peer::PeerError;
-use crate::peer::messages::FORMAT;
-
-/// The path of the peer request. Its body is the cluster id and a [`PeerCall`] as JSON, and its response is JSON.
-pub(crate) const PEER_PATH: &str = "webhook-queue";
+use crate::peer::calls::WebhookQueueCall;
 
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 const COPY_WAIT: Duration = Duration::from_secs(1);
@@ -287,19 +283,12 @@ impl WebhookQueues {
         call: &PeerCall,
         within: Duration,
     ) -> Result<T, PeerError> {
-        let body: (ClusterId, String) = (
-            self.sharing.raft.cluster(),
-            serde_json::json!(call).to_string(),
-        );
-        let body =
-            codec::encode(FORMAT, &body).map_err(|why| PeerError::NotSent(why.to_string()))?;
+        let json = serde_json::json!(call).to_string();
         let peers = &self.sharing.peers;
-        let response = peers.about_exposures(peer, PEER_PATH, body, Instant::now() + within);
-        let response = response.await?;
-        let decode = move || {
-            let json: String = codec::decode(FORMAT, &response).map_err(std::io::Error::other)?;
-            Ok(serde_json::from_str(&json)?)
-        };
+        let request = peers.encode(WebhookQueueCall { json }, self.sharing.blocking);
+        let response = peers.ask_bulk(peer, request.await?, Instant::now() + within);
+        let json = response.await?;
+        let decode = move || Ok(serde_json::from_str(&json)?);
         let decoded = self.sharing.blocking.run(decode).await.flatten();
         decoded.map_err(|why| PeerError::Unanswered(why.to_string()))
     }

@@ -178,7 +178,8 @@ pub(crate) fn encode<T: Serialize>(message: &T) -> Result<Bytes, String> {
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    codec::decode(RPC_FORMAT, bytes).map_err(|why| why.to_string())
+    let (message, _) = codec::decode_with_tail(RPC_FORMAT, bytes).map_err(|why| why.to_string())?;
+    Ok(message)
 }
 
 /// Makes one [`Peer`] per other node and purpose.

@@ -3,12 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use http::StatusCode;
-use pennon_raft_store::codec;
-use pennon_raft_store::command::ClusterId;
-use pennon_raft_store::command::Origin;
+use pennon_raft_store::command::{ClusterId, Origin};
 use pennon_raft_store::exposures::Batch;
 use pennon_raft_store::plan::ChangeRequest;
 use pennon_raft_store::raft::{MemberChange, Role, Rpc};
@@ -16,255 +13,239 @@ use tokio::time::{Instant, timeout};
 
 use super::Core;
 use crate::net::BoxFuture;
-use crate::peer::messages::{
-    Announcement, AppliedCall, FORMAT, HoldCall, HoldEventsCall, MemberCall, MissedCall, OfferCall,
-    ReceiptsCall, Reign, RollCall, TallyQuery, WriteCall, WriteReply, WritesCall, decoded, encoded,
-};
-use crate::peer::{Handler, PeerStatus, Reply};
+use crate::peer::calls::*;
+use crate::peer::messages::WriteReply;
+use crate::peer::{Handler, PeerStatus, Reply, bad_request};
 use crate::store::writer::{Writer, Written};
-use crate::webhook_queues;
 
 /// The longest that a member waits for another.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 impl Handler for Core {
     fn handle<'a>(&'a self, path: &'a str, body: &'a [u8]) -> BoxFuture<'a, Reply> {
-        Box::pin(route(self, path, body))
+        macro_rules! route {
+            ($($call:ident => $handler:ident,)*) => {
+                match path {
+                    $($call::PATH => Box::pin(serve(self, body, |call: $call| $handler(self, call))),)*
+                    _ => Box::pin(raft(self, path, body)),
+                }
+            };
+        }
+        route! {
+            ReadIndexCall => read_index,
+            WriteCall => write_one,
+            WritesCall => write_all,
+            StatusCall => status,
+            VitalsCall => vitals,
+            ClockCall => clock,
+            SpaceCall => space,
+            StandingCall => standing,
+            JudgementCall => judgement,
+            AddressCall => address,
+            AnnounceCall => announce,
+            MemberCall => member,
+            AppliedCall => applied,
+            ReceiptsCall => receipts,
+            TallyCall => tally,
+            RollCall => roll,
+            HoldEventsCall => hold_events,
+            OfferCall => offer,
+            EvictedCall => evicted,
+            UsageCall => usage,
+            WebhookQueueCall => webhook_queue,
+            HoldCall => hold,
+            MissedCall => missed,
+            OldCountsCall => old_counts,
+        }
     }
 }
 
-async fn route(core: &Core, path: &str, body: &[u8]) -> Reply {
-    let unreadable = |why: String| (StatusCode::BAD_REQUEST, why);
-    let bad = |why: codec::Unreadable| unreadable(why.to_string());
-    if let Some(rpc) = path.strip_prefix("raft/") {
-        let rpc = Rpc::ALL.into_iter().find(|known| known.as_str() == rpc);
-        let Some(rpc) = rpc else {
-            return Err((StatusCode::NOT_FOUND, "unknown Raft message".into()));
-        };
-        return core
-            .raft
-            .serve(rpc, body)
-            .await
-            .map_err(|why| (StatusCode::CONFLICT, why));
-    }
-    let ours = |cluster: ClusterId| {
-        let why = || {
-            format!(
-                "this node belongs to cluster {}, the caller to {cluster}",
-                core.cluster()
-            )
-        };
-        if cluster == core.cluster() {
-            Ok(())
-        } else {
-            Err((StatusCode::CONFLICT, why()))
-        }
+type Served<C> = Result<<C as Call>::Response, (StatusCode, String)>;
+
+/// Decodes a call, checks that it is for this cluster, and encodes its handler's response.
+async fn serve<C: Call, F: Future<Output = Served<C>>>(
+    core: &Core,
+    body: &[u8],
+    handler: impl FnOnce(C) -> F,
+) -> Reply {
+    let is_bulk = C::TRANSPORT == Transport::Bulk;
+    let decoded = if is_bulk {
+        let body = body.to_vec();
+        let decoded = core.blocking.run(move || C::decode(&body));
+        decoded.await.map_err(bad_request)?
+    } else {
+        C::decode(body)
     };
-    match path {
-        "read-index" => {
-            ours(codec::decode(FORMAT, body).map_err(bad)?)?;
-            let index = core.raft.read_index().await.ok().map(|id| id.index);
-            codec::encode(FORMAT, &index).map_err(bad)
-        }
-        "status" => {
-            ours(codec::decode(FORMAT, body).map_err(bad)?)?;
-            codec::encode(FORMAT, &own_status(core)).map_err(bad)
-        }
-        "member" => {
-            let call: MemberCall = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(call.cluster)?;
-            let within = Duration::from_millis(call.within_ms).min(WAIT_MAX);
-            let status = core.status();
-            let is_joining =
-                status.role == Role::Leader && status.members.iter().all(|one| one.id != call.node);
-            let change = call.change.clone();
-            let changed = match call.forwarded {
-                true => {
-                    core.membership
-                        .change_member_here(call.node, call.change, within)
-                        .await
-                }
-                false => core.change_member(call.node, call.change, within).await,
-            };
-            if let (true, Ok(()), MemberChange::AddLearner(member)) =
-                (is_joining, &changed, &change)
-            {
-                core.audit_member(
-                    (call.node, &member.name),
-                    &change,
-                    Origin::new("cluster", None),
-                )
-                .await;
-            }
-            codec::encode(FORMAT, &changed).map_err(bad)
-        }
-        "standing" => {
-            let (cluster, node): (ClusterId, u64) = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(cluster)?;
-            codec::encode(FORMAT, &core.raft.standing(node)).map_err(bad)
-        }
-        "applied" => {
-            let call: AppliedCall = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(call.cluster)?;
-            let within = Duration::from_millis(call.within_ms).min(WAIT_MAX);
-            let applied = core.at_least(call.version, within).await.is_ok();
-            codec::encode(FORMAT, &applied).map_err(bad)
-        }
-        "receipts" => {
-            let call: ReceiptsCall = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(call.cluster)?;
-            let within = Duration::from_millis(call.within_ms).min(WAIT_MAX);
-            let said = core
-                .tracker
-                .say(&call.environment, call.version, Instant::now() + within);
-            codec::encode(FORMAT, &said.await).map_err(bad)
-        }
-        "tally" => {
-            let (call, node, query): (ReceiptsCall, u64, TallyQuery) =
-                codec::decode(FORMAT, body).map_err(bad)?;
-            ours(call.cluster)?;
-            if node != core.node() {
-                return Err((
-                    StatusCode::CONFLICT,
-                    "another node has this address now".into(),
-                ));
-            }
-            let deadline = Instant::now() + Duration::from_millis(call.within_ms).min(WAIT_MAX);
-            codec::encode(
-                FORMAT,
-                &core
-                    .tracker
-                    .tally(&call.environment, call.version, &query, deadline)
-                    .await,
-            )
-            .map_err(bad)
-        }
-        "roll" => {
-            let call: RollCall = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(call.cluster)?;
-            let roll = core.hub.receipts().roll(call.known, core.now());
-            codec::encode(FORMAT, &roll).map_err(bad)
-        }
-        "space" => {
-            ours(codec::decode(FORMAT, body).map_err(bad)?)?;
-            codec::encode(FORMAT, &core.space.report()).map_err(bad)
-        }
-        "exposures-hold" => {
-            let call = decoded(core.blocking, Bytes::copy_from_slice(body)).await;
-            let call: HoldCall = call.map_err(unreadable)?;
-            ours(call.cluster)?;
-            codec::encode(
-                FORMAT,
-                &core.sharing.hold(Batch::Held(call.events).into()).await,
-            )
-            .map_err(bad)
-        }
-        "exposures-missed" => {
-            let call: MissedCall = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(call.cluster)?;
-            let missed = core.sharing.exposures_after(call.from).await;
-            encoded(core.blocking, missed).await.map_err(unreadable)
-        }
-        "exposures-old" => {
-            ours(codec::decode(FORMAT, body).map_err(bad)?)?;
-            let old = core.sharing.old_exposures().await;
-            encoded(core.blocking, old).await.map_err(unreadable)
-        }
-        "events-hold" => {
-            let call = decoded(core.blocking, Bytes::copy_from_slice(body)).await;
-            let (cluster, events): HoldEventsCall = call.map_err(unreadable)?;
-            ours(cluster)?;
-            codec::encode(FORMAT, &core.sharing.hold_events(events).await).map_err(bad)
-        }
-        "events-offer" => {
-            let (cluster, from, with_events): OfferCall =
-                codec::decode(FORMAT, body).map_err(bad)?;
-            ours(cluster)?;
-            let offer = core
-                .sharing
-                .with_store(move |store| store.offer(from, with_events).ok());
-            encoded(core.blocking, offer.await)
-                .await
-                .map_err(unreadable)
-        }
-        "vitals" => {
-            let (cluster, node): (ClusterId, u64) = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(cluster)?;
-            let vitals = Some(core.sharing.vitals().await).filter(|_| node == core.node());
-            codec::encode(FORMAT, &vitals).map_err(bad)
-        }
-        "clock" => {
-            ours(codec::decode(FORMAT, body).map_err(bad)?)?;
-            codec::encode(FORMAT, &core.sharing.clock.own_ms()).map_err(bad)
-        }
-        "events-evicted" => {
-            let (cluster, environment): (ClusterId, String) =
-                codec::decode(FORMAT, body).map_err(bad)?;
-            ours(cluster)?;
-            let evicted = core
-                .sharing
-                .with_store(move |store| Some(store.evicted(&environment)));
-            encoded(core.blocking, evicted.await)
-                .await
-                .map_err(unreadable)
-        }
-        "usage" => {
-            let (cluster, environment) = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(cluster)?;
-            encoded(core.blocking, core.usage.local(&environment).await)
-                .await
-                .map_err(unreadable)
-        }
-        webhook_queues::PEER_PATH => {
-            let (cluster, call): (ClusterId, String) = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(cluster)?;
-            let response = core.webhook_queues.serve(&call).await;
-            let response = response.map_err(|why| unreadable(why.to_string()))?;
-            codec::encode(FORMAT, &response).map_err(bad)
-        }
-        "judgement" => {
-            let (cluster, reign): (ClusterId, Reign) = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(cluster)?;
-            codec::encode(FORMAT, &core.failover.judge(reign).await).map_err(bad)
-        }
-        "address" => {
-            let (cluster, node): (_, u64) = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(cluster)?;
-            let stored = core.status().members.into_iter().find(|one| one.id == node);
-            codec::encode(FORMAT, &stored.map(|one| core.peers.address(&one.member))).map_err(bad)
-        }
-        "announce" => {
-            let call: Announcement = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(call.cluster)?;
-            if core
-                .membership
-                .runs_elsewhere(call.node, &call.member)
-                .await
-            {
-                return codec::encode(FORMAT, &false).map_err(bad);
-            }
-            core.peers.learn(&core.status().members, &call.member);
-            let stored = timeout(
-                WAIT_MAX,
-                core.membership.move_member(call.node, call.member),
-            )
-            .await;
-            codec::encode(FORMAT, &stored.unwrap_or(false)).map_err(bad)
-        }
-        "write" => {
-            let call: WriteCall = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(call.cluster)?;
-            let reply = write(&core.writer, call.within_ms, call.request).await;
-            codec::encode(FORMAT, &reply).map_err(bad)
-        }
-        "writes" => {
-            let call: WritesCall = codec::decode(FORMAT, body).map_err(bad)?;
-            ours(call.cluster)?;
-            let replies = write_all(&core.writer, call.writes).await;
-            codec::encode(FORMAT, &replies).map_err(bad)
-        }
-        _ => Err((StatusCode::NOT_FOUND, "unknown peer request".into())),
+    let (cluster, call): (ClusterId, C) = decoded.map_err(bad_request)?;
+    let own = core.cluster();
+    if cluster != own {
+        let why = format!("this node belongs to cluster {own}, the caller to {cluster}");
+        return Err((StatusCode::CONFLICT, why));
     }
+    let response = handler(call).await?;
+    let encode = move || C::encode_response(response).map_err(bad_request);
+    match is_bulk {
+        true => core.blocking.run(encode).await.map_err(bad_request)?,
+        false => encode(),
+    }
+}
+
+async fn raft(core: &Core, path: &str, body: &[u8]) -> Reply {
+    let name = path.strip_prefix("raft/");
+    let Some(rpc) = Rpc::ALL.into_iter().find(|rpc| Some(rpc.as_str()) == name) else {
+        return Err((StatusCode::NOT_FOUND, "unknown peer request".into()));
+    };
+    let response = core.raft.serve(rpc, body).await;
+    response.map_err(|why| (StatusCode::CONFLICT, why))
+}
+
+fn bounded(within_ms: u64) -> Duration {
+    Duration::from_millis(within_ms).min(WAIT_MAX)
+}
+
+async fn read_index(core: &Core, _: ReadIndexCall) -> Served<ReadIndexCall> {
+    Ok(core.raft.read_index().await.ok().map(|id| id.index))
+}
+
+async fn write_one(core: &Core, call: WriteCall) -> Served<WriteCall> {
+    Ok(write(&core.writer, call.within_ms, call.request).await)
+}
+
+async fn write_all(core: &Core, call: WritesCall) -> Served<WritesCall> {
+    let writes = call.writes.into_iter();
+    Ok(join_all(writes.map(|(within_ms, request)| write(&core.writer, within_ms, request))).await)
+}
+
+async fn status(core: &Core, _: StatusCall) -> Served<StatusCall> {
+    Ok(own_status(core))
+}
+
+async fn vitals(core: &Core, call: VitalsCall) -> Served<VitalsCall> {
+    Ok(Some(core.sharing.vitals().await).filter(|_| call.node == core.node()))
+}
+
+async fn clock(core: &Core, _: ClockCall) -> Served<ClockCall> {
+    Ok(core.sharing.clock.own_ms())
+}
+
+async fn space(core: &Core, _: SpaceCall) -> Served<SpaceCall> {
+    Ok(core.space.report())
+}
+
+async fn standing(core: &Core, call: StandingCall) -> Served<StandingCall> {
+    Ok(core.raft.standing(call.node))
+}
+
+async fn judgement(core: &Core, call: JudgementCall) -> Served<JudgementCall> {
+    Ok(core.failover.judge(call.reign).await)
+}
+
+async fn address(core: &Core, call: AddressCall) -> Served<AddressCall> {
+    let members = core.status().members;
+    let stored = members.iter().find(|one| one.id == call.node);
+    Ok(stored.map(|one| core.peers.address(&one.member)))
+}
+
+async fn announce(core: &Core, call: AnnounceCall) -> Served<AnnounceCall> {
+    let AnnounceCall { node, member } = call;
+    if core.membership.runs_elsewhere(node, &member).await {
+        return Ok(false);
+    }
+    core.peers.learn(&core.status().members, &member);
+    let stored = timeout(WAIT_MAX, core.membership.move_member(node, member)).await;
+    Ok(stored.unwrap_or(false))
+}
+
+async fn member(core: &Core, call: MemberCall) -> Served<MemberCall> {
+    let within = bounded(call.within_ms);
+    let status = core.status();
+    let is_joining =
+        status.role == Role::Leader && status.members.iter().all(|one| one.id != call.node);
+    let change = call.change.clone();
+    let changed = match call.forwarded {
+        true => {
+            core.membership
+                .change_member_here(call.node, call.change, within)
+                .await
+        }
+        false => core.change_member(call.node, call.change, within).await,
+    };
+    if let (true, Ok(()), MemberChange::AddLearner(member)) = (is_joining, &changed, &change) {
+        core.audit_member(
+            (call.node, &member.name),
+            &change,
+            Origin::new("cluster", None),
+        )
+        .await;
+    }
+    Ok(changed)
+}
+
+async fn applied(core: &Core, call: AppliedCall) -> Served<AppliedCall> {
+    let applied = core.at_least(call.version, bounded(call.within_ms));
+    Ok(applied.await.is_ok())
+}
+
+async fn receipts(core: &Core, call: ReceiptsCall) -> Served<ReceiptsCall> {
+    let deadline = Instant::now() + bounded(call.within_ms);
+    let said = core.tracker.say(&call.environment, call.version, deadline);
+    Ok(said.await)
+}
+
+async fn tally(core: &Core, call: TallyCall) -> Served<TallyCall> {
+    if call.node != core.node() {
+        let why = "another node has this address now";
+        return Err((StatusCode::CONFLICT, why.into()));
+    }
+    let asked = call.receipts;
+    let deadline = Instant::now() + bounded(asked.within_ms);
+    let tally = core
+        .tracker
+        .tally(&asked.environment, asked.version, &call.query, deadline);
+    Ok(tally.await)
+}
+
+async fn roll(core: &Core, call: RollCall) -> Served<RollCall> {
+    Ok(core.hub.receipts().roll(call.known, core.now()))
+}
+
+async fn hold_events(core: &Core, call: HoldEventsCall) -> Served<HoldEventsCall> {
+    Ok(core.sharing.hold_events(call.events).await)
+}
+
+async fn offer(core: &Core, call: OfferCall) -> Served<OfferCall> {
+    let offer = core
+        .sharing
+        .with_store(move |store| store.offer(call.from, call.with_events).ok());
+    Ok(offer.await)
+}
+
+async fn evicted(core: &Core, call: EvictedCall) -> Served<EvictedCall> {
+    let evicted = core
+        .sharing
+        .with_store(move |store| Some(store.evicted(&call.environment)));
+    Ok(evicted.await)
+}
+
+async fn usage(core: &Core, call: UsageCall) -> Served<UsageCall> {
+    Ok(core.usage.local(&call.environment).await)
+}
+
+async fn webhook_queue(core: &Core, call: WebhookQueueCall) -> Served<WebhookQueueCall> {
+    let response = core.webhook_queues.serve(&call.json).await;
+    response.map_err(bad_request)
+}
+
+async fn hold(core: &Core, call: HoldCall) -> Served<HoldCall> {
+    Ok(core.sharing.hold(Batch::Held(call.events).into()).await)
+}
+
+async fn missed(core: &Core, call: MissedCall) -> Served<MissedCall> {
+    Ok(core.sharing.exposures_after(call.from).await)
+}
+
+async fn old_counts(core: &Core, _: OldCountsCall) -> Served<OldCountsCall> {
+    Ok(core.sharing.old_exposures().await)
 }
 
 /// What a leader does with a forwarded write.
@@ -277,14 +258,6 @@ async fn write(writer: &Writer, within_ms: u64, request: Arc<ChangeRequest>) -> 
         Written::Full(shortage) => WriteReply::Full(shortage),
         Written::Unknown => WriteReply::Unknown,
     }
-}
-
-/// And with several. The answers are in their order.
-async fn write_all(writer: &Writer, writes: Vec<(u64, Arc<ChangeRequest>)>) -> Vec<WriteReply> {
-    let replies = writes
-        .into_iter()
-        .map(|(within_ms, request)| write(writer, within_ms, request));
-    join_all(replies).await
 }
 
 /// What this node says of itself.

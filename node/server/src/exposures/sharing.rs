@@ -9,17 +9,13 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use pennon_raft_store::codec;
 use pennon_raft_store::exposures::{
     Batch, Dated, Event, Exposures, Input, Loss, LossCause, Offer, Place, Stored,
 };
 use pennon_raft_store::level::{ANALYSIS, EXPERIMENTS, GUARDS};
 use pennon_raft_store::raft::{Blocking, Member, MemberStatus, Raft};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -32,9 +28,10 @@ use super::{Collector, ExposureError, mending};
 use crate::clock::Clock;
 use crate::clock::agreed::AgreedClock;
 use crate::peer::PeerClient;
-use crate::peer::messages::{
-    EventCopy, FORMAT, Held, HoldCall, Missed, MissedCall, OldCounts, Vitals, decoded, encoded,
+use crate::peer::calls::{
+    Call, EvictedCall, HoldCall, HoldEventsCall, MissedCall, OfferCall, OldCountsCall,
 };
+use crate::peer::messages::{EventCopy, Held, Missed, OldCounts, Vitals};
 use crate::store::read_index::Confirm;
 
 /// Between two looks at what others took.
@@ -233,44 +230,29 @@ impl Sharing {
         if events.is_empty() {
             return Ok(said);
         }
-        let cluster = self.raft.cluster();
-        let (path, call) = match store.is_isolated() {
-            true => (
-                "events-hold",
-                encoded(self.blocking, (cluster, events)).await,
-            ),
-            false => {
-                let dated = events.into_iter().filter_map(|(period, event)| {
-                    Some(Dated {
-                        period: period?,
-                        event: event.to_exposure()?,
-                    })
-                });
-                (
-                    "exposures-hold",
-                    encoded(
-                        self.blocking,
-                        HoldCall {
-                            cluster,
-                            events: dated.collect(),
-                        },
-                    )
-                    .await,
-                )
-            }
-        };
-        self.share(path, call.map_err(ExposureError::Unusable)?, deadline)
-            .await?;
+        if store.is_isolated() {
+            self.share(HoldEventsCall { events }, deadline).await?;
+        } else {
+            let dated = events.into_iter().filter_map(|(period, event)| {
+                Some(Dated {
+                    period: period?,
+                    event: event.to_exposure()?,
+                })
+            });
+            let events = dated.collect();
+            self.share(HoldCall { events }, deadline).await?;
+        }
         Ok(said)
     }
 
     /// Has the other voters hold events, and waits until a majority does. (I10)
     async fn share(
         &self,
-        path: &'static str,
-        call: Bytes,
+        call: impl Call<Response = Held> + Clone,
         deadline: Instant,
     ) -> Result<(), ExposureError> {
+        let call = self.peers.encode(call, self.blocking).await;
+        let call = call.map_err(|why| ExposureError::Unusable(why.to_string()))?;
         let mut holders = BTreeSet::from([self.node]);
         let mut asked = FuturesUnordered::new();
         for voter in self.raft.status().members {
@@ -279,8 +261,7 @@ impl Sharing {
                 // Goes on when enough others have answered: what it stores need not be copied later.
                 let answer = tokio::spawn(async move {
                     let to = &voter.member;
-                    let answer = peers.about_exposures(to, path, call, deadline);
-                    codec::decode::<Held>(FORMAT, &answer.await.ok()?).ok()
+                    peers.ask_bulk(to, call, deadline).await.ok()
                 });
                 asked.push(async move { (voter.id, answer.await.ok().flatten()) });
             }
@@ -348,37 +329,33 @@ impl Sharing {
     }
 
     /// Asks a member about exposures; `None` without an answer, and when it cannot tell.
-    pub(super) async fn ask_exposures<Q, A>(&self, to: &Member, path: &str, call: Q) -> Option<A>
-    where
-        Q: Serialize + Send + 'static,
-        A: DeserializeOwned + Send + 'static,
-    {
+    pub(super) async fn ask_exposures<A>(
+        &self,
+        to: &Member,
+        call: impl Call<Response = Option<A>>,
+    ) -> Option<A> {
         let deadline = Instant::now() + ANSWER_MAX;
-        let call = encoded(self.blocking, call).await.ok()?;
-        let answer = self.peers.about_exposures(to, path, call, deadline).await;
-        decoded::<Option<A>>(self.blocking, answer.ok()?)
-            .await
-            .ok()?
+        let call = self.peers.encode(call, self.blocking).await.ok()?;
+        self.peers.ask_bulk(to, call, deadline).await.ok()?
     }
 
     /// Copies from a member, up to `end` in its store, which the first response sets. Returns whether that was
     /// reached; `None` if the member or this store failed.
     async fn sync_with(&self, member: &MemberStatus, end: &mut Option<u64>) -> Option<bool> {
-        let (store, to, cluster) = (self.store().ok()?, &member.member, self.raft.cluster());
+        let store = self.store().ok()?;
+        let to = &member.member;
         if !store.is_isolated() {
             return self.copy_from(&store, member).await.map(|()| true);
         }
         for page in 0..PAGES_MAX {
             let from = store.reader(member.id);
+            let with_events = page > 0;
             let offer: Offer = self
-                .ask_exposures(to, "events-offer", (cluster, from, page > 0))
+                .ask_exposures(to, OfferCall { from, with_events })
                 .await?;
             let mut evicted = Vec::new();
             for environment in store.lacks_counts(&offer) {
-                evicted.push(
-                    self.ask_exposures(to, "events-evicted", (cluster, environment))
-                        .await?,
-                );
+                evicted.push(self.ask_exposures(to, EvictedCall { environment }).await?);
             }
             let (end, now) = (*end.get_or_insert(offer.end), self.clock.monotonic());
             let (next, events) = self
@@ -445,16 +422,15 @@ impl Sharing {
     /// Below feature level 4: copies from a member what it took since this was done last; `None` when it did not answer or nothing can be
     /// stored here.
     async fn copy_from(&self, store: &Arc<Exposures>, member: &MemberStatus) -> Option<()> {
-        let (to, cluster) = (&member.member, self.raft.cluster());
+        let to = &member.member;
         for _ in 0..PAGES_MAX {
             let from = store.reader(member.id);
-            let call = MissedCall { cluster, from };
-            let missed: Missed = self.ask_exposures(to, "exposures-missed", call).await?;
+            let missed: Missed = self.ask_exposures(to, MissedCall { from }).await?;
             // Only then: two nodes may have taken an event in two periods, and one of them forgets it first. (I10)
             let lacks_counts = missed.has_forgotten || store.has_missed(missed.newest);
             if lacks_counts || missed.newest > store.newest() {
                 let (newest, counts): OldCounts = match lacks_counts {
-                    true => self.ask_exposures(to, "exposures-old", cluster).await?,
+                    true => self.ask_exposures(to, OldCountsCall {}).await?,
                     false => (missed.newest, Vec::new()),
                 };
                 let (store, now) = (store.clone(), self.clock.monotonic());

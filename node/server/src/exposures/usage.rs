@@ -11,6 +11,7 @@ use pennon_raft_store::exposures::LastUsed;
 
 use super::sharing::Sharing;
 use crate::clock::Clock;
+use crate::peer::calls::UsageCall;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Members exchange their records once in so many saves.
@@ -110,13 +111,9 @@ impl Usage {
             let used = match one.id == sharing.node {
                 true => self.local(environment).await,
                 false => {
-                    sharing
-                        .ask_exposures(
-                            &one.member,
-                            "usage",
-                            (sharing.raft.cluster(), environment.clone()),
-                        )
-                        .await
+                    let environment = environment.clone();
+                    let call = UsageCall { environment };
+                    sharing.ask_exposures(&one.member, call).await
                 }
             };
             match used {

@@ -1,28 +1,27 @@
 //! Typed requests to other nodes, and Raft's transport.
 
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use pennon_evaluator::{EnvironmentKey, Version};
-use pennon_raft_store::codec;
 use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::plan::{ChangeRequest, Request};
 use pennon_raft_store::raft::{
-    self, CallError, Member, MemberChange, MemberStatus, PeerTransport, Rpc, Standing,
+    self, Blocking, CallError, Member, MemberChange, MemberStatus, PeerTransport, Rpc, Standing,
 };
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
 
+use super::calls::*;
 use super::forward::Outbox;
 use super::line::Called;
 use super::lines::Lines;
 use super::messages::{
-    Announcement, AppliedCall, FORMAT, Hello, Invitation, Judgement, MemberCall, MembershipError,
-    PeerStatus, ReceiptsCall, Reign, Roll, RollCall, Said, SpaceReport, Tally, TallyQuery, Vitals,
-    Written,
+    Hello, Invitation, Judgement, MembershipError, PeerStatus, Reign, Roll, Said, SpaceReport,
+    Tally, TallyQuery, Vitals, Written,
 };
 use super::transport::{Http, PeerError, post, read_answer};
 use crate::auth::AdminTokens;
@@ -35,7 +34,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub struct PeerClient {
     http: Http,
-    pub(super) cluster: ClusterId,
+    cluster: ClusterId,
     /// Where members were found (value) who are not where the membership says (key).
     found: Arc<RwLock<BTreeMap<Member, String>>>,
     pub(super) outbox: Arc<Outbox>,
@@ -84,16 +83,8 @@ impl PeerClient {
         node: u64,
         deadline: Instant,
     ) -> Option<String> {
-        let body = (self.cluster, node);
-        let address = call(
-            &self.http,
-            &self.address(&to.member),
-            "address",
-            &body,
-            deadline,
-        )
-        .await;
-        address.ok().flatten()
+        let address = self.ask(&to.member, AddressCall { node }, deadline);
+        address.await.ok()?
     }
 
     /// Tells the leader where this node is; true when the membership says so now.
@@ -104,21 +95,10 @@ impl PeerClient {
         member: &Member,
         within: Duration,
     ) -> bool {
-        let body = Announcement {
-            cluster: self.cluster,
-            node,
-            member: member.clone(),
-        };
-        let deadline = Instant::now() + within;
-        call(
-            &self.http,
-            &self.address(&leader.member),
-            "announce",
-            &body,
-            deadline,
-        )
-        .await
-        .unwrap_or(false)
+        let member = member.clone();
+        let call = AnnounceCall { node, member };
+        let stored = self.ask(&leader.member, call, Instant::now() + within);
+        stored.await.unwrap_or(false)
     }
 
     /// Asks the leader for the index that everything committed so far is at or below.
@@ -131,8 +111,7 @@ impl PeerClient {
         within: Duration,
     ) -> Result<u64, PeerError> {
         let deadline = Instant::now() + within;
-        let to = self.address(&leader.member);
-        let index: Option<u64> = self.ask(&to, "read-index", &self.cluster, deadline).await?;
+        let index = self.ask(&leader.member, ReadIndexCall {}, deadline).await?;
         index.ok_or_else(|| {
             PeerError::Unanswered("the peer is not the leader or has no quorum".into())
         })
@@ -158,15 +137,13 @@ impl PeerClient {
         change: MemberChange,
         deadline: Instant,
     ) -> Result<Result<(), MembershipError>, PeerError> {
-        let body = MemberCall {
-            cluster: self.cluster,
+        let call = MemberCall {
             node,
             change,
             within_ms: left_ms(deadline),
             forwarded: true,
         };
-        let to = self.address(&leader.member);
-        call(&self.http, &to, "member", &body, deadline + ANSWER_MAX).await
+        self.ask(&leader.member, call, deadline + ANSWER_MAX).await
     }
 
     /// Asks a member whether it applies a version before the deadline; `None` without an answer.
@@ -176,14 +153,9 @@ impl PeerClient {
         version: Version,
         deadline: Instant,
     ) -> Option<bool> {
-        let body = AppliedCall {
-            cluster: self.cluster,
-            version,
-            within_ms: left_ms(deadline),
-        };
-        let deadline = deadline + ANSWER_MAX;
-        let to = self.address(to);
-        call(&self.http, &to, "applied", &body, deadline).await.ok()
+        let within_ms = left_ms(deadline);
+        let call = AppliedCall { version, within_ms };
+        self.ask(to, call, deadline + ANSWER_MAX).await.ok()
     }
 
     /// Asks a member who has a version in an environment, after it has waited until `waits_until`.
@@ -194,17 +166,12 @@ impl PeerClient {
         version: Version,
         waits_until: Instant,
     ) -> Option<Said> {
-        let body = ReceiptsCall {
-            cluster: self.cluster,
+        let call = ReceiptsCall {
             environment: environment.clone(),
             version,
             within_ms: left_ms(waits_until),
         };
-        let deadline = waits_until + ANSWER_MAX;
-        let to = self.address(to);
-        call(&self.http, &to, "receipts", &body, deadline)
-            .await
-            .ok()
+        self.ask(to, call, waits_until + ANSWER_MAX).await.ok()
     }
 
     /// As [`Self::receipts`], but the member may name only laggards and the clients in `query`.
@@ -217,21 +184,16 @@ impl PeerClient {
         waits_until: Instant,
     ) -> Option<Tally> {
         let receipts = ReceiptsCall {
-            cluster: self.cluster,
             environment: environment.clone(),
             version,
             within_ms: left_ms(waits_until),
         };
-        let body = (receipts, to.id, query);
-        match call(
-            &self.http,
-            &self.address(&to.member),
-            "tally",
-            &body,
-            waits_until + ANSWER_MAX,
-        )
-        .await
-        {
+        let call = TallyCall {
+            receipts,
+            node: to.id,
+            query: query.clone(),
+        };
+        match self.ask(&to.member, call, waits_until + ANSWER_MAX).await {
             Err(PeerError::NoSuchCall) => {
                 let said = self
                     .receipts(&to.member, environment, version, waits_until)
@@ -254,11 +216,7 @@ impl PeerClient {
         reign: Reign,
         deadline: Instant,
     ) -> Option<Judgement> {
-        let body = (self.cluster, reign);
-        let to = self.address(to);
-        call(&self.http, &to, "judgement", &body, deadline)
-            .await
-            .ok()
+        self.ask(to, JudgementCall { reign }, deadline).await.ok()
     }
 
     /// Asks a member who is connected to it, if that changed; `None` without an answer.
@@ -268,20 +226,12 @@ impl PeerClient {
         known: Option<u64>,
         deadline: Instant,
     ) -> Option<Option<Roll>> {
-        let body = RollCall {
-            cluster: self.cluster,
-            known,
-        };
-        let to = self.address(to);
-        call(&self.http, &to, "roll", &body, deadline).await.ok()
+        self.ask(to, RollCall { known }, deadline).await.ok()
     }
 
     /// Asks a member how much disk space it has; `None` without an answer.
     pub(crate) async fn space(&self, to: &Member, deadline: Instant) -> Option<SpaceReport> {
-        let to = self.address(to);
-        call(&self.http, &to, "space", &self.cluster, deadline)
-            .await
-            .ok()
+        self.ask(to, SpaceCall {}, deadline).await.ok()
     }
 
     /// Asks a member whether a node is one; `None` without an answer.
@@ -291,43 +241,19 @@ impl PeerClient {
         node: u64,
         deadline: Instant,
     ) -> Option<Standing> {
-        let body = (self.cluster, node);
-        let to = self.address(to);
-        let said = call(&self.http, &to, "standing", &body, deadline).await;
-        said.ok()?
+        self.ask(to, StandingCall { node }, deadline).await.ok()?
     }
 
     /// Asks who listens at a member's address; `None` without an answer.
     pub(crate) async fn hello(&self, member: &Member, deadline: Instant) -> Option<Hello> {
         let to = self.address(member);
-        call(&self.http, &to, "hello", &(), deadline).await.ok()
-    }
-
-    /// Sends a call about exposures, encoded, and returns the answer as it came. Uses HTTP, so that
-    /// heartbeats on the multiplexed connection are not delayed (I10).
-    ///
-    /// # Errors
-    /// When there is none, or its release knows no exposures.
-    pub(crate) async fn about_exposures(
-        &self,
-        to: &Member,
-        path: &str,
-        body: Bytes,
-        deadline: Instant,
-    ) -> Result<Bytes, PeerError> {
-        let address = self.address(to);
-        let answer = timeout_at(deadline, post(&self.http, &address, path, body));
-        let late = |_| PeerError::Unanswered("deadline exceeded".into());
-        answer.await.map_err(late)?
+        call(&self.http, &to, (), HelloCall {}, deadline).await.ok()
     }
 
     /// A member's vitals; `None` without an answer, as from release 0.2.0.
     pub(crate) async fn vitals(&self, member: &MemberStatus, deadline: Instant) -> Option<Vitals> {
-        let (to, body) = (self.address(&member.member), (self.cluster, member.id));
-        call(&self.http, &to, "vitals", &body, deadline)
-            .await
-            .ok()
-            .flatten()
+        let call = VitalsCall { node: member.id };
+        self.ask(&member.member, call, deadline).await.ok()?
     }
 
     /// A member's own time of day, in Unix milliseconds.
@@ -336,14 +262,7 @@ impl PeerClient {
         member: &MemberStatus,
         deadline: Instant,
     ) -> Result<u64, PeerError> {
-        call(
-            &self.http,
-            &self.address(&member.member),
-            "clock",
-            &self.cluster,
-            deadline,
-        )
-        .await
+        self.ask(&member.member, ClockCall {}, deadline).await
     }
 
     /// Whether a member answers.
@@ -357,16 +276,8 @@ impl PeerClient {
         member: &MemberStatus,
         deadline: Instant,
     ) -> Option<PeerStatus> {
-        let status: PeerStatus = call(
-            &self.http,
-            &self.address(&member.member),
-            "status",
-            &self.cluster,
-            deadline,
-        )
-        .await
-        .ok()?;
-        (status.node == member.id).then_some(status)
+        let status = self.ask(&member.member, StatusCall {}, deadline).await;
+        status.ok().filter(|status| status.node == member.id)
     }
 }
 
@@ -376,21 +287,55 @@ pub(super) fn left_ms(deadline: Instant) -> u64 {
 }
 
 impl PeerClient {
-    /// Calls a peer over its line, if it has one and the call is not too long for it.
-    pub(super) async fn ask<Q: Serialize, A: DeserializeOwned>(
+    async fn ask<C: Call>(
+        &self,
+        to: &Member,
+        call: C,
+        deadline: Instant,
+    ) -> Result<C::Response, PeerError> {
+        self.ask_at(&self.address(to), call, deadline).await
+    }
+
+    pub(super) async fn ask_at<C: Call>(
         &self,
         address: &str,
-        path: &str,
-        body: &Q,
+        request: C,
         deadline: Instant,
-    ) -> Result<A, PeerError> {
-        let body =
-            codec::encode(FORMAT, body).map_err(|why| PeerError::NotSent(why.to_string()))?;
-        let answer = match self.carry(address, path, body, deadline).await {
-            Ok(answer) => answer?,
-            Err(Elapsed) => return Err(PeerError::Unanswered("deadline exceeded".into())),
-        };
-        codec::decode(FORMAT, &answer).map_err(|why| PeerError::Unanswered(why.to_string()))
+    ) -> Result<C::Response, PeerError> {
+        if C::TRANSPORT != Transport::Multiplexed {
+            return call(&self.http, address, self.cluster, request, deadline).await;
+        }
+        let body = request.encode(self.cluster).map_err(not_sent)?;
+        let response = self.carry(address, C::PATH, body, deadline).await;
+        C::decode_response(&response.map_err(late)??).map_err(unanswered)
+    }
+
+    /// Encodes a [bulk](Transport::Bulk) call once, for any number of peers.
+    pub(crate) async fn encode<C: Call>(
+        &self,
+        call: C,
+        blocking: Blocking,
+    ) -> Result<BulkRequest<C>, PeerError> {
+        let cluster = self.cluster;
+        let body = blocking.run(move || call.encode(cluster)).await;
+        Ok(BulkRequest {
+            body: body.map_err(not_sent)?.map_err(not_sent)?,
+            blocking,
+            call: PhantomData,
+        })
+    }
+
+    pub(crate) async fn ask_bulk<C: Call>(
+        &self,
+        to: &Member,
+        request: BulkRequest<C>,
+        deadline: Instant,
+    ) -> Result<C::Response, PeerError> {
+        let address = self.address(to);
+        let response = post(&self.http, &address, C::PATH, request.body);
+        let response = timeout_at(deadline, response).await.map_err(late)??;
+        let decoded = request.blocking.run(move || C::decode_response(&response));
+        decoded.await.map_err(unanswered)?.map_err(unanswered)
     }
 
     async fn carry(
@@ -412,6 +357,14 @@ impl PeerClient {
             }
         }
     }
+}
+
+/// An encoded [bulk](Transport::Bulk) call. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct BulkRequest<C> {
+    body: Bytes,
+    blocking: Blocking,
+    call: PhantomData<C>,
 }
 
 /// The deadline passed; the message may have arrived.
@@ -464,7 +417,8 @@ impl Greeter {
     }
 
     pub(crate) async fn hello(&self, address: &str, within: Duration) -> Result<Hello, PeerError> {
-        call(&self.http, address, "hello", &(), Instant::now() + within).await
+        let deadline = Instant::now() + within;
+        call(&self.http, address, (), HelloCall {}, deadline).await
     }
 
     /// Asks a node of a cluster to have this node taken in as a learner.
@@ -477,29 +431,23 @@ impl Greeter {
     ) -> Result<(), String> {
         let deadline = Instant::now() + within;
         let body = MemberCall {
-            cluster,
             node,
             change: MemberChange::AddLearner(member.clone()),
             within_ms: left_ms(deadline),
             forwarded: false,
         };
-        let reply: Result<Result<(), MembershipError>, PeerError> =
-            call(&self.http, address, "member", &body, deadline + ANSWER_MAX).await;
+        let reply = call(&self.http, address, cluster, body, deadline + ANSWER_MAX).await;
         let reply = reply.map_err(|why| why.to_string())?;
         reply.map_err(|why| why.to_string())
     }
 
     /// Tells a node, which may be empty, that this one is in a cluster.
     pub(crate) async fn announce_cluster(&self, address: &str, own: &str, within: Duration) {
+        let body = ClusterExistsCall {
+            address: own.into(),
+        };
         // It is repeated, and an older node does not know it.
-        let _: Result<(), _> = call(
-            &self.http,
-            address,
-            "cluster-exists",
-            &own,
-            Instant::now() + within,
-        )
-        .await;
+        let _ = call(&self.http, address, (), body, Instant::now() + within).await;
     }
 
     /// Invites a node; Ok means that it stored the cluster id and runs its Raft.
@@ -509,27 +457,34 @@ impl Greeter {
         invitation: &Invitation,
         within: Duration,
     ) -> Result<(), String> {
-        let reply: Result<Result<(), String>, PeerError> = call(
-            &self.http,
-            address,
-            "join",
-            invitation,
-            Instant::now() + within,
-        )
-        .await;
+        let body = JoinCall {
+            invitation: invitation.clone(),
+        };
+        let reply = call(&self.http, address, (), body, Instant::now() + within).await;
         reply.map_err(|why| why.to_string())?
     }
 }
 
-async fn call<Q: Serialize, A: DeserializeOwned>(
+async fn call<C: Call>(
     http: &Http,
     address: &str,
-    path: &str,
-    body: &Q,
+    cluster: impl Serialize,
+    call: C,
     deadline: Instant,
-) -> Result<A, PeerError> {
-    let body = codec::encode(FORMAT, body).map_err(|why| PeerError::NotSent(why.to_string()))?;
-    let answer = timeout_at(deadline, post(http, address, path, body)).await;
-    let answer = answer.map_err(|_| PeerError::Unanswered("deadline exceeded".into()))??;
-    codec::decode(FORMAT, &answer).map_err(|why| PeerError::Unanswered(why.to_string()))
+) -> Result<C::Response, PeerError> {
+    let body = call.encode(cluster).map_err(not_sent)?;
+    let response = timeout_at(deadline, post(http, address, C::PATH, body)).await;
+    C::decode_response(&response.map_err(late)??).map_err(unanswered)
+}
+
+fn not_sent(why: impl ToString) -> PeerError {
+    PeerError::NotSent(why.to_string())
+}
+
+fn unanswered(why: impl ToString) -> PeerError {
+    PeerError::Unanswered(why.to_string())
+}
+
+fn late<E>(_: E) -> PeerError {
+    unanswered("deadline exceeded")
 }

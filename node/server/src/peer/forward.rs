@@ -12,8 +12,9 @@ use pennon_raft_store::plan::ChangeRequest;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::calls::{WriteCall, WritesCall};
 use super::client::left_ms;
-use super::messages::{WriteCall, WriteReply, WritesCall, Written};
+use super::messages::{WriteReply, Written};
 use super::{PeerClient, PeerError};
 
 /// Most writes in one message. They wait for each other's answers.
@@ -138,12 +139,11 @@ impl PeerClient {
             .iter()
             .map(|waiting| (left_ms(waiting.deadline), waiting.request.clone()));
         let body = WritesCall {
-            cluster: self.cluster,
             writes: writes.collect(),
         };
         let latest = waiting.iter().map(|waiting| waiting.deadline).max();
         let deadline = latest.unwrap_or_else(Instant::now);
-        let replies: Vec<WriteReply> = self.ask(address, "writes", &body, deadline).await?;
+        let replies = self.ask_at(address, body, deadline).await?;
         match replies.len() == waiting.len() {
             true => Ok(replies),
             false => Err(PeerError::Unanswered(
@@ -154,12 +154,10 @@ impl PeerClient {
 
     async fn send_alone(&self, address: &str, waiting: Waiting) {
         let body = WriteCall {
-            cluster: self.cluster,
             within_ms: left_ms(waiting.deadline),
             request: waiting.request.clone(),
         };
-        let reply: Result<WriteReply, _> =
-            self.ask(address, "write", &body, waiting.deadline).await;
+        let reply = self.ask_at(address, body, waiting.deadline).await;
         waiting.answer(reply.map(Written::from));
     }
 }
@@ -234,11 +232,11 @@ mod tests {
                 None
             } else if head.starts_with("post /peer/write ") {
                 heard.alone.fetch_add(1, Ordering::Relaxed);
-                let call: WriteCall = codec::decode(FORMAT, body).unwrap();
+                let (_, call): (ClusterId, WriteCall) = codec::decode(FORMAT, body).unwrap();
                 Some(codec::encode(FORMAT, &reply(&call.request)).unwrap())
             } else {
                 heard.together.fetch_add(1, Ordering::Relaxed);
-                let call: WritesCall = codec::decode(FORMAT, body).unwrap();
+                let (_, call): (ClusterId, WritesCall) = codec::decode(FORMAT, body).unwrap();
                 let replies: Vec<_> = call.writes.iter().map(|(_, asks)| reply(asks)).collect();
                 knows.then(|| codec::encode(FORMAT, &replies).unwrap())
             };

@@ -1,20 +1,15 @@
-//! Requests and responses between nodes.
+//! The contents of the [calls](super::calls) between nodes, and their responses.
 //!
 //! They are encoded with bincode, so the order of fields and variants is part of the wire format.
 //! `vectors.rs` freezes it.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 
-use bytes::Bytes;
 use pennon_evaluator::{EnvironmentKey, Version};
-use pennon_raft_store::codec;
 use pennon_raft_store::command::{ClusterId, Outcome};
-use pennon_raft_store::exposures::{Counted, Dated, Event, Place};
-use pennon_raft_store::plan::ChangeRequest;
-use pennon_raft_store::raft::{Blocking, Member, MemberChange};
-use serde::de::DeserializeOwned;
+use pennon_raft_store::exposures::{Counted, Dated, Place};
+use pennon_raft_store::raft::Member;
 use serde::{Deserialize, Serialize};
 
 use super::compat::{ClientList, Report};
@@ -92,44 +87,6 @@ pub(crate) struct Vitals {
     pub(crate) skew_ms: i64,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Announcement {
-    pub(crate) cluster: ClusterId,
-    pub(crate) node: u64,
-    pub(crate) member: Member,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct AppliedCall {
-    pub(crate) cluster: ClusterId,
-    pub(crate) version: Version,
-    pub(crate) within_ms: u64,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ReceiptsCall {
-    pub(crate) cluster: ClusterId,
-    pub(crate) environment: EnvironmentKey,
-    pub(crate) version: Version,
-    pub(crate) within_ms: u64,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct RollCall {
-    pub(crate) cluster: ClusterId,
-    pub(crate) known: Option<u64>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct MemberCall {
-    pub(crate) cluster: ClusterId,
-    pub(crate) node: u64,
-    pub(crate) change: MemberChange,
-    pub(crate) within_ms: u64,
-    /// It was forwarded before: only the leader may answer.
-    pub(crate) forwarded: bool,
-}
-
 /// Why a membership was not changed, or may not have been.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum MembershipError {
@@ -158,21 +115,6 @@ pub(crate) struct Judgement {
     pub(crate) gone: bool,
     /// The last entry in its log: term and index.
     pub(crate) last: Option<(u64, u64)>,
-}
-
-/// A forwarded write.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct WriteCall {
-    pub(crate) cluster: ClusterId,
-    pub(crate) within_ms: u64,
-    pub(crate) request: Arc<ChangeRequest>,
-}
-
-/// Several of them: how long each may take, and what it asks.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct WritesCall {
-    pub(crate) cluster: ClusterId,
-    pub(crate) writes: Vec<(u64, Arc<ChangeRequest>)>,
 }
 
 /// A forwarded write's answer, as it travels.
@@ -245,7 +187,7 @@ pub(crate) struct SpaceReport {
     pub(crate) min_free_bytes: u64,
 }
 
-/// What a `tally` call asks for beside laggards. The call is a [`ReceiptsCall`], the id of the member, and this.
+/// What a `tally` call asks for beside laggards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TallyQuery {
     /// Every client by name.
@@ -322,13 +264,6 @@ pub struct Present {
     pub bound_ms: u64,
 }
 
-/// Events that the caller took and that are to be held here too.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct HoldCall {
-    pub(crate) cluster: ClusterId,
-    pub(crate) events: Vec<Dated>,
-}
-
 /// What a node says to that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Held {
@@ -338,13 +273,6 @@ pub(crate) enum Held {
     Not,
     /// It has too much to do.
     Busy,
-}
-
-/// Asks for what a node took after a place.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MissedCall {
-    pub(crate) cluster: ClusterId,
-    pub(crate) from: Place,
 }
 
 /// Some of it.
@@ -361,29 +289,3 @@ pub(crate) struct Missed {
 
 /// The newest period and the counts of those that are not held any more.
 pub(crate) type OldCounts = (u64, Vec<(Counted, u64)>);
-
-/// From feature level 4, in place of [`HoldCall`]: events with their periods.
-pub(crate) type HoldEventsCall = (ClusterId, Vec<(Option<u64>, Event)>);
-
-/// From feature level 4, in place of [`MissedCall`]: the place, and whether to include events.
-pub(crate) type OfferCall = (ClusterId, Place, bool);
-
-/// Encodes a large message off the async threads, so that it does not delay other requests.
-pub(crate) async fn encoded<T: Serialize + Send + 'static>(
-    blocking: Blocking,
-    message: T,
-) -> Result<Bytes, String> {
-    let encoded = blocking.run(move || codec::encode(FORMAT, &message)).await;
-    let encoded = encoded.map_err(|why| why.to_string())?;
-    encoded.map_err(|why| why.to_string())
-}
-
-/// Decodes a large message off the async threads.
-pub(crate) async fn decoded<T: DeserializeOwned + Send + 'static>(
-    blocking: Blocking,
-    message: Bytes,
-) -> Result<T, String> {
-    let decoded = blocking.run(move || codec::decode(FORMAT, &message)).await;
-    let decoded = decoded.map_err(|why| why.to_string())?;
-    decoded.map_err(|why| why.to_string())
-}

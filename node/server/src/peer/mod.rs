@@ -6,6 +6,7 @@
 //! says whether it certainly was not sent; everything else has an unknown outcome. With an admin token file nodes
 //! show each other on every connection that they have the same one, and take nothing from others (I12).
 
+pub(crate) mod calls;
 mod client;
 pub(crate) mod compat;
 mod dialer;
@@ -21,5 +22,5 @@ mod vectors;
 pub(crate) use client::Greeter;
 pub use client::PeerClient;
 pub use messages::PeerStatus;
-pub(crate) use server::{Answering, Handler, Reply, answer};
+pub(crate) use server::{Answering, Handler, Reply, answer, bad_request};
 pub use transport::{BODY_LEN_MAX, PeerError};

@@ -4,14 +4,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::StatusCode;
-use pennon_raft_store::codec;
 
-use super::messages::{FORMAT, Hello, Invitation};
+use super::calls::{Call, ClusterExistsCall, HelloCall, JoinCall};
+use super::messages::{Hello, Invitation};
 use crate::auth::AdminTokens;
 use crate::net::BoxFuture;
 
 /// An encoded response, or an error status with one line of text.
 pub(crate) type Reply = Result<Bytes, (StatusCode, String)>;
+
+pub(crate) fn bad_request(why: impl ToString) -> (StatusCode, String) {
+    (StatusCode::BAD_REQUEST, why.to_string())
+}
 
 /// Handles the requests that need a running Raft.
 pub(crate) trait Handler: Send + Sync {
@@ -32,16 +36,17 @@ pub(crate) trait Answering: Send + Sync + 'static {
 
 /// Answers one call of a peer: 200 with a body, or a status with one line of text.
 pub(crate) async fn answer(node: &dyn Answering, path: &str, body: &[u8]) -> Reply {
-    let bad = |why: codec::Unreadable| (StatusCode::BAD_REQUEST, why.to_string());
     match path {
-        "hello" => return codec::encode(FORMAT, &node.hello()).map_err(bad),
-        "join" => {
-            let invitation = codec::decode(FORMAT, body).map_err(bad)?;
-            return codec::encode(FORMAT, &node.join(invitation).await).map_err(bad);
+        HelloCall::PATH => return HelloCall::encode_response(node.hello()).map_err(bad_request),
+        JoinCall::PATH => {
+            let ((), call) = JoinCall::decode(body).map_err(bad_request)?;
+            let joined = node.join(call.invitation).await;
+            return JoinCall::encode_response(joined).map_err(bad_request);
         }
-        "cluster-exists" => {
-            node.cluster_exists(codec::decode(FORMAT, body).map_err(bad)?);
-            return codec::encode(FORMAT, &()).map_err(bad);
+        ClusterExistsCall::PATH => {
+            let ((), call) = ClusterExistsCall::decode(body).map_err(bad_request)?;
+            node.cluster_exists(call.address);
+            return ClusterExistsCall::encode_response(()).map_err(bad_request);
         }
         _ => {}
     }

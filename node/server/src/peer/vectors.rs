@@ -18,10 +18,12 @@ use pennon_raft_store::plan::{
     Ask, AskedWrite, ChangeRequest, Operation, Rejection, Request, RequestedWrite,
 };
 use pennon_raft_store::raft::{Member, MemberChange, Standing};
+use pennon_raft_store::tail::{Field, Tail};
 use pennon_raft_store::values::PendingAction;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::calls::*;
 use super::compat::{ClientKey, ClientList, ClientReport, Report};
 use super::messages::*;
 
@@ -48,6 +50,31 @@ fn frozen<T: Serialize + DeserializeOwned + Debug>(name: &str, message: &T) {
     let read: T = codec::decode(FORMAT, &bytes).unwrap();
     assert_eq!(format!("{read:?}"), format!("{message:?}"), "{name}");
     survives_corruption::<T>(name, &bytes[codec::HEADER_LEN..]);
+}
+
+/// The same for a call, which also reads the same with a field of a later release.
+fn frozen_call<C: Call + Clone + Debug>(name: &str, call: &C) {
+    let request = (cluster(), call.clone());
+    frozen(name, &request);
+    assert_eq!(
+        call.clone().encode(cluster()),
+        codec::encode(FORMAT, &request)
+    );
+    let later = codec::encode_with_tail(FORMAT, &request, &unknown_field()).unwrap();
+    let read = C::decode::<ClusterId>(&later).unwrap();
+    assert_eq!(format!("{read:?}"), format!("{request:?}"), "{name}");
+}
+
+fn unknown_field() -> Tail {
+    let mut tail = Tail::default();
+    tail.set(&Field::new("later"), &true);
+    tail
+}
+
+#[test]
+fn an_unknown_field_of_a_response_is_skipped() {
+    let later = codec::encode_with_tail(FORMAT, &Some(7_u64), &unknown_field()).unwrap();
+    assert_eq!(ReadIndexCall::decode_response(&later), Ok(Some(7)));
 }
 
 /// With a correct checksum, a truncated body is refused, and one with a changed byte is refused or reads consistently.
@@ -118,12 +145,11 @@ fn calls_before_there_is_a_cluster_are_frozen() {
 
 #[test]
 fn calls_about_members_are_frozen() {
-    let announcement = Announcement {
-        cluster: cluster(),
+    let announcement = AnnounceCall {
         node: 1,
         member: member(),
     };
-    frozen("announce", &announcement);
+    frozen_call("announce", &announcement);
     frozen("announce-answer", &true);
     for (name, change) in [
         ("add-learner", MemberChange::AddLearner(member())),
@@ -133,13 +159,12 @@ fn calls_about_members_are_frozen() {
         ("lead", MemberChange::Lead),
     ] {
         let call = MemberCall {
-            cluster: cluster(),
             node: 1,
             change,
             within_ms: 500,
             forwarded: true,
         };
-        frozen(&format!("member-{name}"), &call);
+        frozen_call(&format!("member-{name}"), &call);
     }
     type Changed = Result<(), MembershipError>;
     frozen("member-answer", &Changed::Ok(()));
@@ -150,14 +175,14 @@ fn calls_about_members_are_frozen() {
     ] {
         frozen(&format!("member-answer-{name}"), &Changed::Err(why));
     }
-    frozen("standing", &(cluster(), 1_u64));
+    frozen_call("standing", &StandingCall { node: 1 });
     let standing = Standing {
         at: 7,
         is_member: true,
     };
     frozen("standing-answer", &Some(standing));
     let reign = Reign { leader: 1, term: 3 };
-    frozen("judgement", &(cluster(), reign));
+    frozen_call("judgement", &JudgementCall { reign });
     let judgement = Judgement {
         gone: true,
         last: Some((3, 7)),
@@ -167,7 +192,11 @@ fn calls_about_members_are_frozen() {
 
 #[test]
 fn questions_are_frozen() {
-    frozen("cluster-alone", &cluster()); // read-index, status, space
+    frozen_call("cluster-alone", &ReadIndexCall {});
+    frozen_call("cluster-alone", &StatusCall {});
+    frozen_call("cluster-alone", &SpaceCall {});
+    frozen_call("cluster-alone", &ClockCall {});
+    frozen_call("cluster-alone", &OldCountsCall {});
     frozen("read-index-answer", &Some(7_u64));
     let status = PeerStatus {
         node: 1,
@@ -188,18 +217,16 @@ fn questions_are_frozen() {
     };
     frozen("space-answer", &space);
     let applied = AppliedCall {
-        cluster: cluster(),
         version: v(7),
         within_ms: 500,
     };
-    frozen("applied", &applied);
+    frozen_call("applied", &applied);
     let receipts = ReceiptsCall {
-        cluster: cluster(),
         environment: environment(),
         version: v(7),
         within_ms: 500,
     };
-    frozen("receipts", &receipts);
+    frozen_call("receipts", &receipts);
     let known = ClientReport {
         key: ClientKey::plain("shop-1"),
         has_ended: false,
@@ -219,11 +246,8 @@ fn questions_are_frozen() {
         count,
     };
     frozen("receipts-answer", &said);
-    let roll = RollCall {
-        cluster: cluster(),
-        known: Some(3),
-    };
-    frozen("roll", &roll);
+    let roll = RollCall { known: Some(3) };
+    frozen_call("roll", &roll);
     let present = Present {
         evaluators: vec!["shop-1".into()],
         bound_ms: 10_000,
@@ -233,7 +257,14 @@ fn questions_are_frozen() {
         clients: ["shop-1".into()].into(),
         members: vec![2],
     };
-    frozen("tally", &(receipts, 1_u64, query));
+    frozen_call(
+        "tally",
+        &TallyCall {
+            receipts,
+            node: 1,
+            query,
+        },
+    );
     let tally = Tally {
         said,
         counted: Some(5),
@@ -262,17 +293,13 @@ fn exposures_are_frozen() {
     };
     let events = vec![Dated { period: 3, event }];
     let hold = HoldCall {
-        cluster: cluster(),
         events: events.clone(),
     };
-    frozen("exposures-hold", &hold);
+    frozen_call("exposures-hold", &hold);
     frozen("exposures-hold-answer", &[Held::All, Held::Not, Held::Busy]);
     let place = Place { run: 4, at: 5 };
-    let from = MissedCall {
-        cluster: cluster(),
-        from: place,
-    };
-    frozen("exposures-missed", &from);
+    let from = MissedCall { from: place };
+    frozen_call("exposures-missed", &from);
     let missed = Missed {
         newest: 9,
         has_forgotten: true,
@@ -312,11 +339,10 @@ fn writes_are_frozen() {
         },
     };
     let call = WriteCall {
-        cluster: cluster(),
         within_ms: 500,
         request: Arc::new(request),
     };
-    frozen("write", &call);
+    frozen_call("write", &call);
     let relied = AskedWrite {
         object: ObjectId::token("ana4k2m9"),
         ask: Ask::Rely,
@@ -325,16 +351,14 @@ fn writes_are_frozen() {
     let mut relying = (*call.request).clone();
     relying.writes.push(relied);
     let relying = WriteCall {
-        cluster: cluster(),
         within_ms: 500,
         request: Arc::new(relying),
     };
-    frozen("write-relying", &relying);
+    frozen_call("write-relying", &relying);
     let writes = WritesCall {
-        cluster: cluster(),
         writes: vec![(500, call.request.clone()), (0, call.request)],
     };
-    frozen("writes", &writes);
+    frozen_call("writes", &writes);
     let replies = [WriteReply::Busy, WriteReply::NotLeader];
     frozen("writes-answer", &replies.to_vec());
     let written = Outcome::Written {
@@ -393,11 +417,10 @@ fn typed_requests_keep_the_bytes_of_0_2_0() {
     let mut request = Request::new(writes, origin);
     request.overrides_approval = true;
     let call = WriteCall {
-        cluster: cluster(),
         within_ms: 500,
         request: Arc::new(ChangeRequest::from(&request)),
     };
-    frozen("write-marked", &call);
+    frozen_call("write-marked", &call);
     assert_eq!(Request::from(&*call.request), request);
 }
 
