@@ -31,6 +31,7 @@ use crate::history::{History, HistoryOptions, Keep, MemoryHistory};
 use crate::machine::Machine;
 use crate::model::command::{ClusterId, Expected, ObjectId};
 use crate::model::level::Features;
+use crate::model::level::TAILS;
 use crate::model::values::Webhook;
 use crate::plan::{AskedWrite, Operation, RequestedWrite};
 use crate::storage::codec::BODY_LEN_MAX;
@@ -253,7 +254,7 @@ pub fn recover_checked(
     let mut file = snapshots.create(version.get(), &header_of(&machine, &membership)?)?;
     write_records(&machine, &history, file.encoder())?;
     file.finish()?;
-    let damage = recover_events(source, to, first)?;
+    let damage = recover_events(source, to, first, machine.level())?;
     if let Source::Node(disk) = source {
         copy_webhook_queues(disk.as_ref(), to.as_ref())?;
     }
@@ -277,6 +278,7 @@ fn recover_events(
     source: &Source<'_>,
     to: &Arc<dyn Disk>,
     first: &FirstNode,
+    level: u32,
 ) -> io::Result<Option<String>> {
     if let Source::Node(disk) = source {
         crate::exposures::copy_files(disk.as_ref(), to.as_ref())?;
@@ -291,6 +293,9 @@ fn recover_events(
     }
     let shortened = || "some files were deleted or truncated".to_owned();
     let damage = damage.or_else(|| store.lacks_events().then(shortened));
+    if level >= TAILS {
+        store.allow_tails();
+    }
     store.record_loss(&Loss::new(LossCause::Recovery, 0, first.unix_ms));
     store.save(Duration::ZERO)?;
     Ok(damage)

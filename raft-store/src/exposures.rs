@@ -29,6 +29,7 @@ use serde::{Deserialize, Serialize};
 use crate::storage::disk::{Disk, Space};
 
 mod book;
+mod compat;
 mod event;
 mod exchange;
 mod extent;
@@ -40,19 +41,22 @@ mod records;
 mod retention;
 mod salvage;
 mod shelf;
+mod side_records;
 
 pub use book::{Budget, Counted, PERIODS, Stored};
 pub use event::{Body, Context, Event, parse_time};
-pub use exchange::{Checkpoint, Evicted, Offer};
+pub use exchange::{Evicted, Offer};
 pub use last_used::LastUsed;
 pub use losses::{Loss, LossCause};
 pub use reading::{Cursor, EventPage, Select, Usage};
 pub use salvage::Verified;
+pub use side_records::Checkpoint;
 
 use book::Book;
 use records::{Chunk, Meta};
 use shelf::Shelf;
 pub(crate) use shelf::copy_files;
+use side_records::SideRecords;
 
 /// Most events that one read returns, whatever limit it asks for.
 pub const PAGE_LEN_MAX: usize = 1_000;
@@ -224,6 +228,7 @@ pub struct Exposures {
     is_configured: OnceLock<IsConfigured>,
     book: Mutex<Book>,
     exchange: Mutex<exchange::State>,
+    side_records: Mutex<SideRecords>,
     shelf: Shelf,
 }
 
@@ -308,10 +313,8 @@ impl Exposures {
             }),
             failed,
             is_configured: OnceLock::new(),
-            exchange: Mutex::new(exchange::State::new(
-                book.readers.clone(),
-                records::checkpoints(&shelf)?,
-            )),
+            exchange: Mutex::new(exchange::State::new(book.readers.clone())),
+            side_records: Mutex::new(SideRecords::new(records::side_records(&shelf)?)),
             book: Mutex::new(book),
             shelf,
         };
@@ -501,7 +504,7 @@ impl Exposures {
             }
         }
         drop(book);
-        changes.extend(lock(&self.exchange).take_unsaved()?);
+        changes.extend(lock(&self.side_records).take_unsaved()?);
         if changes.is_empty() && (!is_isolated || writing.forgotten.is_empty()) {
             return Ok(());
         }

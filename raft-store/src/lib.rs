@@ -16,7 +16,7 @@
 //! - [`directory`]: what the parts of a data directory must be to each other.
 //! - [`raft`]: the one facade over openraft. No openraft type is visible outside this crate.
 //!
-//! Source layers, lowest first: `storage`; `model` and `exposures`; `machine`; `plan`, `history` and
+//! Source layers, lowest first: `storage`; `model`; `exposures` and `machine`; `plan`, `history` and
 //! `changes`; `consensus`; `backup`.
 
 pub mod backup;

@@ -1,5 +1,7 @@
 //! Isolated event stores: retention per environment, gaps, portable cursors and converging times.
 
+mod tails;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

@@ -21,6 +21,7 @@ use pennon_raft_store::disk::Disk;
 use pennon_raft_store::exposures::Checkpoint;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::raft::{Leader, Member, Role};
+use pennon_raft_store::tail::Tail;
 use pennon_raft_store::values::{StoredValue, Webhook};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -52,6 +53,8 @@ struct Record {
     cluster: String,
     revision: Revision,
     queue: Queue,
+    #[serde(default, skip_serializing_if = "Tail::is_empty")]
+    tail: Tail,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -186,11 +189,13 @@ impl WebhookQueues {
         if self.revision(id).is_none_or(|(known, _)| known < term) {
             join_all(peers.map(|peer| self.copy_from(&peer.member, id))).await;
         }
+        let tail = self.records().get(id).map(|record| record.tail.clone());
         self.adopt(Record {
             id: id.clone(),
             cluster: self.sharing.raft.cluster().to_string(),
             revision: (term, 0),
             queue: self.local(id),
+            tail: tail.unwrap_or_default(),
         });
     }
 

@@ -7,12 +7,18 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
 
-use super::Exposure;
+use super::{Exposure, compat};
+use crate::storage::tail::{self, Field};
+
+// The fields in the tail of an event. Every event that has one stores its tag, so the tags are short.
+const FROM_BROWSER: Field<bool> = Field::new("b");
+const CONTEXT: Field<Context> = Field::new("c");
 
 /// An exposure or an outcome. The layout is frozen as record format 2. Scans borrow the strings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event<S = SmolStr> {
-    /// Unique among the exposures of the environment, or among the outcomes of one metric. To show it, use [`Event::sent_id`].
+    /// Unique among the exposures of the environment, or among the outcomes of one metric. The event's [tail](crate::tail)
+    /// follows it. To show it, use [`Event::sent_id`].
     pub id: S,
     /// The environment.
     pub environment: S,
@@ -51,12 +57,6 @@ pub enum Body<S = SmolStr> {
         value: f64,
     },
 }
-
-/// Starts the stored id of an event from a browser token. Senders cannot use a slash in an id.
-const BROWSER: &str = "browser/";
-
-/// Separates the stored id of an exposure from its [`Context`] in JSON. Senders cannot use a space in an id.
-const CONTEXT: char = ' ';
 
 /// What an exposure of an experiment tells about its subject, beside the key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,19 +102,19 @@ impl<S> Event<S> {
 impl<S: AsRef<str>> Event<S> {
     /// Whether a browser token reported it, so that anyone could have. Known since feature level 8.
     pub fn is_from_browser(&self) -> bool {
-        self.id.as_ref().starts_with(BROWSER)
+        let id = self.id.as_ref();
+        FROM_BROWSER.json(id) == Some("true") || compat::is_from_browser(id)
     }
 
     /// The id that its sender gave it.
     pub fn sent_id(&self) -> &str {
-        let id = self.id.as_ref();
-        let id = id.split_once(CONTEXT).map_or(id, |(id, _)| id);
-        id.strip_prefix(BROWSER).unwrap_or(id)
+        compat::sent_id(tail::head(self.id.as_ref()))
     }
 
     /// The stored form of [`Event::context`], if there is any. Equal contexts have equal forms.
     pub fn encoded_context(&self) -> Option<&str> {
-        Some(self.id.as_ref().split_once(CONTEXT)?.1)
+        let id = self.id.as_ref();
+        CONTEXT.json(id).or_else(|| compat::context(tail::head(id)))
     }
 
     /// The unit and the attributes of an exposure.
@@ -126,21 +126,17 @@ impl<S: AsRef<str>> Event<S> {
 }
 
 impl Event {
-    /// Records that a browser token reported it. Older nodes would take it for another event, so this needs feature level 8.
+    /// Records that a browser token reported it. See [`Event::downgrade`] for older nodes.
     pub fn set_from_browser(&mut self) {
-        if !self.is_from_browser() {
-            self.id = smol_str::format_smolstr!("{BROWSER}{}", self.id);
-        }
+        self.id = FROM_BROWSER.write(&self.id, Some(&true)).into();
     }
 
-    /// Replaces the context. Older nodes would take it for part of the id, so any but the default needs feature level 9.
+    /// Replaces the context. See [`Event::downgrade`] for older nodes.
     pub fn set_context(&mut self, context: &Context) {
-        if let Some((id, _)) = self.id.split_once(CONTEXT) {
-            self.id = id.into();
-        }
-        if *context != Context::default() {
-            self.id =
-                smol_str::format_smolstr!("{}{CONTEXT}{}", self.id, serde_json::json!(context));
+        let context = Some(context).filter(|context| **context != Context::default());
+        if context.is_some() || self.encoded_context().is_some() {
+            let id = compat::without_context(&self.id);
+            self.id = CONTEXT.write(&id, context).into();
         }
     }
 

@@ -1,9 +1,9 @@
-//! What isolated stores exchange in order to converge: periods, missed events and consumers' checkpoints.
+//! What isolated stores exchange in order to converge: periods, missed events and side records.
 //!
 //! Most batches reach every voter when they are accepted. So a store first offers fingerprints of its recent chunks,
 //! and sends events only from the first chunk that the other store lacks.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::time::Duration;
 
@@ -12,24 +12,13 @@ use smol_str::SmolStr;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::partition::epoch;
-use super::records::{self, Chunk};
-use super::shelf::Change;
-use super::{Counted, Cursor, Event, Exposures, PAGE_LEN_MAX, Place, lock};
+use super::records::Chunk;
+use super::{Checkpoint, Counted, Event, Exposures, PAGE_LEN_MAX, Place, lock};
+use crate::storage::tail::Tail;
 
 /// The number of fingerprints that a store remembers, and that it offers at once.
 const RECENT_MAX: usize = 16_384;
 const OFFERED_MAX: usize = 2_048;
-
-/// How far a consumer has processed an environment. Any checkpoint is safe to resume from; a later one repeats less.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Checkpoint {
-    /// Increases with every update. The highest one is kept.
-    pub sequence: u64,
-    /// Everything before it was processed.
-    pub cursor: Cursor,
-    /// Set if events were evicted unprocessed: the latest time that they can have.
-    pub lost_until_ms: Option<u64>,
-}
 
 /// What a store has after a place. The layout is part of the peer protocol.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -44,6 +33,9 @@ pub struct Offer {
     fingerprints: Vec<(u64, u128)>,
     /// The sequence number after the store's last event.
     pub end: u64,
+    /// Its tagged fields, which are encoded [after it](crate::codec::encode_with_tail).
+    #[serde(skip)]
+    pub tail: Tail,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -73,18 +65,12 @@ pub(super) struct State {
     /// The first number, end and fingerprint of the latest chunks.
     recent: VecDeque<(u64, u64, u128)>,
     known: foldhash::HashSet<u128>,
-    pub(super) checkpoints: BTreeMap<String, Checkpoint>,
-    unsaved: BTreeSet<String>,
 }
 
 impl State {
-    pub(super) fn new(
-        copied: BTreeMap<u64, Place>,
-        checkpoints: BTreeMap<String, Checkpoint>,
-    ) -> Self {
+    pub(super) fn new(copied: BTreeMap<u64, Place>) -> Self {
         Self {
             copied,
-            checkpoints,
             ..Self::default()
         }
     }
@@ -106,13 +92,6 @@ impl State {
             self.known.remove(&oldest);
         }
     }
-
-    pub(super) fn take_unsaved(&mut self) -> io::Result<Vec<Change>> {
-        std::mem::take(&mut self.unsaved)
-            .iter()
-            .map(|name| records::checkpoint(name, &self.checkpoints[name]))
-            .collect()
-    }
 }
 
 impl Exposures {
@@ -128,6 +107,7 @@ impl Exposures {
             })?,
             false => (Vec::new(), begin, false),
         };
+        let (checkpoints, tail) = lock(&self.side_records).offer();
         let (end, book, state) = (self.end(), lock(&self.book), lock(&self.exchange));
         let is_recent = state.recent.front().is_some_and(|(first, ..)| *first <= at);
         let following = state
@@ -145,7 +125,8 @@ impl Exposures {
         Ok(Offer {
             shared_newest: book.newest(),
             partitions: partitions.collect(),
-            checkpoints: state.checkpoints.clone(),
+            checkpoints,
+            tail,
             events,
             next: self.place(at),
             fingerprints: following
@@ -183,9 +164,7 @@ impl Exposures {
     /// # Errors
     /// As [`Exposures::store`].
     pub fn accept(&self, offer: &Offer, evicted: Vec<Evicted>, now: Duration) -> io::Result<Place> {
-        for (name, checkpoint) in &offer.checkpoints {
-            self.set_checkpoint(name, checkpoint);
-        }
+        lock(&self.side_records).accept(&offer.checkpoints, &offer.tail);
         self.update(now, |book, ran_ms| {
             book.rise(offer.shared_newest);
             for one in &offer.partitions {
@@ -210,27 +189,5 @@ impl Exposures {
             at: known.last().map_or(offer.next.at, |(end, _)| *end),
             ..offer.next
         })
-    }
-
-    /// A consumer's latest checkpoint that this node knows.
-    pub fn checkpoint(&self, name: &str) -> Checkpoint {
-        lock(&self.exchange)
-            .checkpoints
-            .get(name)
-            .cloned()
-            .unwrap_or_default()
-    }
-
-    /// Keeps a checkpoint, unless a later one is known. It is saved with the next write.
-    pub fn set_checkpoint(&self, name: &str, checkpoint: &Checkpoint) {
-        let mut state = lock(&self.exchange);
-        if state
-            .checkpoints
-            .get(name)
-            .is_none_or(|known| known.sequence < checkpoint.sequence)
-        {
-            state.checkpoints.insert(name.into(), checkpoint.clone());
-            state.unsaved.insert(name.into());
-        }
     }
 }

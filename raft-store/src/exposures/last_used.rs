@@ -50,15 +50,37 @@ impl Exposures {
         used: &LastUsed,
         now: Duration,
     ) -> io::Result<()> {
-        let (change, mut writing) = (records::last_used(environment, used)?, lock(&self.writing));
+        let mut writing = lock(&self.writing);
         writing.check()?;
         self.check_space()?;
+        let tail = records::last_used_tail(&self.shelf, environment)?;
+        let change = records::last_used(environment, used, &tail)?;
         self.finish(&mut writing, lock(&self.book), vec![change], now)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::storage::disk::MemoryDisk;
+    use crate::storage::tail::{Field, Tail};
+
+    #[test]
+    fn saving_keeps_the_fields_of_a_later_release() {
+        let disk = std::sync::Arc::new(MemoryDisk::new());
+        let (store, _) = Exposures::open(disk, Default::default(), Duration::ZERO).unwrap();
+        let mut tail = Tail::default();
+        tail.set(&Field::new("later"), &true);
+        let mut used = LastUsed::default();
+        let later = records::last_used("e", &used, &tail).unwrap();
+        store.shelf.apply(&[later]).unwrap();
+
+        used.unreported_ms = 5;
+        store.save_last_used("e", &used, Duration::ZERO).unwrap();
+        assert_eq!(store.last_used().unwrap(), [("e".into(), used)]);
+        assert_eq!(records::last_used_tail(&store.shelf, "e").unwrap(), tail);
+    }
+
     #[test]
     fn the_record_is_frozen() {
         let used = super::LastUsed {
@@ -66,7 +88,7 @@ mod tests {
             unreported_ms: 2,
             flags: [("f".into(), 3)].into(),
         };
-        let (key, value) = super::records::last_used("e", &used).unwrap();
+        let (key, value) = super::records::last_used("e", &used, &Tail::default()).unwrap();
         let [one, two, three] = [1_u64, 2, 3].map(u64::to_le_bytes);
         assert_eq!(key, b"ue");
         assert_eq!(

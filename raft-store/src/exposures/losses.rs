@@ -1,18 +1,22 @@
 //! Spans of time of which events may be missing for another reason than eviction.
 //!
-//! They are stored as checkpoints with reserved names, so they are saved and replicated as those are.
+//! Each is a [side record](super::side_records).
 
 use std::io;
 use std::time::Duration;
 
-use super::{Checkpoint, Exposures, lock};
+use serde::{Deserialize, Serialize};
 
-const PREFIX: &str = "lost ";
+use super::{Exposures, compat, lock};
+use crate::storage::tail::Field;
+
+const LOSS: Field<Loss> = Field::new("loss");
 /// A loss that follows another one within this time extends it, which bounds their number.
 const GAP_MAX_MS: u64 = 86_400_000;
 
 /// Why events may be missing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum LossCause {
     /// The cluster was recovered from a backup or a survivor.
@@ -22,33 +26,14 @@ pub enum LossCause {
     /// The only copy of the events was damaged.
     Damage,
     /// Events of browser tokens were rejected, because their budget was full.
+    #[serde(rename = "browsers")]
     BrowserBudget,
     /// A member stopped, because the others had forgotten writes, and so perhaps events.
     Divergence,
 }
 
-impl LossCause {
-    const ALL: [Self; 5] = [
-        Self::Recovery,
-        Self::Restore,
-        Self::Damage,
-        Self::BrowserBudget,
-        Self::Divergence,
-    ];
-
-    fn stored(self) -> &'static str {
-        match self {
-            Self::Recovery => "recovery",
-            Self::Restore => "restore",
-            Self::Damage => "damage",
-            Self::BrowserBudget => "browsers",
-            Self::Divergence => "divergence",
-        }
-    }
-}
-
 /// A span of time, in Unix milliseconds, of which events may be missing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Loss {
     /// Why.
@@ -58,7 +43,7 @@ pub struct Loss {
     /// Its end.
     pub until_ms: u64,
     /// Empty for all environments; else an environment, or that and an experiment, with a space between them.
-    scope: String,
+    pub(super) scope: String,
 }
 
 impl Loss {
@@ -79,28 +64,16 @@ impl Loss {
         let scope = experiment.map_or(environment.into(), |key| format!("{environment} {key}"));
         Self { scope, ..self }
     }
-
-    fn parse(name: &str, checkpoint: &Checkpoint) -> Option<Self> {
-        let mut parts = name.strip_prefix(PREFIX)?.splitn(3, ' ');
-        let word = parts.next()?;
-        Some(Self {
-            cause: LossCause::ALL
-                .into_iter()
-                .find(|cause| cause.stored() == word)?,
-            since_ms: parts.next()?.parse().ok()?,
-            until_ms: checkpoint.lost_until_ms?,
-            scope: parts.next()?.into(),
-        })
-    }
 }
 
 impl Exposures {
     fn all_losses(&self) -> Vec<Loss> {
-        let state = lock(&self.exchange);
-        let checkpoints = state.checkpoints.iter();
-        checkpoints
-            .filter_map(|(name, checkpoint)| Loss::parse(name, checkpoint))
-            .collect()
+        let side_records = lock(&self.side_records);
+        let losses = side_records.iter().filter_map(|(name, record)| {
+            let loss = record.tail.get(&LOSS);
+            loss.or_else(|| compat::loss(name, &record.checkpoint))
+        });
+        losses.collect()
     }
 
     /// The losses of an environment, and those of one of its experiments.
@@ -122,13 +95,16 @@ impl Exposures {
         };
         let earlier = self.all_losses().into_iter().find(is_extended);
         let since_ms = earlier.map_or(loss.since_ms, |earlier| earlier.since_ms);
-        let checkpoint = Checkpoint {
-            sequence: loss.until_ms,
-            lost_until_ms: Some(loss.until_ms),
-            ..Checkpoint::default()
+        let loss = Loss {
+            since_ms,
+            ..loss.clone()
         };
-        let name = format!("{PREFIX}{} {since_ms} {}", loss.cause.stored(), loss.scope);
-        self.set_checkpoint(&name, &checkpoint);
+        let name = compat::loss_name(&loss);
+        let mut side_records = lock(&self.side_records);
+        let mut record = side_records.with_field(&name, &LOSS, &loss, loss.until_ms);
+        // Of two records, the one that ends later holds.
+        record.checkpoint.sequence = loss.until_ms;
+        side_records.keep(&name, record);
     }
 
     /// Whether this store has lost events that it had made durable, because its files were damaged, deleted or truncated.

@@ -1,7 +1,7 @@
 //! How exposures are written. Every value is `format u8, length u32, crc32 u32, bincode body` (`storage/codec.rs`).
 //! ```text
 //! "b" hash u128 BE        what is counted, and its count in periods that are not held any more
-//! "c" name                a consumer's checkpoint
+//! "c" name                a side record: a consumer's checkpoint, a number or a loss
 //! "e" first u64 BE        a chunk: events in the order in which they came, all of one period
 //! "m"                     what goes with every batch: newest period, next number, time open, starts
 //! "p" environment         the head of a partition; only in an isolated store
@@ -17,11 +17,13 @@ use std::io;
 use serde::{Deserialize, Serialize};
 
 use crate::storage::codec;
+use crate::storage::tail::Tail;
 
 use super::book::{Book, CHUNK_LEN_MAX, Counted};
 use super::partition::Head;
 use super::shelf::{Change, Shelf, Visit};
-use super::{Checkpoint, Event, Exposure, Place};
+use super::side_records::SideRecord;
+use super::{Event, Exposure, Place};
 
 const FORMAT: u8 = 1;
 const EVENT_FORMAT: u8 = 2;
@@ -124,34 +126,49 @@ pub(super) fn head(environment: &str, head: &Head) -> io::Result<Change> {
     ))
 }
 
-pub(super) fn checkpoint(name: &str, checkpoint: &Checkpoint) -> io::Result<Change> {
-    Ok((
-        [&[CHECKPOINT], name.as_bytes()].concat(),
-        Some(encode(&(name, checkpoint))?),
-    ))
+pub(super) fn side_record(name: &str, record: &SideRecord) -> io::Result<Change> {
+    named(CHECKPOINT, name, &record.checkpoint, &record.tail)
 }
 
-pub(super) fn last_used(environment: &str, used: &super::LastUsed) -> io::Result<Change> {
-    Ok((
-        [&[USED], environment.as_bytes()].concat(),
-        Some(encode(&(environment, used))?),
-    ))
+pub(super) fn last_used(
+    environment: &str,
+    used: &super::LastUsed,
+    tail: &Tail,
+) -> io::Result<Change> {
+    named(USED, environment, used, tail)
+}
+
+fn named(kind: u8, name: &str, value: &impl Serialize, tail: &Tail) -> io::Result<Change> {
+    let bytes = codec::encode_with_tail(FORMAT, &(name, value), tail).map_err(io::Error::other)?;
+    Ok(([&[kind], name.as_bytes()].concat(), Some(bytes.into())))
+}
+
+/// The tail of an environment's saved usage.
+pub(super) fn last_used_tail(shelf: &Shelf, environment: &str) -> io::Result<Tail> {
+    let key = [&[USED], environment.as_bytes()].concat();
+    let end = [&key[..], &[0]].concat();
+    let mut tail = Tail::default();
+    shelf.scan(key, end, &mut |_, value| {
+        tail = decode_with_tail::<(String, super::LastUsed)>(value)?.1;
+        Ok(false)
+    })?;
+    Ok(tail)
 }
 
 pub(super) fn all_last_used(shelf: &Shelf) -> io::Result<Vec<(String, super::LastUsed)>> {
     let mut all = Vec::new();
     each(shelf, USED, 0, &mut |_, value| {
-        all.push(decode(value)?);
+        all.push(decode_with_tail(value)?.0);
         Ok(true)
     })?;
     Ok(all)
 }
 
-pub(super) fn checkpoints(shelf: &Shelf) -> io::Result<BTreeMap<String, Checkpoint>> {
+pub(super) fn side_records(shelf: &Shelf) -> io::Result<BTreeMap<String, SideRecord>> {
     let mut all = BTreeMap::new();
     each(shelf, CHECKPOINT, 0, &mut |_, value| {
-        let (name, checkpoint) = decode(value)?;
-        all.insert(name, checkpoint);
+        let ((name, checkpoint), tail) = decode_with_tail(value)?;
+        all.insert(name, SideRecord { checkpoint, tail });
         Ok(true)
     })?;
     Ok(all)
@@ -302,6 +319,10 @@ fn decode<T: serde::de::DeserializeOwned>(value: &[u8]) -> io::Result<T> {
     codec::decode(FORMAT, value).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
+fn decode_with_tail<T: serde::de::DeserializeOwned>(value: &[u8]) -> io::Result<(T, Tail)> {
+    codec::decode_with_tail(FORMAT, value).map_err(|why| damaged(&why.to_string()))
+}
+
 fn damaged(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
@@ -356,7 +377,7 @@ mod tests {
 
     #[test]
     fn the_bytes_of_format_2_are_frozen() {
-        use crate::exposures::{Body, Cursor};
+        use crate::exposures::{Body, Checkpoint, Cursor};
         let bodies = [
             Body::Outcome {
                 metric: "m".into(),
@@ -400,7 +421,13 @@ mod tests {
         let records = [
             chunk.record(true),
             head("e", &partition),
-            checkpoint("n", &saved),
+            side_record(
+                "n",
+                &SideRecord {
+                    checkpoint: saved,
+                    tail: Tail::default(),
+                },
+            ),
         ];
         assert_eq!(
             records.map(|record| crc(record.unwrap())),

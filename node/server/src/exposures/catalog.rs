@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::state::FlagState;
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::exposures::{Body, Context, Event};
-use pennon_raft_store::level::{ANALYSIS, GUARDS};
+use pennon_raft_store::exposures::{Body, Event};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase, MetricKind, StoredValue};
 use smol_str::SmolStr;
@@ -50,12 +49,8 @@ impl<'a> Catalog<'a> {
 
     /// Gives an event that has passed [`Catalog::check`] its defaults, and records whether it is from a browser.
     pub(crate) fn complete(&mut self, event: &mut Event) {
-        if self.from_browser && self.view.level() >= GUARDS {
+        if self.from_browser {
             event.set_from_browser();
-        }
-        // Results say so if they miss the unit or an attribute.
-        if self.view.level() < ANALYSIS {
-            event.set_context(&Context::default());
         }
         match &mut event.body {
             Body::Outcome { value, .. } if value.is_nan() => *value = 1.0,

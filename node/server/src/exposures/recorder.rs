@@ -9,7 +9,6 @@ use pennon_client::EXPOSURE_WINDOW;
 use pennon_editing::limits::EVENTS_MAX;
 use pennon_evaluator::{Decision, Snapshot, Subject};
 use pennon_raft_store::exposures::{Body, Context, Event};
-use pennon_raft_store::level::{ANALYSIS, GUARDS};
 use smol_str::format_smolstr;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -147,16 +146,13 @@ impl Recorder {
                 at: None,
             },
         };
-        let level = self.sharing.raft.view().level();
-        if from_browser && level >= GUARDS {
+        if from_browser {
             event.set_from_browser();
         }
-        if level >= ANALYSIS {
-            let mut context = Context::default();
-            context.unit = exposure.unit;
-            context.attributes = exposure.attributes;
-            event.set_context(&context);
-        }
+        let mut context = Context::default();
+        context.unit = exposure.unit;
+        context.attributes = exposure.attributes;
+        event.set_context(&context);
         state.queue.push_back(event);
         self.queued.notify_one();
     }

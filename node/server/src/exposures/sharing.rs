@@ -14,7 +14,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use pennon_raft_store::exposures::{
     Batch, Dated, Event, Exposures, Input, Loss, LossCause, Offer, Place, Stored,
 };
-use pennon_raft_store::level::{ANALYSIS, EXPERIMENTS, GUARDS};
+use pennon_raft_store::level::{ANALYSIS, EXPERIMENTS, GUARDS, TAILS};
 use pennon_raft_store::raft::{Blocking, Member, MemberStatus, Raft};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -64,11 +64,15 @@ pub struct Sharing {
 }
 
 impl Sharing {
-    /// The store, isolated as soon as the cluster's feature level allows it.
+    /// The store, with the formats that the cluster's feature level allows.
     pub(crate) fn store(&self) -> Result<Arc<Exposures>, ExposureError> {
         let store = self.exposures.store()?;
-        if self.raft.view().level() >= EXPERIMENTS {
+        let level = self.raft.view().level();
+        if level >= EXPERIMENTS {
             store.isolate();
+        }
+        if level >= TAILS {
+            store.allow_tails();
         }
         Ok(store)
     }
@@ -173,7 +177,7 @@ impl Sharing {
     /// not the first time.
     pub async fn take_exposures(
         &self,
-        events: Vec<Event>,
+        mut events: Vec<Event>,
         tried: Option<Duration>,
         within: Duration,
     ) -> Result<Vec<Taken>, ExposureError> {
@@ -192,7 +196,10 @@ impl Sharing {
             .time_ms()
             .saturating_sub(tried.unwrap_or_default().as_millis() as u64)
             .max(1);
-        let is_reused = match self.raft.view().level() < ANALYSIS {
+        let level = self.raft.view().level();
+        // Results say so if they miss the unit or an attribute.
+        events.iter_mut().for_each(|event| event.downgrade(level));
+        let is_reused = match level < ANALYSIS {
             true => reuse::of_other_metrics(&store, events.iter()),
             false => vec![false; events.len()],
         };

@@ -135,7 +135,11 @@ calls! {
 calls! {
     /// Events to store, with their periods.
     "events-hold", Bulk: HoldEventsCall { events: Vec<(Option<u64>, Event)> } -> Held;
-    "events-offer", Bulk: OfferCall { from: Place, with_events: bool } -> Option<Offer>;
+    "events-offer", Bulk: OfferCall { from: Place, with_events: bool } -> Option<Offer> where {
+        fn response_tail(offer: &mut Option<Offer>) -> Option<&mut Tail> {
+            Some(&mut offer.as_mut()?.tail)
+        }
+    };
     "events-evicted", Bulk: EvictedCall { environment: String } -> Option<Evicted>;
     "usage", Bulk: UsageCall { environment: EnvironmentKey } -> Option<LastUsed>;
     "webhook-queue", Bulk: WebhookQueueCall { json: String } -> String;

@@ -1,5 +1,4 @@
-//! What a sink has lost in one environment. Each number is a checkpoint of its own, so nodes save and exchange it as
-//! they do checkpoints, also those of 0.2.0.
+//! What a sink has lost in one environment. Each number is a side record of the event store.
 
 use pennon_raft_store::exposures::{Checkpoint, Exposures};
 
@@ -83,7 +82,7 @@ impl<'a> Ledger<'a> {
 
 impl Entry<'_> {
     pub(super) fn get(&self) -> u64 {
-        self.store.checkpoint(&self.name).lost_until_ms.unwrap_or(0)
+        self.store.number(&self.name).unwrap_or(0)
     }
 
     pub(super) fn nonzero(&self) -> Option<u64> {
@@ -92,12 +91,7 @@ impl Entry<'_> {
 
     pub(super) fn set(&self, value: u64) {
         if value != self.get() {
-            let checkpoint = Checkpoint {
-                sequence: self.store.checkpoint(&self.name).sequence + 1,
-                lost_until_ms: Some(value),
-                ..Checkpoint::default()
-            };
-            self.store.set_checkpoint(&self.name, &checkpoint);
+            self.store.set_number(&self.name, value);
         }
     }
 }
