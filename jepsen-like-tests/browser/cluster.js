@@ -13,6 +13,30 @@ export const put = (kind, key, value, environment = ['policy', 'segment'].includ
   { op: 'put', kind, key, value, environment }
 );
 
+/** Resolves to a server on this port, or to null if the port is taken. */
+function listen(port) {
+  const server = createServer().listen(port, '127.0.0.1');
+  return once(server, 'listening').then(() => server, () => null);
+}
+
+/** Yields ports that no other test takes. `reserved_ports` in suites/rig/processes.py explains the rule. */
+async function* reservedPorts() {
+  for (let first = 12_000; first < 32_000; first += 100) {
+    const reservation = await listen(first);
+    if (!reservation) continue;
+    reservation.unref();
+    for (let port = first + 1; port < first + 100; port += 1) {
+      const probe = await listen(port);
+      if (!probe) continue;
+      await once(probe.close(), 'close');
+      yield port;
+    }
+  }
+  throw new Error('no free port from 12000 to 31999');
+}
+
+const ports = reservedPorts();
+
 export class Cluster {
   nodes = [];
 
@@ -22,10 +46,7 @@ export class Cluster {
 
   /** `prepare` may set options and a token. The last address is left for it. */
   async form(prepare) {
-    const servers = Array.from({ length: 7 }, () => createServer().listen(0, '127.0.0.1'));
-    await Promise.all(servers.map((server) => once(server, 'listening')));
-    this.addresses = servers.map((server) => `127.0.0.1:${server.address().port}`);
-    await Promise.all(servers.map((server) => once(server.close(), 'close')));
+    this.addresses = await Promise.all(Array.from({ length: 7 }, async () => `127.0.0.1:${(await ports.next()).value}`));
     this.url = `http://${this.addresses[0]}`;
     prepare(this);
     await this.start(0, 1, 2);

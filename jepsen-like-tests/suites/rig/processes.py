@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import json
 import os
+import random
 import socket
 import subprocess
 import time
@@ -61,13 +62,36 @@ def run(
     return done
 
 
+def reserved_ports() -> Iterator[int]:
+    """Yields ports that no other test takes, even while their server is down.
+
+    They are below the range of outgoing connections. A process owns a block of 100 while it listens
+    on the first one. browser/cluster.js follows the same rule.
+    """
+    blocks = list(range(12_000, 32_000, 100))
+    random.SystemRandom().shuffle(blocks)
+    with contextlib.ExitStack() as held:
+        for first in blocks:
+            try:
+                held.enter_context(socket.create_server(("127.0.0.1", first)))
+            except OSError:
+                continue
+            yield from filter(is_free, range(first + 1, first + 100))
+    raise RuntimeError("no free port from 12000 to 31999")
+
+
+def is_free(port: int) -> bool:
+    with socket.socket() as probe, contextlib.suppress(OSError):
+        probe.bind(("127.0.0.1", port))
+        return True
+    return False
+
+
+PORTS = reserved_ports()
+
+
 def free_addresses(count: int) -> list[str]:
-    with contextlib.ExitStack() as stack:
-        servers = [
-            stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-            for _ in range(count)
-        ]
-        return [f"127.0.0.1:{server.getsockname()[1]}" for server in servers]
+    return [f"127.0.0.1:{next(PORTS)}" for _ in range(count)]
 
 
 class Server:
