@@ -2,4 +2,4 @@
 
 import config from './playwright.config.js';
 
-export default { ...config, testMatch: '*.measure.js' };
+export default { ...config, workers: 1, testMatch: '*.measure.js' };

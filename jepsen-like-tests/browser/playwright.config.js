@@ -1,5 +1,7 @@
 export default {
-  workers: 1,
+  // Each test has its own cluster.
+  fullyParallel: true,
+  workers: 2,
   reporter: 'list',
   timeout: 300_000,
   expect: { timeout: 30_000 },
