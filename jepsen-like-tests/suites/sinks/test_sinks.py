@@ -10,7 +10,6 @@ import os
 import random
 import re
 import ssl
-import time
 import urllib.request
 from pathlib import Path
 
@@ -18,7 +17,7 @@ import pytest
 from rig.cluster import Cluster
 from rig.processes import PENNON, free_addresses, run, until
 from sinks import servers
-from sinks.events import exposure, send, start, wait_for_sinks, write_sinks
+from sinks.events import exposure, send, start, statuses, wait_for_sinks, write_sinks
 from sinks.servers import PASSWORD
 
 ENVIRONMENTS = ["debian", "chdb"]
@@ -469,7 +468,6 @@ def test_sinks_receive_everything_through_an_outage_and_a_failover(cluster, back
     backends.clickhouse.kill()
     Path("files").rename("saved")
     Path("files").touch()
-    outage_ends = time.monotonic() + 60
     assert send(cluster, "outage", "e", events, node=leader)["accepted"] == 4002
     line = "experiment results outage --env outage"
     before = without_samples(cluster.json(line, node=leader))
@@ -480,7 +478,13 @@ def test_sinks_receive_everything_through_an_outage_and_a_failover(cluster, back
         f"events export --env outage --after {cursor}", node=others[0]
     ).stdout
     assert resumed.count("\n") == 4002
-    time.sleep(max(0, outage_ends - time.monotonic()))
+
+    def sinks(node):
+        return statuses(cluster, "outage", node)
+
+    # The new leader has tried both sinks. A follower has no error, and reports a stall after 15 seconds.
+    until(lambda: any(all(one.get("error") for one in sinks(n)) for n in others))
+    until(lambda: all(one["stalled_seconds"] >= 15 for n in others for one in sinks(n)))
     assert (
         'pennon_sink_lag_events{sink="house",environment="outage"} 4002'
         in cluster.request("GET", "/metrics", node=others[0])[1]
