@@ -4,6 +4,10 @@ target=${CARGO_TARGET_DIR:-target}
 mkdir -p "$target"
 target=$(cd "$target" && pwd)
 
+# `scripts/install tools` puts a compiler for WebAssembly there if rustup cannot add the target.
+tool_cache=${XDG_CACHE_HOME:-$HOME/.cache}/pennon-ci
+[ ! -x "$tool_cache/wasm/bin/rustc" ] || export WASM_RUSTC=${WASM_RUSTC:-$tool_cache/wasm/bin/rustc}
+
 step() { printf '\n== %s (at %d s)\n' "$*" $SECONDS; }
 
 # Builds the node and the named tools into $built, and exports PENNON_BIN. PENNON_PROFILE selects
@@ -19,13 +23,46 @@ build() {
     export PENNON_BIN=$built/pennon
 }
 
+# Lints have their own target directory, so that they never hold the lock that builds and tests wait for.
+use_lint_target() { export CARGO_TARGET_DIR=$target/lint; }
+
+# Enters the environment that scripts/install creates for the suites. No cache is written to the checkout.
+use_suites() {
+    export SUITE_WORK=$target/suites PYTHONPATH=$PWD/jepsen-like-tests/suites PIP_DISABLE_PIP_VERSION_CHECK=1
+    export PYTHONPYCACHEPREFIX=$SUITE_WORK/cache/python MYPY_CACHE_DIR=$SUITE_WORK/cache/mypy RUFF_NO_CACHE=true
+    export PATH=$SUITE_WORK/venv/bin:$SUITE_WORK/node_modules/.bin:$PATH:/usr/sbin
+}
+
+# Installs the package of each missing command. Each argument is COMMAND:PACKAGE.
+install_debian() {
+    local tool missing=()
+    for tool in "$@"; do command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}"); done
+    ((${#missing[@]})) || return 0
+    apt-get update -qq
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+}
+
+# Exits with the usage of the script $1, unless it has a function part_NAME for each other argument.
+require_parts() {
+    local script=$1
+    shift
+    (($#)) && declare -F "${@/#/part_}" >/dev/null && return
+    sed -n '/^# Usage/,/^set/s/^# //p' "$script" >&2
+    exit 2
+}
+
+# Skips a step of scripts/check unless this user can create namespaces.
+need_namespaces() {
+    unshare --net --mount true || { echo "skipped: this user cannot create namespaces" && exit 77; }
+}
+
 # Copies the working tree to $1. Its crates get the version $2, so that they can share the target
 # directory's dependencies without replacing its artifacts.
 copy_tree() {
     rm -rf "$1"
     mkdir -p "$1"
     git ls-files -z --cached --others --exclude-standard | tar -c --null -T - | tar -xm -C "$1"
-    sed "s/^version = .*/version = \"$2\"/" Cargo.toml >"$1/Cargo.toml"
+    sed -E "/^(version|pennon-[a-z-]+) = /s/version = \"[^\"]*\"/version = \"$2\"/" Cargo.toml >"$1/Cargo.toml"
 }
 
 maven() { MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC ${MAVEN_OPTS:-}" mvn --quiet --batch-mode "$@"; }

@@ -1,0 +1,1 @@
+"""What scripts/check needs to run its table of steps."""
