@@ -84,7 +84,7 @@ pub use net::proxy::ProxyConnector;
 pub use pennon_client_core::broken;
 use pennon_client_core::{error, session};
 pub use pennon_evaluator::{
-    Attribute, AttributeValue, Detail, FlagKey, Freshness, Reason as DecidedReason, Scalar,
+    Attribute, AttributeValue, Code, Detail, FlagKey, Freshness, Reason as DecidedReason, Scalar,
     Subject, TokenKind, ValueRef, ValueType, Version,
 };
 pub use platform::clock::{BootClock, CLOCK_ERROR_MAX, Clock};

@@ -90,6 +90,7 @@
 //! - **Changing weights** moves the subjects whose buckets a boundary passes. With two variants the
 //!   growing one loses nobody. With more, a range can shift; [`lint`] reports it.
 
+mod code;
 mod compile;
 mod eval;
 pub mod lint;
@@ -99,6 +100,7 @@ mod operators;
 mod protocol;
 mod snapshot;
 
+pub use code::Code;
 pub use compile::experiments::clashes as experiment_clashes;
 pub use compile::graph::{GraphFault, check_graph};
 pub use compile::{NoReferences, References, compile_flag, compile_segment};

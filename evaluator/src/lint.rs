@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::format_1::{Lookup, policy, segment};
 use crate::document::{Policy, Rule, Segment};
-use crate::{FlagConfig, FlagKey, SegmentKey};
+use crate::{Code, FlagConfig, FlagKey, SegmentKey};
 
 /// The maximum number of warnings for one object.
 pub const WARNINGS_MAX: usize = 20;
@@ -18,7 +18,7 @@ pub const WARNINGS_MAX: usize = 20;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Warning {
-    /// A stable identifier, such as `shared-salt`.
+    /// The text of a [`Code`], such as `shared-salt`.
     pub code: String,
     /// A JSON pointer into the request body.
     pub pointer: String,
@@ -35,6 +35,18 @@ impl Warning {
             message,
         }
     }
+
+    /// Whether it has this code.
+    pub fn is(&self, code: Code) -> bool {
+        self.code == code.as_str()
+    }
+}
+
+impl Code {
+    /// Makes a warning with this code and no pointer.
+    pub fn warning(self, message: String) -> Warning {
+        Warning::new(self.as_str(), message)
+    }
 }
 
 /// The other objects of the environment, as they are after the write.
@@ -49,10 +61,10 @@ pub trait Documents {
 struct Warnings(Vec<Warning>);
 
 impl Warnings {
-    fn add(&mut self, code: &str, pointer: impl ToString, message: impl ToString) {
+    fn add(&mut self, code: Code, pointer: impl ToString, message: impl ToString) {
         if self.0.len() < WARNINGS_MAX {
             self.0.push(Warning {
-                code: code.to_owned(),
+                code: code.as_str().to_owned(),
                 pointer: pointer.to_string(),
                 message: message.to_string(),
             });
@@ -68,7 +80,7 @@ pub fn key(key: &str) -> Vec<Warning> {
             "HTTP clients treat {key:?} as a relative path, so the console and OFREP providers \
              may not reach it; choose another key"
         );
-        warnings.add("unaddressable-key", "", message);
+        warnings.add(Code::UnaddressableKey, "", message);
     }
     warnings.0
 }
@@ -95,7 +107,7 @@ pub fn check_policy(
 ) -> Vec<Warning> {
     let mut warnings = Warnings::default();
     for clash in salts::of_flag(config, policy, lookup) {
-        warnings.add("shared-salt", &clash.pointer, &clash);
+        warnings.add(Code::SharedSalt, &clash.pointer, &clash);
     }
     if let Some(previous) = previous {
         weights::check(config, previous, policy, &mut warnings);
@@ -104,8 +116,8 @@ pub fn check_policy(
         let key = &prerequisite.flag;
         if lookup.flag(key).is_none_or(|(config, _)| config.archived) {
             let (code, outcome) = match prerequisite.negate {
-                true => ("always-matches", "holds"),
-                false => ("never-matches", "fails"),
+                true => (Code::AlwaysMatches, "holds"),
+                false => (Code::NeverMatches, "fails"),
             };
             let message = format!(
                 "flag {key} is archived or has no policy in this environment, so this \
@@ -117,7 +129,7 @@ pub fn check_policy(
     let catch_all = policy.rules.iter().position(Rule::matches_everyone);
     if let Some(n) = catch_all.filter(|n| n + 1 < policy.rules.len()) {
         warnings.add(
-            "unreachable-rule",
+            Code::UnreachableRule,
             format_args!("/rules/{}", n + 1),
             "the previous rule has no clauses and matches every subject; move that rule to the end",
         );

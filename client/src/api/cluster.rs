@@ -122,6 +122,8 @@ api_types! {
         version: Version as "schema::Version",
         /// A problem that does not affect readiness.
         warning?: String,
+        /// The code of the warning.
+        warning_code?: String,
     }
 }
 

@@ -65,6 +65,8 @@ api_types! {
         sinks: Vec<SinkStatus>,
         /// Actual or imminent loss of events, and what to do.
         warnings: Vec<String>,
+        /// The code of each warning, in the same order. Absent if there is none.
+        warning_codes?: Vec<String>,
     }
 
     /// The delivery of an environment's events to a sink.

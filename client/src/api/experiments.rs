@@ -71,6 +71,8 @@ api_types! {
         incomplete: bool,
         /// Reasons for caution.
         warnings: Vec<String>,
+        /// The code of each warning, in the same order. Absent if there is none.
+        warning_codes?: Vec<String>,
         /// The control first.
         variants: Vec<VariantResult>,
         /// Subjects that are excluded because they saw several variants.
@@ -239,5 +241,16 @@ api_types! {
         variants: Vec<VariantResult>,
         /// One per metric and variant other than the control.
         comparisons: Vec<Comparison>,
+    }
+}
+
+impl ExperimentResults {
+    /// Adds a warning and its code.
+    #[doc(hidden)]
+    pub fn warn(&mut self, warning: pennon_evaluator::lint::Warning) {
+        self.warnings.push(warning.message);
+        self.warning_codes
+            .get_or_insert_default()
+            .push(warning.code);
     }
 }

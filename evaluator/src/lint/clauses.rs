@@ -5,10 +5,10 @@ use std::fmt::Display;
 use serde_json::Value;
 
 use super::Warnings;
-use crate::Op;
 use crate::document::Clause;
 use crate::operators::instant::Instant;
 use crate::operators::lenient;
+use crate::{Code, Op};
 
 /// Checks the clauses of the rule at index `rule`.
 pub(super) fn check(clauses: &[Clause], rule: usize, warnings: &mut Warnings) {
@@ -33,13 +33,13 @@ pub(super) fn check(clauses: &[Clause], rule: usize, warnings: &mut Warnings) {
                  /rules/{rule}/when/{other}; all clauses of a rule must match, so use one rule \
                  for each alternative"
             );
-            warnings.add("never-matches", &at, message);
+            warnings.add(Code::NeverMatches, &at, message);
         }
     }
 }
 
 /// The code and message of the warning about one value.
-fn mistake(clause: &Clause, value: &Value) -> Option<(&'static str, String)> {
+fn mistake(clause: &Clause, value: &Value) -> Option<(Code, String)> {
     let op = clause.op;
     if op.is_temporal() {
         let millis = number(value)?;
@@ -54,33 +54,33 @@ fn mistake(clause: &Clause, value: &Value) -> Option<(&'static str, String)> {
             "{value} looks like {unit} but is read as milliseconds since 1970, in the year \
              {year}; write a timestamp such as \"2030-01-01T00:00:00Z\""
         );
-        return Some(("time-unit", message));
+        return Some((Code::TimeUnit, message));
     }
     if clause.is_on_key() && !clause.lenient && !value.is_string() {
         let message = format!(
             "the subject key is a string and never matches {value}; use \"in\" with \
              \"{value}\", or a separate attribute"
         );
-        return Some(("type-mismatch", message));
+        return Some((Code::TypeMismatch, message));
     }
     if op.is_numeric() && clause.is_on_version() && number(value)?.fract() != 0.0 {
         let message = format!(
             "\"{op}\" compares numbers, so version 2.10 is below 2.9 and 2.9.1 never \
              matches; use semver_{op}"
         );
-        return Some(("version-as-number", message));
+        return Some((Code::VersionAsNumber, message));
     }
     let text = value.as_str().filter(|_| op.is_textual())?;
     if text.is_empty() && op != Op::In {
         let message = "an empty string matches every string; remove it";
-        return Some(("always-matches", message.into()));
+        return Some((Code::AlwaysMatches, message.into()));
     }
     let is_wildcard = text.len() > 1 && (text.starts_with('*') || text.ends_with('*'));
     (is_wildcard && op != Op::Matches).then(|| {
         let message = format!(
             "\"{op}\" compares * literally; use starts_with or ends_with without it, or matches"
         );
-        ("literal-wildcard", message)
+        (Code::LiteralWildcard, message)
     })
 }
 
@@ -145,7 +145,7 @@ pub(super) fn check_text(text: &str, at: impl Display, warnings: &mut Warnings) 
     };
     let excerpt: String = text.chars().take(80).collect();
     warnings.add(
-        "stray-characters",
+        Code::StrayCharacters,
         at,
         format_args!("{excerpt:?} {problem}; text is compared exactly as written"),
     );

@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::{Documents, Warnings, rollout_pointer};
 use crate::document::{Bucketing, Clause, Policy, Rollout, Rule, Segment, SegmentRule};
-use crate::{FlagConfig, FlagKey, SUBJECT_KEY, SegmentKey, StateKey, TARGETING_KEY};
+use crate::{Code, FlagConfig, FlagKey, SUBJECT_KEY, SegmentKey, StateKey, TARGETING_KEY};
 
 /// A salt, the attribute hashed with it, and the algorithm.
 type HashInput = (String, String, &'static str);
@@ -121,7 +121,7 @@ pub(super) fn check_segment(
         let mut upstream = Upstream::new(lookup);
         upstream.extend(states(rule.when.iter().flat_map(Clause::segments)).collect());
         if let Some(clash) = upstream.clash(StateKey::segment(key), pointer, input) {
-            warnings.add("shared-salt", &clash.pointer, &clash);
+            warnings.add(Code::SharedSalt, &clash.pointer, &clash);
         }
     }
     if pointers.is_empty() {
@@ -134,7 +134,7 @@ pub(super) fn check_segment(
         if inputs.any(|input| pointers.contains_key(&input)) {
             for clash in of_flag(&config, &policy, lookup) {
                 if let Some(pointer) = pointers.get(&clash.input) {
-                    warnings.add("shared-salt", pointer, &clash);
+                    warnings.add(Code::SharedSalt, pointer, &clash);
                 }
             }
         }

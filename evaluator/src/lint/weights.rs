@@ -3,7 +3,7 @@
 use super::{Warnings, rollout_pointer};
 use crate::document::{Policy, Rollout};
 use crate::operators::ranges::{Ranges, gcd, moved, rebalanced};
-use crate::{FlagConfig, WEIGHT_SUM_MAX};
+use crate::{Code, FlagConfig, WEIGHT_SUM_MAX};
 
 pub(super) fn check(config: &FlagConfig, before: &Policy, after: &Policy, warnings: &mut Warnings) {
     for (rule, new) in after.rollouts() {
@@ -23,7 +23,7 @@ pub(super) fn check(config: &FlagConfig, before: &Policy, after: &Policy, warnin
             && let Some(message) = compare(old, new)
         {
             warnings.add(
-                "needless-reassignment",
+                Code::NeedlessReassignment,
                 rollout_pointer(rule) + "/weights",
                 message,
             );

@@ -91,7 +91,9 @@ impl<'a> Report<'a> {
             outcomes: Some(self.outcomes()).filter(|all| !all.is_empty()),
             breakdowns: Some(self.breakdowns()).filter(|all| !all.is_empty())
         });
-        results.warnings = warnings::warnings(self, &results);
+        for warning in warnings::warnings(self, &results) {
+            results.warn(warning);
+        }
         results.verdict = verdict::verdict(self, &results);
         results
     }

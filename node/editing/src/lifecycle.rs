@@ -7,7 +7,7 @@ use pennon_evaluator::document::{Document, Flag, Policy, Rollout, Rule, Serve};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::state::ExperimentState;
 use pennon_evaluator::{
-    EvaluationState, Experiment, Fault, KeyError, LAYER_SLOTS, Layer, StateKind,
+    Code, EvaluationState, Experiment, Fault, KeyError, LAYER_SLOTS, Layer, StateKind,
 };
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
@@ -62,7 +62,7 @@ impl<'a> Edit<'a> {
             "flag {} is disabled, so every subject gets its off variant until it is enabled",
             self.object.key()
         );
-        let disabled = (!self.policy.enabled).then(|| Warning::new("flag-disabled", message));
+        let disabled = (!self.policy.enabled).then(|| Code::FlagDisabled.warning(message));
         self.notes.iter().cloned().chain(disabled)
     }
 
@@ -110,7 +110,7 @@ impl<'a> Edit<'a> {
                     "this is the flag's first targeting, so its default is now {}",
                     request.control
                 );
-                self.notes.push(Warning::new("note", message));
+                self.notes.push(Code::Note.warning(message));
             }
         } else {
             let ExperimentStart {
@@ -141,7 +141,7 @@ impl<'a> Edit<'a> {
             );
             if ExperimentDesign::of(&rules).has_unequal_splits {
                 let message = "its rules have different weights, so it cannot have a winner; give them the same weights";
-                self.note(Warning::new("note", message.into()));
+                self.note(Code::Note.warning(message.into()));
             }
         }
         self.positions()
@@ -166,7 +166,7 @@ impl<'a> Edit<'a> {
                 words::serve(before),
                 words::serve(&rule.serve)
             );
-            self.notes.push(Warning::new("note", message));
+            self.notes.push(Code::Note.warning(message));
         }
         self.policy.rules.insert(at, rule);
         Ok(())
@@ -274,7 +274,7 @@ impl<'a> Edit<'a> {
         let write = lint::Write::over(self.view, &self.object, &text);
         let mut warnings = write.warnings(self.view).into_iter();
         if let Some(found) = warnings.find(|one| {
-            one.code == "shared-salt" && one.pointer.starts_with(&format!("/rules/{at}/"))
+            one.is(Code::SharedSalt) && one.pointer.starts_with(&format!("/rules/{at}/"))
         }) {
             return collision(found.message);
         }
@@ -365,7 +365,7 @@ impl<'a> Edit<'a> {
         if was_edited {
             let message =
                 "the policy changed after the stop, so the variant comes after its targeted rules";
-            self.notes.push(Warning::new("note", message.into()));
+            self.notes.push(Code::Note.warning(message.into()));
         }
         for RemovedRule { index, rule } in &config.removed_rules {
             let mut rule = Rule::from_json(&rule.clone().into())

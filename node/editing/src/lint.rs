@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy, Segment};
 use pennon_evaluator::lint::{self, Documents, Warning};
 use pennon_evaluator::{
-    EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, StateKey, Version, parse_json,
+    Code, EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, StateKey, Version, parse_json,
 };
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Machine, Object};
@@ -81,7 +81,7 @@ impl<'a> Write<'a> {
                 let exists = |name: &str| after.text(&ObjectId::environment_object(name)).is_some();
                 let unknown = names.filter(|name| !exists(name)).map(|name| {
                     let message = format!("there is no environment {name:?}, so it has no events");
-                    Warning::new("unknown-environment", message)
+                    Code::UnknownEnvironment.warning(message)
                 });
                 Some(unknown.collect())
             }
@@ -101,10 +101,9 @@ impl<'a> Write<'a> {
         let mut found = Vec::new();
         match (self.previous.and_then(is_hidden), now) {
             (Some(true), Some(false)) => found.push(visible_to_browsers(key)),
-            (Some(false), Some(true)) => found.push(Warning::new(
-                "hidden-from-browsers",
-                format!("pages that use {key} now get the default in their code"),
-            )),
+            (Some(false), Some(true)) => found.push(Code::HiddenFromBrowsers.warning(format!(
+                "pages that use {key} now get the default in their code"
+            ))),
             _ => {}
         }
         let variants = ObjectId::flag(stored::variant_flag_key(key).as_str());
@@ -113,7 +112,7 @@ impl<'a> Write<'a> {
                 "browser tokens can still read {}; make it server-only too",
                 variants.key()
             );
-            found.push(Warning::new("visible-to-browsers", message));
+            found.push(Code::VisibleToBrowsers.warning(message));
         }
         found
     }
@@ -154,13 +153,13 @@ impl<'a> Write<'a> {
             "{key} has its own rules, and serves disabled to the subjects that they do not match; \
              edit it too"
         );
-        (is_edit && is_retargeted && has_gap).then(|| Warning::new("variants-not-updated", message))
+        (is_edit && is_retargeted && has_gap).then(|| Code::VariantsNotUpdated.warning(message))
     }
 }
 
 pub(crate) fn visible_to_browsers(flag: &str) -> Warning {
     let message = format!("{flag} was server-only; any browser token can now read its values");
-    Warning::new("visible-to-browsers", message)
+    Code::VisibleToBrowsers.warning(message)
 }
 
 /// The objects that these writes may archive or delete, with their values so far.
@@ -205,7 +204,7 @@ pub fn left_running(after: &Machine, object: &ObjectId, previous: &str) -> Vec<W
         (ObjectKind::Experiment, None) => Vec::from_iter(orphaned_rule(after, object, previous)),
         _ => Vec::new(),
     };
-    let warning = |message| Warning::new("left-running", message);
+    let warning = |message| Code::LeftRunning.warning(message);
     messages.into_iter().map(warning).collect()
 }
 
@@ -242,7 +241,7 @@ pub fn off_is_caller_default(view: &Machine, policy: &ObjectId) -> Option<Warnin
         flag.off_variant
     );
     let is_null = flag.is_caller_default(&flag.off_variant);
-    is_null.then(|| Warning::new("off-is-caller-default", message))
+    is_null.then(|| Code::OffIsCallerDefault.warning(message))
 }
 
 /// Names the flags changed since `version` that clients of state format 1 cannot evaluate.
@@ -257,7 +256,7 @@ pub fn withheld(view: &Machine, environment: &EnvironmentKey, version: Version) 
          {environment}: {}",
         names.join(", ")
     );
-    (!flags.is_empty()).then(|| Warning::new("needs-newer-client", message))
+    (!flags.is_empty()).then(|| Code::NeedsNewerClient.warning(message))
 }
 
 struct Scope<'a>(&'a dyn Objects, &'a EnvironmentKey);

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use pennon_evaluator::Code;
 use pennon_evaluator::document::{Policy, Rule};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
@@ -135,7 +136,7 @@ pub(crate) fn altered(owner: &Owner, before: &Policy, after: &Policy) -> Option<
             "this changes the rule of {owner}; if that reassigns subjects, its results start over"
         ),
     };
-    Some(Warning::new("managed-rule-changed", message))
+    Some(Code::ManagedRuleChanged.warning(message))
 }
 
 /// The rules that are new before the first rule of `owner`, or new after it.
@@ -156,7 +157,7 @@ fn reordered(owner: &Owner, old: &[Rule], new: &[Rule]) -> Vec<Warning> {
                  subjects in there; move it before rule {}",
                 is + 1
             );
-            return Some(Warning::new("after-managed-rule", message));
+            return Some(Code::AfterManagedRule.warning(message));
         }
         let consequence = match owner.is_rollout() {
             _ if rule.matches_everyone() => "it matches all subjects, so none gets there",
@@ -164,7 +165,7 @@ fn reordered(owner: &Owner, old: &[Rule], new: &[Rule]) -> Vec<Warning> {
             false => "the subjects that it matches leave the experiment",
         };
         let message = format!("rule {position} comes before the rule of {owner}: {consequence}");
-        Some(Warning::new("managed-rule-shadowed", message))
+        Some(Code::ManagedRuleShadowed.warning(message))
     };
     new.iter().enumerate().filter_map(check).collect()
 }
@@ -183,7 +184,7 @@ fn unowned(rule: &Rule, position: usize) -> Option<Warning> {
             rule.experiment()?.key
         )
     };
-    Some(Warning::new("managed-rule-copied", message))
+    Some(Code::ManagedRuleCopied.warning(message))
 }
 
 /// Whether `new` is `old`, perhaps with other weights or clauses.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
+use pennon_evaluator::{Code, EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Machine, project_in};
 use pennon_raft_store::plan::{Operation, Rejection, Request, RequestedWrite, check_projects};
@@ -72,7 +72,7 @@ pub fn dependents<'a>(
             format!("project {name}")
         });
         let message = format!("this affects {whom}: {}", uses.join("; "));
-        Warning::new("other-project", message)
+        Code::OtherProject.warning(message)
     });
     warnings.collect()
 }
@@ -159,5 +159,5 @@ pub fn left(before: &Machine, write: &RequestedWrite) -> Option<Warning> {
         format!("the {object} leaves project {project}, whose editors can no longer change it");
     project_in(text)
         .is_none()
-        .then(|| Warning::new("leaves-project", message))
+        .then(|| Code::LeavesProject.warning(message))
 }

@@ -1,53 +1,56 @@
 //! Reasons to be cautious about results.
 
 use pennon_client::api::ExperimentResults;
+use pennon_evaluator::Code;
+use pennon_evaluator::lint::Warning;
 
 use super::Report;
 use crate::sums::has_many_unmatched;
 
-pub(super) fn warnings(report: Report<'_>, results: &ExperimentResults) -> Vec<String> {
+pub(super) fn warnings(report: Report<'_>, results: &ExperimentResults) -> Vec<Warning> {
     let (sums, subjects) = (report.sums(), report.subjects());
-    let mut warnings = sums.incomplete.clone();
+    let incomplete = sums.incomplete.iter().cloned();
+    let mut warnings = Vec::from_iter(incomplete.map(|why| Code::IncompleteEvents.warning(why)));
     if sums.multiple_variants > subjects / 99 {
         warnings.push(
-            "more than 1% of the subjects saw several variants; check that subject keys are stable"
-                .into(),
+            Code::MultipleVariants.warning("more than 1% of the subjects saw several variants; check that subject keys are stable"
+                .into()),
         );
     }
     if sums.unknown_variant > 0 {
-        warnings.push(format!(
+        warnings.push(Code::UnknownVariant.warning(format!(
             "subjects excluded because their variant is not in the experiment: {}",
             sums.unknown_variant
-        ));
+        )));
     }
     if sums.outdated_exposures > subjects / 100 {
-        warnings.push(format!(
+        warnings.push(Code::OutdatedExposures.warning(format!(
             "{} exposures are ignored, because they name a version from before this phase; \
              check for stale clients, or omit `version` when you post exposures",
             sums.outdated_exposures
-        ));
+        )));
     }
     if sums.without_unit > 0 && report.flaw().is_none() {
-        warnings.push(format!(
+        warnings.push(Code::MissingUnit.warning(format!(
             "subjects that count as their own unit, because their exposures name none: {}",
             sums.without_unit
-        ));
+        )));
     }
     warnings.extend(about_outcomes(report));
     warnings.extend(about_cuped(report, results));
     for breakdown in results.breakdowns.iter().flatten() {
         if breakdown.groups.iter().all(|group| group.value.is_none()) {
-            warnings.push(format!(
+            warnings.push(Code::MissingAttribute.warning(format!(
                 "no exposure has the attribute {}; subjects must have it, \
                  and clients send it from 0.3.0 on",
                 breakdown.attribute
-            ));
+            )));
         }
     }
     warnings
 }
 
-fn about_outcomes(report: Report<'_>) -> Vec<String> {
+fn about_outcomes(report: Report<'_>) -> Vec<Warning> {
     let quoted = |keys: &[String]| {
         Vec::from_iter(keys.iter().map(|key| format!("{:?}", format!("{key:.64}")))).join(", ")
     };
@@ -62,31 +65,31 @@ fn about_outcomes(report: Report<'_>) -> Vec<String> {
                 ),
                 _ => String::new(),
             };
-            warnings.push(format!(
+            warnings.push(Code::UnmatchedOutcomes.warning(format!(
                 "{} outcomes of {metric} match no subject, and {} are used; \
                  unless they are of users who never see this experiment, \
                  check the subject keys{keys}",
                 counts.unmatched, counts.used
-            ));
+            )));
         }
         if counts.just_early >= 10 && counts.just_early > counts.used / 5 {
-            warnings.push(format!(
+            warnings.push(Code::EarlyOutcomes.warning(format!(
                 "{} outcomes of {metric} are ignored, \
                  because they are dated just before their exposure; \
                  if the variant can have caused them, check the clocks",
                 counts.just_early
-            ));
+            )));
         }
     }
     warnings
 }
 
-fn about_cuped(report: Report<'_>, results: &ExperimentResults) -> Option<String> {
+fn about_cuped(report: Report<'_>, results: &ExperimentResults) -> Option<Warning> {
     report.config.cuped_seconds?;
     if report.summed.lacks_history {
-        return Some(
+        return Some(Code::WeakCuped.warning(
             "CUPED is weaker, because outcomes from before the exposures were evicted".into(),
-        );
+        ));
     }
     let comparisons = results.comparisons.iter();
     let unadjusted =
@@ -94,9 +97,9 @@ fn about_cuped(report: Report<'_>, results: &ExperimentResults) -> Option<String
     let mut metrics = Vec::from_iter(unadjusted.map(|one| one.metric.as_str()));
     metrics.dedup();
     (!metrics.is_empty()).then(|| {
-        format!(
+        Code::WeakCuped.warning(format!(
             "CUPED does not apply to {}: no outcomes from before the exposures vary",
             metrics.join(", ")
-        )
+        ))
     })
 }

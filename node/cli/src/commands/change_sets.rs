@@ -9,7 +9,7 @@ use pennon_client::api::{Change, ChangesWritten, DryRun, PendingWritten, ops};
 use pennon_editing::present::named;
 use pennon_editing::stored::segments_named;
 use pennon_evaluator::document::{Document, Policy};
-use pennon_evaluator::{DEPTH_MAX, Version};
+use pennon_evaluator::{Code, DEPTH_MAX, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::{Value, json};
@@ -217,9 +217,9 @@ impl<'a> ChangeSets<'a> {
         if why.is_dry_run() {
             self.validate(asking, why).await?;
         }
-        all.retain(|one| !why.is_override || one.code != "approval-required");
+        all.retain(|one| !why.is_override || !one.is(Code::ApprovalRequired));
         if !why.is_dry_run() || why.is_deferred() {
-            all.retain(|one| !matches!(&*one.code, "approval-required" | "pending-change"));
+            all.retain(|one| !one.is(Code::ApprovalRequired) && !one.is(Code::PendingChange));
         }
         warnings::report(&asking.terminal, &all);
         Ok(())
@@ -243,7 +243,7 @@ impl<'a> ChangeSets<'a> {
         let previewed = asking.question(DryRun::new(post)).await;
         if let Ok(preview) = &previewed {
             let all = preview.warnings.iter();
-            let conflicts = all.filter(|one| one.code == "pending-conflict");
+            let conflicts = all.filter(|one| one.is(Code::PendingConflict));
             warnings::report(&asking.terminal, conflicts);
         }
         let unchecked = match previewed {

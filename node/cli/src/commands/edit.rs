@@ -17,6 +17,7 @@ use pennon_editing::edits::EditError;
 use pennon_editing::edits::ids::read_edit;
 use pennon_editing::edits::targeting::{Edit, Targeting, initial_policy};
 use pennon_editing::managed::Owner;
+use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectKind;
@@ -112,7 +113,7 @@ impl ReviewArgs {
         // The response to the write says how it interferes with other changes.
         preview
             .warnings
-            .retain(|warning| warning.code != "pending-change");
+            .retain(|warning| !warning.is(Code::PendingChange));
         // Members are added or removed whatever the segment has by then. Only a put can set a project.
         let is_put = preview.changes.iter().any(|change| change["op"] == "put");
         if let Some(members) = &request.members
@@ -143,7 +144,7 @@ impl ReviewArgs {
         }
         let checked = asking.question(ops::CheckChanges::new(&json!(preview.changes)));
         let mut warnings = checked.await.ok()?.into_inner().warnings.into_iter();
-        warnings.find(|one| one.code == "approval-required")
+        warnings.find(|one| one.is(Code::ApprovalRequired))
     }
 
     fn confirm(
@@ -222,7 +223,7 @@ impl ReviewArgs {
         notes.extend(targeting.apply(edit).map_err(|why| policy.failure(why))?);
         if is_change && ignoring_case(&targeting.policy) < before {
             let text = "the rule no longer ignores case; to keep that, add --ignore-case";
-            notes.push(Warning::new("note", text.to_owned()));
+            notes.push(Code::Note.warning(text.to_owned()));
         }
         if let Some(expected) = expected {
             let values = [targeting.policy.to_json_like(&expected), expected];

@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use pennon_editing::lint::{self, Objects};
 use pennon_editing::managed::Owner;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{EnvironmentKey, FlagKey, SegmentKey};
+use pennon_evaluator::{Code, EnvironmentKey, FlagKey, SegmentKey};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 
 use crate::compact::Compact;
@@ -24,8 +24,14 @@ pub fn report<'a>(terminal: &Terminal, warnings: impl IntoIterator<Item = &'a Wa
 
 /// Prints only what a write did to pending changes, projects, other flags and events, for a command that has printed its own review.
 pub(crate) fn report_consequences(terminal: &Terminal, warnings: &[Warning]) {
-    let codes = "pending-change negated-prerequisite deletes-events other-project leaves-project";
-    let is_wanted = |one: &&Warning| codes.split(' ').any(|code| code == one.code);
+    let codes = [
+        Code::PendingChange,
+        Code::NegatedPrerequisite,
+        Code::DeletesEvents,
+        Code::OtherProject,
+        Code::LeavesProject,
+    ];
+    let is_wanted = |one: &&Warning| codes.iter().any(|code| one.is(*code));
     report(terminal, warnings.iter().filter(is_wanted));
 }
 

@@ -18,8 +18,8 @@ pub mod targeting;
 pub mod values;
 mod variants;
 
-use pennon_evaluator::Fault;
 use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, Fault};
 use pennon_raft_store::command::{ObjectId, Refusal};
 use serde_json::Value;
 
@@ -68,7 +68,7 @@ impl From<Vec<Fault>> for EditError {
 
 /// Something that the user should know before saving.
 fn note(message: impl Into<String>) -> Warning {
-    Warning::new("note", message.into())
+    Code::Note.warning(message.into())
 }
 
 pub fn list(value: &Value) -> &[Value] {

@@ -1,5 +1,6 @@
 //! What a review says about a valid policy that may not do what its author expects.
 
+use pennon_evaluator::Code;
 use pennon_evaluator::document::{Flag, Policy, Rule};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
@@ -97,5 +98,5 @@ fn incomplete_exclusion(flag: &Flag, policy: &Policy, at: usize) -> Option<Warni
         at + 1,
         earlier.join(", ")
     );
-    (!earlier.is_empty()).then(|| Warning::new("incomplete-exclusion", message))
+    (!earlier.is_empty()).then(|| Code::IncompleteExclusion.warning(message))
 }

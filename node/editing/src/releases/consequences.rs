@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pennon_evaluator::document::{Document, Flag, Policy, is_enabled};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{StateKey, StateKind, Version};
+use pennon_evaluator::{Code, StateKey, StateKind, Version};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Draft, Operation, RequestedWrite};
@@ -25,7 +25,7 @@ const WARNINGS_MAX: usize = 100;
 pub const REVIEWED_WRITES_MAX: usize = 50;
 
 fn warning(message: String) -> Warning {
-    Warning::new("pending-change", message)
+    Code::PendingChange.warning(message)
 }
 
 /// Which of these pending changes were suspended, lapsed or lost their approval at `version` or later.
@@ -94,7 +94,7 @@ pub(crate) fn turned_on(view: &Machine, policy: &ObjectId) -> Vec<Warning> {
             "disabling {off} turns {on} on for more subjects: \
              it has {off} as a negated prerequisite"
         );
-        Warning::new("negated-prerequisite", message)
+        Code::NegatedPrerequisite.warning(message)
     });
     warnings.collect()
 }
@@ -187,11 +187,13 @@ pub(super) fn widened(view: &Machine, caller: &Caller, object: &ObjectId) -> Vec
 }
 
 /// The pending changes of the segments and prerequisites that a new value of a policy begins to use, directly or not.
+/// `own` is the pending change that writes the value, which is left out.
 pub(super) fn inherited(
     view: &Machine,
     caller: &Caller,
     object: &ObjectId,
     text: &str,
+    own: Option<&str>,
 ) -> Vec<Warning> {
     let is_relevant = object.kind() == ObjectKind::Policy && view.unfinished().next().is_some();
     let Some(environment) = object.environment().filter(|_| is_relevant) else {
@@ -226,6 +228,7 @@ pub(super) fn inherited(
         unvisited.extend(below.into_iter().filter(|one| new.insert(one.clone())));
     }
     let pending = new.iter().flat_map(|used| view.pending_on(used));
+    let pending = pending.filter(|(key, _)| own != Some(key));
     let visible = pending.filter(|(key, _)| caller.may_see_pending(view, key)); // I12
     let warnings = visible.map(|(key, change)| {
         let (flag, summary) = (object.key(), change.summary());
@@ -356,7 +359,7 @@ fn turns_on<'a>(
         names.push(format!("and {} more", disabled.len() - NAMED_MAX));
     }
     let message = format!("this enables disabled flags: {}", names.join(", "));
-    (!names.is_empty()).then(|| Warning::new("turns-on", message))
+    (!names.is_empty()).then(|| Code::TurnsOn.warning(message))
 }
 
 /// What follows from writes, as far as the state before them tells.
@@ -377,7 +380,7 @@ pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) ->
             found.extend(widened(before, caller, object));
         }
         if let Operation::Put(text) = operation {
-            found.extend(inherited(before, caller, object, text));
+            found.extend(inherited(before, caller, object, text, None));
         }
         if matches!(operation, Operation::Put(text) if object.kind() == ObjectKind::Policy && is_enabled(text) == Some(false))
         {

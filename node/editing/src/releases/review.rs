@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pennon_client::api::ObjectDiff;
 use pennon_evaluator::document::{Document, Policy, Segment};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{EnvironmentKey, FlagKey, MemberAction, MemberEdit, SegmentKey};
+use pennon_evaluator::{Code, EnvironmentKey, FlagKey, MemberAction, MemberEdit, SegmentKey};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Clash, Draft, clashes, expected_effect};
@@ -109,14 +109,10 @@ impl Review<'_> {
         );
         for (write, object) in change.writes.iter().zip(change.objects()) {
             if write.op == PendingOp::Put && object.kind() == ObjectKind::Policy {
+                let text = write.value.to_string();
                 let others =
-                    consequences::inherited(view, self.caller, &object, &write.value.to_string());
-                let own = format!("pending change {} ", self.key);
-                found.extend(
-                    others
-                        .into_iter()
-                        .filter(|one| !one.message.starts_with(&own)),
-                );
+                    consequences::inherited(view, self.caller, &object, &text, Some(self.key));
+                found.extend(others);
             }
         }
         if let Some(ramp) = &change.rollout {
@@ -125,7 +121,7 @@ impl Review<'_> {
                 Policy::from_json(&change.writes[0].before).ok().as_ref(),
             ));
         }
-        let mut note = |message: String| found.push(Warning::new("pending-change", message));
+        let mut note = |message: String| found.push(Code::PendingChange.warning(message));
         for (write, object) in change.writes.iter().zip(change.objects()) {
             let is_on =
                 |policy: &Value| Policy::from_json(policy).is_ok_and(|policy| policy.enabled);
@@ -220,7 +216,7 @@ impl Review<'_> {
                 }
             }
         }
-        let warning = |message| Warning::new("pending-conflict", message);
+        let warning = |message| Code::PendingConflict.warning(message);
         messages.into_iter().map(warning).collect()
     }
 
@@ -250,15 +246,11 @@ impl Review<'_> {
                     "{other} writes the same part; whichever is applied first makes the other lapse"
                 ),
             };
-            let is_sequence = matches!(clash, Clash::Replaces | Clash::IsReplaced);
-            Some(Warning::new(
-                if is_sequence {
-                    "note"
-                } else {
-                    "pending-conflict"
-                },
-                message,
-            ))
+            let code = match clash {
+                Clash::Replaces | Clash::IsReplaced => Code::Note,
+                _ => Code::PendingConflict,
+            };
+            Some(code.warning(message))
         })
     }
 }

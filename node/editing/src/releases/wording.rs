@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pennon_evaluator::SUBJECT_KEY;
 use pennon_evaluator::document::Policy;
 use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, SUBJECT_KEY};
 use pennon_raft_store::values::{
     Metric, MetricDirection, MetricKind, Ramp, RolloutGuard, Tolerance,
 };
@@ -135,7 +135,7 @@ pub(super) fn warnings(ramp: &Ramp, before: Option<&Policy>) -> Vec<Warning> {
     }
     messages
         .into_iter()
-        .map(|message| Warning::new("rollout", message))
+        .map(|message| Code::Rollout.warning(message))
         .collect()
 }
 

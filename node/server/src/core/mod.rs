@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pennon_analysis::index::Indexes;
 use pennon_client::api::{EventStatus, SinkStatus};
-use pennon_evaluator::{Environment, EnvironmentKey, Snapshot, Version};
+use pennon_evaluator::{Code, Environment, EnvironmentKey, Snapshot, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome, Refusal};
 use pennon_raft_store::exposures::{Exposure, Exposures, Stored};
@@ -298,16 +298,10 @@ impl Core {
             store.usage(environment),
             self.sinks.status(store, environment),
         );
-        let mut warnings = Vec::from_iter(retention::warning(
-            environment,
-            usage,
-            self.sharing.time_ms(),
-        ));
-        warnings.extend(retention::refusals(
-            store,
-            environment,
-            self.sharing.time_ms(),
-        ));
+        let now_ms = self.sharing.time_ms();
+        let eviction = retention::warning(environment, usage, now_ms);
+        let mut warnings = Vec::from_iter(eviction.map(|why| Code::ShortRetention.warning(why)));
+        warnings.extend(retention::refusals(store, environment, now_ms));
         for SinkStatus {
             name,
             lag,
@@ -321,42 +315,44 @@ impl Core {
         {
             if error.is_some() || *stalled_seconds >= 15 {
                 let why = error.as_deref().unwrap_or("see the leader's log");
-                warnings.push(format!(
+                warnings.push(Code::SinkStalled.warning(format!(
                     "sink {name} is stalled, {lag} events behind: {why}"
-                ));
+                )));
             }
             if *gap {
-                warnings.push(format!(
+                warnings.push(Code::SinkGap.warning(format!(
                     "sink {name} lacks events that the nodes have evicted"
-                ));
+                )));
             }
             if let Some(count) = oversized {
-                warnings.push(format!(
+                warnings.push(Code::SinkOversized.warning(format!(
                     "sink {name} skipped {count} events that exceed the topic's max.message.bytes; \
                      the leader's log has their ids"
-                ));
+                )));
             }
             if let Some(count) = missing {
-                warnings.push(format!(
+                warnings.push(Code::SinkMissing.warning(format!(
                     "sink {name} lacks {count} delivered events, which will be sent again; \
                      if this recurs, check that all its servers share one replicated table"
-                ));
+                )));
             }
         }
         if let dropped @ 1.. = self.recorder.dropped() {
-            warnings.push(format!(
+            warnings.push(Code::ExposuresDropped.warning(format!(
                 "node {} dropped {dropped} exposures of its own evaluations, in all environments; \
                  see --exposures-rate",
                 self.name
-            ));
+            )));
         }
+        let codes = Vec::from_iter(warnings.iter().map(|one| one.code.clone()));
         build!(EventStatus {
             retained: usage.retained,
             evicted: usage.evicted,
             max_events: usage.budget.events,
             days: usage.budget.age.as_secs() / retention::DAY.as_secs(),
             sinks,
-            warnings
+            warnings: warnings.into_iter().map(|one| one.message).collect(),
+            warning_codes: (!codes.is_empty()).then_some(codes)
         })
     }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
+use pennon_evaluator::Code;
+use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::exposures::{Budget, Exposures, Loss, LossCause, Usage};
 use pennon_raft_store::machine::Machine;
@@ -90,17 +92,17 @@ pub(super) fn begin_epochs(
 }
 
 /// The reasons for which an environment rejects events, or has lately lost some.
-pub(crate) fn refusals(store: &Exposures, environment: &str, now_ms: u64) -> Vec<String> {
+pub(crate) fn refusals(store: &Exposures, environment: &str, now_ms: u64) -> Vec<Warning> {
     let mut found = Vec::new();
     let is_recent = |loss: &Loss| {
         loss.cause == LossCause::BrowserBudget
             && now_ms.saturating_sub(loss.until_ms) < DAY.as_millis() as u64
     };
     if store.losses(environment, None).iter().any(is_recent) {
-        found.push(format!(
+        found.push(Code::BrowserBudgetFull.warning(format!(
             "browser events were rejected, because their budget is full; \
              raise it with: pennon retention put {environment} --value '{{\"events\": N}}'"
-        ));
+        )));
     }
     let is_lost = |loss: &Loss| {
         matches!(loss.cause, LossCause::Damage | LossCause::Divergence)
@@ -108,16 +110,20 @@ pub(crate) fn refusals(store: &Exposures, environment: &str, now_ms: u64) -> Vec
     };
     if store.losses(environment, None).iter().any(is_lost) {
         found.push(
-            "events may have been lost within the last day, \
+            Code::IncompleteEvents.warning(
+                "events may have been lost within the last day, \
              so exports and results can be incomplete"
-                .into(),
+                    .into(),
+            ),
         );
     }
     if !store.has_room_for_names(environment) {
         found.push(
-            "too many distinct names were reported, \
+            Code::QuotaExceeded.warning(
+                "too many distinct names were reported, \
              so exposures of flags and variants that do not exist are rejected"
-                .into(),
+                    .into(),
+            ),
         );
     }
     found

@@ -4,9 +4,9 @@ use clap::{Arg, ArgGroup, Args, Subcommand};
 use pennon_editing::edits::percentages::Split;
 use pennon_editing::edits::targeting::{Choice, Edit};
 use pennon_editing::edits::values;
-use pennon_evaluator::Op;
 use pennon_evaluator::document::{Clause, Policy};
 use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, Op};
 use serde_json::json;
 
 use super::{PolicyArgs, ReviewArgs};
@@ -215,7 +215,7 @@ impl RuleFields {
         }
         if self.bucket_by.is_some() && matches!(self.choice()?, Choice::Variant(_)) {
             let text = "--bucket-by has no effect, because the rule serves one variant";
-            notes.push(Warning::new("note", text.to_owned()));
+            notes.push(Code::Note.warning(text.to_owned()));
         }
         Ok((when, notes))
     }

@@ -2,6 +2,7 @@
 
 use pennon_client::api::{Change, Environment, ObjectName, Preview};
 use pennon_editing::present::diff;
+use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::merge::merge;
@@ -61,9 +62,7 @@ impl ReviewArgs {
             return Err(unchanged());
         }
         if !self.subjects.is_empty() {
-            warnings.push(Warning::new(
-                "note",
-                "test subjects are not evaluated for an edit that follows other scheduled changes"
+            warnings.push(Code::Note.warning("test subjects are not evaluated for an edit that follows other scheduled changes"
                     .into(),
             ));
         }

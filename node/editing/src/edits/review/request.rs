@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pennon_client::api;
-use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, EnvironmentKey};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::{Machine, Object};
 use pennon_raft_store::plan::{Operation, Rejection, Request, WRITES_MAX};
@@ -183,5 +183,5 @@ fn approval_required(request: &Request) -> Warning {
         None => "this needs an approval, and is refused unless one is requested",
         Some(_) => "this needs an approval, so the restore is refused without an override",
     };
-    Warning::new("approval-required", message.into())
+    Code::ApprovalRequired.warning(message.into())
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use http::StatusCode;
 use http::header::{ALLOW, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use pennon_client::api;
-use pennon_evaluator::{Fault, Version};
+use pennon_evaluator::{Code, Fault, Version};
 use pennon_raft_store::command::{Expected, ObjectId, Refusal};
 use pennon_raft_store::plan::Rejection;
 use serde::Serialize;
@@ -65,7 +65,7 @@ pub(crate) enum Slug {
 /// What is said about one slug.
 struct Meaning {
     slug: Slug,
-    word: &'static str,
+    code: Code,
     status: StatusCode,
     title: &'static str,
     explanation: &'static str,
@@ -77,7 +77,7 @@ struct Meaning {
 static MEANINGS: [Meaning; 27] = [
     Meaning {
         slug: Slug::VersionConflict,
-        word: "version-conflict",
+        code: Code::VersionConflict,
         status: StatusCode::PRECONDITION_FAILED,
         title: "the object is not at the expected version",
         explanation: "Another write changed the object first. Nothing was changed. `current_version` is its version (0 if \
@@ -87,7 +87,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::PreconditionRequired,
-        word: "precondition-required",
+        code: Code::PreconditionRequired,
         status: StatusCode::PRECONDITION_REQUIRED,
         title: "a precondition is required",
         explanation: "PUT and DELETE require a precondition to prevent lost updates: If-Match: \"<version>\" (exactly this \
@@ -96,7 +96,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::Validation,
-        word: "validation",
+        code: Code::Validation,
         status: StatusCode::BAD_REQUEST,
         title: "the request is not valid",
         explanation: "The request is invalid. `faults` lists each error with a JSON pointer into the body (empty for the \
@@ -105,7 +105,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::ReferenceInUse,
-        word: "reference-in-use",
+        code: Code::ReferenceInUse,
         status: StatusCode::CONFLICT,
         title: "the object is still referenced",
         explanation: "The write would leave a dangling reference. `users` lists the referring objects. Update them first, \
@@ -114,7 +114,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::NotFound,
-        word: "not-found",
+        code: Code::NotFound,
         status: StatusCode::NOT_FOUND,
         title: "not found",
         explanation: "The path, the object or an object it depends on does not exist. See `detail`.",
@@ -122,7 +122,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::NotLeader,
-        word: "not-leader",
+        code: Code::NotLeader,
         status: StatusCode::SERVICE_UNAVAILABLE,
         title: "this node is not the leader",
         explanation: "The operation must run on the leader. Writes and linearizable reads are forwarded automatically and \
@@ -131,7 +131,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::NoQuorum,
-        word: "no-quorum",
+        code: Code::NoQuorum,
         status: StatusCode::SERVICE_UNAVAILABLE,
         title: "no leader with a quorum could be reached",
         explanation: "This node could not reach a leader with a quorum. Nothing was changed. Retry on any node; GET \
@@ -140,7 +140,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::NotFreshEnough,
-        word: "not-fresh-enough",
+        code: Code::NotFreshEnough,
         status: StatusCode::SERVICE_UNAVAILABLE,
         title: "this node is not fresh enough",
         explanation: "This node has not reached the requested version, or cannot confirm that its lag is within the \
@@ -150,7 +150,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::OutcomeUnknown,
-        word: "outcome-unknown",
+        code: Code::OutcomeUnknown,
         status: StatusCode::GATEWAY_TIMEOUT,
         title: "the outcome of the write is not known",
         explanation: "The write timed out after it was submitted: it may have been applied, or may still be. Retry with \
@@ -160,7 +160,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::IdempotencyMismatch,
-        word: "idempotency-mismatch",
+        code: Code::IdempotencyMismatch,
         status: StatusCode::UNPROCESSABLE_ENTITY,
         title: "the Idempotency-Key was used for another request",
         explanation: "An Idempotency-Key names one request: method, path, preconditions and body. Use a new key for a new request. \
@@ -169,7 +169,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::TooLarge,
-        word: "too-large",
+        code: Code::TooLarge,
         status: StatusCode::PAYLOAD_TOO_LARGE,
         title: "the request is too large",
         explanation: "The request body exceeds the limit for this path, given in `limit_bytes`.",
@@ -177,7 +177,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::RateLimited,
-        word: "rate-limited",
+        code: Code::RateLimited,
         status: StatusCode::SERVICE_UNAVAILABLE,
         title: "too many requests",
         explanation: "The token exceeded its rate limit (429; nothing was changed), or a queue is full: writes at the leader \
@@ -187,7 +187,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::Unauthenticated,
-        word: "unauthenticated",
+        code: Code::Unauthenticated,
         status: StatusCode::UNAUTHORIZED,
         title: "a token is required",
         explanation: "Authentication is on and the token is missing, unknown or revoked. Send Authorization: Bearer \
@@ -197,7 +197,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::Forbidden,
-        word: "forbidden",
+        code: Code::Forbidden,
         status: StatusCode::FORBIDDEN,
         title: "permission denied",
         explanation: "The token is valid but lacks permission; `detail` names its scope and the required one. The response \
@@ -206,7 +206,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::QuotaExceeded,
-        word: "quota-exceeded",
+        code: Code::QuotaExceeded,
         status: StatusCode::UNPROCESSABLE_ENTITY,
         title: "limit exceeded",
         explanation: "The write would exceed the limit named in `quota`, whose value is `max`. Nothing was changed. Delete \
@@ -217,7 +217,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::MethodNotAllowed,
-        word: "method-not-allowed",
+        code: Code::MethodNotAllowed,
         status: StatusCode::METHOD_NOT_ALLOWED,
         title: "method not allowed",
         explanation: "The Allow header lists the supported methods. GET /openapi.json describes them.",
@@ -225,7 +225,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::NotAcceptable,
-        word: "not-acceptable",
+        code: Code::NotAcceptable,
         status: StatusCode::NOT_ACCEPTABLE,
         title: "no acceptable media type",
         explanation: "Set Accept to text/event-stream or application/vnd.pennon.frames.",
@@ -233,7 +233,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::UnsupportedMediaType,
-        word: "unsupported-media-type",
+        code: Code::UnsupportedMediaType,
         status: StatusCode::UNSUPPORTED_MEDIA_TYPE,
         title: "unsupported media type",
         explanation: "Bodies are JSON. Send Content-Type: application/json.",
@@ -241,7 +241,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::RequestTimeout,
-        word: "request-timeout",
+        code: Code::RequestTimeout,
         status: StatusCode::REQUEST_TIMEOUT,
         title: "the request body did not arrive in time",
         explanation: "Reading the request body timed out. Nothing was changed. Retry the request.",
@@ -249,7 +249,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::NotReady,
-        word: "not-ready",
+        code: Code::NotReady,
         status: StatusCode::SERVICE_UNAVAILABLE,
         title: "this node is not ready",
         explanation: "This node cannot serve the requested kind of traffic now. See `reasons`.",
@@ -257,7 +257,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::MembershipRefused,
-        word: "membership-refused",
+        code: Code::MembershipRefused,
         status: StatusCode::CONFLICT,
         title: "membership change refused",
         explanation: "Nothing was changed. `detail` gives the reason: the remaining voters would have no quorum, the node \
@@ -266,7 +266,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::StateMoved,
-        word: "state-moved",
+        code: Code::StateMoved,
         status: StatusCode::PRECONDITION_FAILED,
         title: "the configuration changed concurrently",
         explanation: "A restore or an import applies only to the configuration it was compared with. Nothing was changed. \
@@ -275,7 +275,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::NotRetained,
-        word: "not-retained",
+        code: Code::NotRetained,
         status: StatusCode::GONE,
         title: "the version is no longer retained",
         explanation: "The requested version was trimmed from the history, so the object's state at that version is \
@@ -284,7 +284,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::FeatureNotEnabled,
-        word: "feature-not-enabled",
+        code: Code::FeatureNotEnabled,
         status: StatusCode::CONFLICT,
         title: "a member of the cluster runs an older release",
         explanation: "The write uses a feature that a member's release does not support. Nothing was changed. \
@@ -294,7 +294,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::ApprovalRequired,
-        word: "approval-required",
+        code: Code::ApprovalRequired,
         status: StatusCode::CONFLICT,
         title: "approval required",
         explanation: "An affected environment requires another person's approval. Nothing was changed. Send the write again \
@@ -303,7 +303,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::WrongState,
-        word: "wrong-state",
+        code: Code::WrongState,
         status: StatusCode::CONFLICT,
         title: "the state of a pending change does not allow this",
         explanation: "Nothing was changed. `detail` says where the pending change stands.",
@@ -311,7 +311,7 @@ static MEANINGS: [Meaning; 27] = [
     },
     Meaning {
         slug: Slug::Internal,
-        word: "internal",
+        code: Code::Internal,
         status: StatusCode::INTERNAL_SERVER_ERROR,
         title: "internal error",
         explanation: "See the node's log for the cause. A write may have been applied: retry with the same \
@@ -327,7 +327,7 @@ impl Slug {
     }
 
     pub(crate) fn as_str(self) -> &'static str {
-        self.meaning().word
+        self.meaning().code.as_str()
     }
 
     pub(crate) fn status(self) -> StatusCode {

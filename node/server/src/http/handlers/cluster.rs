@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use pennon_client::api;
 use pennon_editing::version::release;
-use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Digest, Version};
+use pennon_evaluator::{Code, Digest, Version};
 
 use pennon_raft_store::raft::{MemberChange, MemberStatus};
 
@@ -163,7 +162,7 @@ fn dry_run(
         summary: Some(format!(
             "{name} would {outcome}; voters: {voters} -> {after}"
         )),
-        warnings: vec![Warning::new("note", unchecked.into())]
+        warnings: vec![Code::Note.warning(unchecked.into())]
     });
     let decided = Decided {
         version: core.view().version(),

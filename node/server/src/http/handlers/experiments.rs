@@ -11,7 +11,7 @@ use pennon_client::api;
 use pennon_editing::lifecycle::Edit;
 use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Fault, FlagKey};
+use pennon_evaluator::{Code, Fault, FlagKey};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
 use pennon_raft_store::level::ANALYSIS;
 use pennon_raft_store::machine::Object;
@@ -231,7 +231,7 @@ impl Request {
                  and later results will be incomplete; add a ClickHouse sink, \
                  or raise the limits with: pennon retention put {environment}"
             );
-            Warning::new("short-retention", message)
+            Code::ShortRetention.warning(message)
         }))
     }
 }
@@ -303,16 +303,15 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
     }
     if config.is_final() {
         if !ship || late_seconds.is_some() {
-            edit.note(Warning::new(
-                "note",
-                "the results are already final, and do not change".into(),
-            ));
+            edit.note(
+                Code::Note.warning("the results are already final, and do not change".into()),
+            );
         }
     } else if request.read.view.level() >= ANALYSIS {
         config.late_seconds = late_seconds.or(config.late_seconds).or(Some(LATE_SECONDS));
     } else {
         let message = "until all nodes are upgraded, the results are final at the stop, and later outcomes do not count";
-        edit.note(Warning::new("note", message.into()));
+        edit.note(Code::Note.warning(message.into()));
     }
     // A ship after a stop leaves the sums alone, so that it can wait for an approval while they change.
     if !(config.is_final() || ship && config.is_stopped()) {
@@ -333,7 +332,7 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
     let latest = config.phases.last().and_then(|phase| phase.sums.as_ref());
     for reason in latest.iter().flat_map(|sums| &sums.incomplete) {
         let message = format!("the results are incomplete: {reason}");
-        edit.note(Warning::new("note", message));
+        edit.note(Code::Note.warning(message));
     }
     request
         .commit(&config, &edit, ship || config.is_running())
@@ -405,9 +404,10 @@ pub(crate) async fn results(call: Call) -> Result<Answer, Problem> {
         results.backend = backend.as_str().into();
         results.final_at = final_at.map(time);
         let delay = delay.filter(|_| final_at.is_some_and(|ms| ms <= now_ms));
-        results
-            .warnings
-            .extend(delay.map(|until| format!("the final results wait until {until}")));
+        if let Some(until) = delay {
+            let message = format!("the final results wait until {until}");
+            results.warn(Code::FinalResultsDelayed.warning(message));
+        }
         json::text(&results)
     });
     Ok(Answer::json(

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::api;
-use pennon_evaluator::{Environment, Freshness, judge};
+use pennon_evaluator::{Code, Environment, Freshness, judge};
 use pennon_raft_store::machine::View;
 
 use crate::cluster::health::Shortfall;
@@ -108,13 +108,17 @@ pub(crate) async fn ready(call: Call) -> Result<Answer, Problem> {
         Some(_) if closed => Some(COMPLAINT.to_owned()),
         complaint => complaint,
     };
-    let shortage = core.shortage().map(|shortage| shortage.to_string());
+    let warning = match core.shortage() {
+        Some(shortage) => Some(Code::LowDiskSpace.warning(shortage.to_string())),
+        None => complaint().map(|why| Code::NodeUnhealthy.warning(why)),
+    };
     let body = build!(api::Ready {
         status: "ready".into(),
         r#for: purpose.into(),
         node: call.app.name().into(),
         version: view.version(),
-        warning: shortage.or_else(complaint)
+        warning_code: warning.as_ref().map(|one| one.code.clone()),
+        warning: warning.map(|one| one.message)
     });
     Ok(Answer::json(decided, json::text(&body)))
 }

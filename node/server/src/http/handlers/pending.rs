@@ -11,7 +11,7 @@ use pennon_editing::releases::consequences;
 use pennon_editing::releases::review::Review;
 use pennon_editing::stored;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Fault, TokenRole, Version};
+use pennon_evaluator::{Code, Fault, TokenRole, Version};
 use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Refusal};
 use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::machine::View;
@@ -170,7 +170,7 @@ async fn try_queries(call: &Call, ramp: &Ramp) -> Result<Vec<Warning>, Problem> 
                 "{}; check the query, unless its series appear with the first step",
                 reading.sentence()
             );
-            notes.push(Warning::new("rollout", message));
+            notes.push(Code::Rollout.warning(message));
         }
     }
     Ok(notes)

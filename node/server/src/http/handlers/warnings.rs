@@ -10,7 +10,7 @@ use std::time::Duration;
 use pennon_editing::lint;
 use pennon_editing::managed::{self, Owner};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Version, document};
+use pennon_evaluator::{Code, Version, document};
 use pennon_raft_store::command::{ObjectId, ObjectKind, WriteResult};
 use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::machine::Object;
@@ -42,7 +42,7 @@ pub(super) fn deleted_events(core: &Core, deleted: &ObjectId) -> Option<Warning>
     let message = format!(
         "deleting {environment} also deletes its events ({stored}) and their counts; no backup restores them"
     );
-    Some(Warning::new("deletes-events", message))
+    Some(Code::DeletesEvents.warning(message))
 }
 
 /// The same for the writes of a pending change.

@@ -14,7 +14,7 @@ use pennon_editing::bookkeeping;
 use pennon_editing::projects;
 use pennon_editing::releases::consequences;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Digest, Token, TokenRole, Version};
+use pennon_evaluator::{Code, Digest, Token, TokenRole, Version};
 use pennon_raft_store::command::{
     Expected, ObjectId, ObjectKind, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
@@ -238,7 +238,7 @@ async fn other_projects(
     // A project's editor must also learn of a dependency that was added just before the write.
     if caller.has_limited_roles() && core.at_least(version, CURRENT_WAIT_MAX).await.is_err() {
         let message = "this node lags, so it may not name every project that this affects";
-        warnings.push(Warning::new("other-project", message.into()));
+        warnings.push(Code::OtherProject.warning(message.into()));
     }
     let is_bookkeeping = |result: &WriteResult| {
         let object = &result.object;
