@@ -32,8 +32,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HeaderName};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use pennon_evaluator::Version;
 use pennon_evaluator::wire::{HEADER_NODE, HEADER_STALENESS_MS};
+use pennon_evaluator::{Code, Version};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -453,6 +453,7 @@ impl Admin {
 
 fn unexpected(error: &serde_json::Error) -> Error {
     Error::protocol(format!("unexpected response format: {error}"))
+        .with_code(Code::UnexpectedResponse)
 }
 
 /// The requests that people make most.

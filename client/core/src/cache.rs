@@ -121,6 +121,8 @@ impl fmt::Display for CacheWarning {
     }
 }
 
+impl std::error::Error for CacheWarning {}
+
 /// Writes a state down; `None` when it is not known which cluster it is of, or it is too large.
 pub fn encode(held: &Held, identity: &Identity, written: SystemTime) -> Option<Vec<u8>> {
     let snapshot = held.snapshot.to_config_snapshot();

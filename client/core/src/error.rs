@@ -9,8 +9,10 @@
 use std::fmt;
 
 use http::StatusCode;
-use pennon_evaluator::Version;
+use pennon_evaluator::{Code, Version};
 use serde_json::{Map, Value};
+
+use crate::compat;
 
 /// What went wrong, where, and what that means for the caller.
 #[derive(Clone)]
@@ -21,6 +23,7 @@ pub struct Error {
 #[derive(Clone, Debug)]
 struct Inner {
     kind: Kind,
+    code: Option<Code>,
     message: String,
     endpoint: Option<String>,
     status: Option<StatusCode>,
@@ -75,6 +78,15 @@ impl Problem {
     /// Returns the end of its `type`, for example `version-conflict`; empty when it has none.
     pub fn slug(&self) -> &str {
         &self.slug
+    }
+
+    /// Returns its `code`, or that of its type if this release does not know the narrower one.
+    pub fn code(&self) -> Option<Code> {
+        let problem_type = Code::parse(&self.slug);
+        match self.field("code").and_then(Value::as_str) {
+            Some(code) => Code::parse(code).or(problem_type),
+            None => Some(compat::problem_code(problem_type?, &self.detail)),
+        }
     }
 
     /// Returns its `title`, empty when it has none.
@@ -200,6 +212,11 @@ impl Error {
         self.inner.problem.as_ref()
     }
 
+    /// Returns the code of a refusal, a timeout, a TLS failure or an unexpected response.
+    pub fn code(&self) -> Option<Code> {
+        self.inner.code.or_else(|| self.problem()?.code())
+    }
+
     /// Returns the slug of the problem document, empty without one.
     pub fn slug(&self) -> &str {
         self.problem().map_or("", Problem::slug)
@@ -238,6 +255,7 @@ impl Error {
     fn new(kind: Kind, message: String) -> Error {
         let inner = Inner {
             kind,
+            code: None,
             message,
             endpoint: None,
             status: None,
@@ -268,7 +286,7 @@ impl Error {
     }
 
     pub fn timed_out(message: impl Into<String>) -> Error {
-        Error::new(Kind::TimedOut, message.into())
+        Error::new(Kind::TimedOut, message.into()).with_code(Code::TimedOut)
     }
 
     pub fn protocol(message: impl Into<String>) -> Error {
@@ -312,6 +330,11 @@ impl Error {
 
     pub fn at(mut self, endpoint: impl fmt::Display) -> Error {
         self.inner.endpoint = Some(endpoint.to_string());
+        self
+    }
+
+    pub fn with_code(mut self, code: Code) -> Error {
+        self.inner.code = Some(code);
         self
     }
 
@@ -372,6 +395,19 @@ mod tests {
         assert_eq!(error.to_string(), "Bad Gateway (502)");
         assert_eq!((error.status(), error.slug()), (Some(502), ""));
         assert!(error.problem().is_none());
+    }
+
+    #[test]
+    fn a_code_takes_precedence_over_the_wording() {
+        for (sent, expected) in [
+            (None, Code::UnknownPath),
+            (Some("not-found"), Code::NotFound),
+            (Some("added-later"), Code::NotFound),
+        ] {
+            let body = serde_json::json!({"type": "/problems/not-found", "detail": "unknown path", "code": sent});
+            let error = Error::refused(StatusCode::NOT_FOUND, None, body.to_string().as_bytes());
+            assert_eq!(error.code(), Some(expected), "{sent:?}");
+        }
     }
 
     #[test]

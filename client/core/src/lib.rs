@@ -8,6 +8,8 @@
 
 pub mod broken;
 pub mod cache;
+#[doc(hidden)]
+pub mod compat;
 pub mod error;
 pub mod evaluation;
 pub mod exposures;

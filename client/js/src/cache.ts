@@ -21,7 +21,7 @@ export class Cache {
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException;
       if (code === 'ENOENT') return;
-      this.#writable = message.startsWith('damaged');
+      this.#writable = code === 'damaged';
       this.warn(`the flag cache is not used: ${this.#path}: ${message}`);
     }
   }

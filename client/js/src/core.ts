@@ -117,8 +117,8 @@ export class Core {
     this.#input.raw(this.#input.raw(0, json), payload);
     this.#input.forget();
     const length = this.#wasm.call(json.length, payload.length, this.clock.now(), this.clock.unixMs);
-    const reply = JSON.parse(this.#text(length)) as Reply | { error: string };
-    if ('error' in reply) throw new TypeError(reply.error);
+    const reply = JSON.parse(this.#text(length)) as Reply | { error: string; code: string | null };
+    if ('error' in reply) throw Object.assign(new TypeError(reply.error), reply.code && { code: reply.code });
     return reply;
   }
 

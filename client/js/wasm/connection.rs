@@ -105,18 +105,17 @@ impl Connection {
     }
 
     /// Fails only for bytes to start from.
-    pub(crate) fn handle(&mut self, io: Io, bytes: &[u8], flags: &mut Flags) -> Result<(), String> {
+    pub(crate) fn handle(
+        &mut self,
+        io: Io,
+        bytes: &[u8],
+        flags: &mut Flags,
+    ) -> Result<(), Box<dyn std::error::Error>> {
         let is_flush = matches!(io, Io::Flush);
         let may_upload = !self.is_on_demand || is_flush || matches!(io, Io::Upload);
         let event = match io {
-            Io::Cache => match cache::decode(bytes, &self.identity) {
-                Ok(restored) => Some(self.restore(restored)),
-                Err(warning) => return Err(warning.to_string()),
-            },
-            Io::Bootstrap => match cache::bootstrap_of(bytes, &self.identity) {
-                Ok(restored) => Some(self.restore(restored)),
-                Err(error) => return Err(error.to_string()),
-            },
+            Io::Cache => Some(self.restore(cache::decode(bytes, &self.identity)?)),
+            Io::Bootstrap => Some(self.restore(cache::bootstrap_of(bytes, &self.identity)?)),
             Io::Start => {
                 self.tell(Event::Caching, flags);
                 Some(Event::Start)
@@ -459,20 +458,22 @@ impl Connection {
                 Some(Event::Receipt { receipt, outcome })
             }
             Purpose::Upload(upload) => {
-                let read = |_| response::outcomes(body).map_err(Refusal::no_answer);
+                let read = |_| response::upload_answer(body).map_err(Refusal::no_answer);
                 let answer = match status.and_then(read) {
-                    Ok(outcomes) => Answer::Outcomes(outcomes),
+                    Ok(answer) => answer,
                     Err(refusal) => {
                         let at = &self.addresses[exchange.endpoint];
                         let message = format!("exposure upload failed: {} [{at}]", refusal.error);
                         self.commands.push(Command::Warn { message });
-                        refusal.final_upload_answer().unwrap_or(Answer::Later {
+                        let later = Answer::Later {
                             retry_after: refusal.retry_after,
                             unsent: refusal.is_unsent() || !exchange.is_written,
-                        })
+                        };
+                        refusal.final_upload_answer().unwrap_or(later).into()
                     }
                 };
-                self.uploads.landed(upload, answer, HostClock.now());
+                self.uploads
+                    .landed_with_codes(upload, answer, HostClock.now());
                 None
             }
             Purpose::Usage(used) => {

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_client_core::cache;
+use pennon_client_core::cache::{self, CacheWarning};
 use pennon_client_core::exposures::{CAPACITY_DEFAULT, check_capacity};
 use pennon_client_core::platform::clock::Clock;
 use pennon_client_core::snapshot::changes::Change;
@@ -27,7 +27,10 @@ pub(crate) struct Host {
 
 pub(crate) fn handle(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Vec<u8> {
     let reply = reply(host, message, payload);
-    let reply = reply.unwrap_or_else(|why| json!({ "error": why.to_string() }));
+    let reply = reply.unwrap_or_else(|why| {
+        let fault = why.downcast_ref().map(CacheWarning::fault);
+        json!({ "error": why.to_string(), "code": fault.map(|fault| fault.as_str()) })
+    });
     reply.to_string().into_bytes()
 }
 

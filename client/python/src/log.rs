@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use pennon_client::CacheFault;
 use tokio::sync::Notify;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, span};
@@ -63,7 +64,7 @@ impl tracing::Subscriber for Collector {
         let mut warning = Warning::default();
         event.record(&mut warning);
         // Processes that share a cache file leave the writing to one of them.
-        if warning.is_repeated || warning.message.contains("in-use:") {
+        if warning.is_repeated || warning.is_cache_in_use {
             return;
         }
         if let Some(log) = CURRENT.with_borrow(Clone::clone) {
@@ -89,11 +90,17 @@ struct Warning {
     message: String,
     /// A connection error is logged once per outage.
     is_repeated: bool,
+    is_cache_in_use: bool,
 }
 
 impl Visit for Warning {
     fn record_u64(&mut self, field: &Field, value: u64) {
         self.is_repeated |= field.name() == "times" && value > 1;
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.is_cache_in_use |=
+            field.name() == "cache_fault" && value == CacheFault::InUse.as_str();
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {

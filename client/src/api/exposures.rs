@@ -63,6 +63,8 @@ api_types! {
         outcome: String [extend("enum" = ["accepted", "duplicate", "rejected"])],
         /// Why it was rejected.
         detail?: String,
+        /// The code of the rejection, such as `unknown-metric`. Later releases may add codes.
+        code?: String,
     }
 
     /// Total exposures per variant.

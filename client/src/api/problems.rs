@@ -11,6 +11,8 @@ api_types! {
     struct Problem {
         /// `/problems/` and the error code. GET it for an explanation.
         r#type: String,
+        /// The error code, or a narrower cause such as `unknown-path`. Later releases may add causes.
+        code?: String,
         /// A summary of the error type.
         title: String,
         /// The HTTP status.
@@ -47,6 +49,14 @@ api_types! {
         available?: VersionRange,
     }
 
+    /// The token lacks a permission.
+    struct ForbiddenProblem {
+        /// The token in words, if it may not use the route.
+        caller?: String,
+        /// The object for whose project the token lacks a role.
+        object?: super::ObjectName,
+    }
+
     /// An inclusive range of versions.
     struct VersionRange {
         /// The oldest.
@@ -63,6 +73,8 @@ api_types! {
         line?: usize,
         /// The column of a JSON syntax error.
         column?: usize,
+        /// With the code `wrong-vendor`: the vendor whose format the file has.
+        vendor?: String,
     }
 
     /// A validation error.

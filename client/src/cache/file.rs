@@ -321,7 +321,8 @@ impl Cache {
         if let Some(warning) = &warning
             && self.status.warning.as_ref() != Some(warning)
         {
-            tracing::warn!("the flag cache is not used: {warning}");
+            let cache_fault = warning.fault().as_str();
+            tracing::warn!(cache_fault, "the flag cache is not used: {warning}");
         }
         self.status.warning = warning;
     }

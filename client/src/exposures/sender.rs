@@ -18,7 +18,7 @@ use pennon_client_core::{request, response};
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 
-use super::uploads::{Answer, Outcome, Upload, UploadId, Uploads};
+use super::uploads::{Answer, CodedAnswer, Upload, UploadId, Uploads};
 use super::{Exposures, LossLog, Queue, Recorder};
 use crate::error::Error;
 use crate::net::endpoint::{Connector, Endpoint};
@@ -45,7 +45,7 @@ pub(crate) struct Destination {
     pub(crate) token: Option<HeaderValue>,
 }
 
-type Sending = Pin<Box<dyn Future<Output = (Option<Open>, Result<Answer, Unsettled>)> + Send>>;
+type Sending = Pin<Box<dyn Future<Output = (Option<Open>, Result<CodedAnswer, Unsettled>)> + Send>>;
 
 /// Why nothing is known of the events.
 struct Unsettled {
@@ -87,7 +87,7 @@ pub(crate) struct Sender {
     destination: Destination,
     sending: Option<(UploadId, Sending)>,
     /// The answer to the last upload, until the next turn.
-    answered: Option<(UploadId, Answer)>,
+    answered: Option<(UploadId, CodedAnswer)>,
     kept: Option<Open>,
     /// When the last upload was sent.
     sent: Duration,
@@ -171,7 +171,7 @@ impl Sender {
     }
 
     /// Says what went wrong, the first time.
-    fn told(&mut self, answer: Result<Answer, Unsettled>) -> Answer {
+    fn told(&mut self, answer: Result<CodedAnswer, Unsettled>) -> CodedAnswer {
         let failed_before = std::mem::replace(&mut self.failing, answer.is_err());
         answer.unwrap_or_else(|Unsettled { refusal, unsent }| {
             self.denied |= refusal.error.is_denied();
@@ -182,6 +182,7 @@ impl Sender {
                 retry_after: refusal.retry_after,
                 unsent,
             }
+            .into()
         })
     }
 
@@ -193,7 +194,7 @@ impl Sender {
             self.uploads.connected();
         }
         if let Some((upload, answer)) = self.answered.take() {
-            self.uploads.landed(upload, answer, now);
+            self.uploads.landed_with_codes(upload, answer, now);
         }
         while self.uploads.have_room()
             && let Some(event) = self.waiting.try_recv()
@@ -287,7 +288,7 @@ async fn deliver(
     connector: Arc<dyn Connector>,
     endpoint: Endpoint,
     outgoing: Outgoing,
-) -> (Option<Open>, Result<Answer, Unsettled>) {
+) -> (Option<Open>, Result<CodedAnswer, Unsettled>) {
     let kept = kept.map(|kept| kept.connection);
     let mut connection = match kept.filter(Connection::is_usable) {
         Some(kept) => kept,
@@ -297,12 +298,12 @@ async fn deliver(
         },
     };
     match ask(&mut connection, &endpoint, &outgoing).await {
-        Ok(outcomes) => {
+        Ok(answer) => {
             let open = Open {
                 endpoint,
                 connection,
             };
-            (Some(open), Ok(Answer::Outcomes(outcomes)))
+            (Some(open), Ok(answer))
         }
         Err(unsettled) => (None, meaning(unsettled)),
     }
@@ -312,7 +313,7 @@ async fn ask(
     connection: &mut Connection,
     endpoint: &Endpoint,
     outgoing: &Outgoing,
-) -> Result<Vec<Outcome>, Unsettled> {
+) -> Result<CodedAnswer, Unsettled> {
     let answer = connection.send(outgoing, endpoint).await;
     let answer = answer.map_err(|why| match why {
         NoAnswer::NotSent(error) => Unsettled::unsent(error),
@@ -325,21 +326,23 @@ async fn ask(
     }
     let body = http1::read_body(answer.into_body(), ANSWER_LEN_MAX).await;
     let body = body.map_err(Unsettled::lost)?;
-    let outcomes = response::outcomes(&body).map_err(|e| Unsettled::lost(e.at(endpoint)))?;
-    if let Some(why) = outcomes.iter().find_map(|one| one.detail.as_ref()) {
+    let coded = response::upload_answer(&body).map_err(|e| Unsettled::lost(e.at(endpoint)))?;
+    if let Answer::Outcomes(outcomes) = &coded.answer
+        && let Some(why) = outcomes.iter().find_map(|one| one.detail.as_ref())
+    {
         tracing::warn!("a node rejected an event: {why}");
     }
-    Ok(outcomes)
+    Ok(coded)
 }
 
 /// What it means that exposures were not taken.
-fn meaning(unsettled: Unsettled) -> Result<Answer, Unsettled> {
+fn meaning(unsettled: Unsettled) -> Result<CodedAnswer, Unsettled> {
     let answer = unsettled.refusal.final_upload_answer();
     if answer == Some(Answer::Refused) {
         let why = &unsettled.refusal.error;
         tracing::warn!("exposures were rejected and dropped: {why}");
     }
-    answer.ok_or(unsettled)
+    answer.map(Into::into).ok_or(unsettled)
 }
 
 #[cfg(test)]

@@ -121,7 +121,10 @@ impl Connection {
         let io = match endpoint.tls() {
             Some(tls) => tls.wrap(io, endpoint).await.map_err(|e| match e.kind() {
                 ErrorKind::InvalidData | ErrorKind::Other => {
-                    Error::untrusted(format!("cannot connect: {e}")).at(endpoint)
+                    let error = e
+                        .downcast()
+                        .unwrap_or_else(|e| Error::untrusted(e.to_string()));
+                    error.during("cannot connect").at(endpoint)
                 }
                 _ => unreachable(&e),
             })?,

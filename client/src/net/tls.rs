@@ -40,6 +40,7 @@ mod with {
     use std::io;
     use std::sync::{Arc, OnceLock};
 
+    use pennon_evaluator::Code;
     use rustls::pki_types::pem::PemObject;
     use rustls::pki_types::{CertificateDer, ServerName};
     use rustls::{ClientConfig, InvalidMessage, RootCertStore};
@@ -121,11 +122,19 @@ mod with {
     fn explained(why: io::Error) -> io::Error {
         let known = why.get_ref().and_then(|why| why.downcast_ref());
         match known {
-            Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
-                io::Error::other("the server does not use TLS; try http://")
+            Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => coded(
+                Code::TlsUnsupported,
+                "the server does not use TLS; try http://",
+            ),
+            Some(rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented) => {
+                coded(Code::UntrustedCertificate, &why.to_string())
             }
             _ => why,
         }
+    }
+
+    fn coded(code: Code, why: &str) -> io::Error {
+        io::Error::other(Error::untrusted(why).with_code(code))
     }
 
     fn configure(roots: RootCertStore) -> Result<Arc<ClientConfig>, rustls::Error> {
@@ -151,7 +160,7 @@ mod with {
             let why = found.errors.first().map(ToString::to_string);
             let why = why.unwrap_or_else(|| "none found".to_owned());
             let why = format!("cannot load system root certificates: {why}");
-            return Err(io::Error::other(why));
+            return Err(coded(Code::UntrustedCertificate, &why));
         }
         let config = configure(roots).map_err(io::Error::other)?;
         Ok(Arc::clone(SYSTEM.get_or_init(|| config)))

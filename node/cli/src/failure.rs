@@ -12,7 +12,7 @@ use std::path::Path;
 
 use pennon_client::Error;
 use pennon_client::api::{Problem, VersionConflictProblem};
-use pennon_evaluator::Version;
+use pennon_evaluator::{Code, Version};
 use serde_json::{Map, Value, json};
 
 use crate::output::terminal::{brief, shown};
@@ -46,6 +46,7 @@ pub enum Exit {
 #[derive(Debug)]
 pub struct Failure {
     exit: Exit,
+    cause: Option<Code>,
     message: String,
     hints: Vec<String>,
     problem: Option<Box<Map<String, Value>>>,
@@ -60,6 +61,7 @@ impl Failure {
     pub fn new(exit: Exit, message: impl Into<String>) -> Failure {
         Failure {
             exit,
+            cause: None,
             message: message.into(),
             hints: Vec::new(),
             problem: None,
@@ -135,6 +137,11 @@ impl Failure {
     /// Returns the exit code.
     pub fn exit(&self) -> Exit {
         self.exit
+    }
+
+    /// Whether a request failed with this code.
+    pub fn is(&self, code: Code) -> bool {
+        self.cause == Some(code)
     }
 
     /// Returns the exit code for the shell.
@@ -261,7 +268,10 @@ impl Failure {
     fn of(error: &Error, exit: Exit, without_problem: String) -> Failure {
         let problem = error.problem();
         // A write can fail in a read that the node makes for it, whose advice is for HTTP readers.
-        let is_failed_read = problem.is_some_and(|problem| problem.detail().contains("=stale"));
+        let is_failed_read = matches!(
+            error.code(),
+            Some(Code::ReadWithoutQuorum | Code::PastStalenessBound)
+        );
         let message = match problem {
             Some(problem) if is_failed_read => problem.title().to_owned(),
             Some(problem) => match (problem.title(), problem.detail()) {
@@ -283,6 +293,7 @@ impl Failure {
             _ => message,
         };
         let mut failure = Failure::new(exit, message);
+        failure.cause = error.code();
         if is_failed_read && exit != Exit::OutcomeUnknown {
             failure = failure.hint("Try again, or use another node with --url.");
             failure = failure.hint("A command that only reads can use --stale.");
@@ -290,11 +301,11 @@ impl Failure {
         failure.problem = problem.map(|problem| Box::new(problem.fields().clone()));
         match (exit, problem) {
             (Exit::OutcomeUnknown, _) => failure.hint("Check the current state before retrying."),
-            (Exit::Unreachable, None) if error.to_string().contains("certificate") => failure.hint(
+            (Exit::Unreachable, None) if failure.is(Code::UntrustedCertificate) => failure.hint(
                 "Check that --ca-file FILE names the server's CA, and that its certificate \
                  lists the URL's host name.",
             ),
-            (Exit::Unreachable, None) if error.to_string().contains("TLS") => {
+            (Exit::Unreachable, None) if failure.is(Code::TlsUnsupported) => {
                 failure.hint("Check that the URL's scheme, http:// or https://, matches the node.")
             }
             (Exit::Unreachable, None) => failure.hint(
@@ -308,7 +319,7 @@ impl Failure {
             (Exit::Denied, _) if error.status() == Some(401) => failure.hint(
                 "Provide a token with --token-file, --token or PENNON_TOKEN, or run pennon login.",
             ),
-            (Exit::Denied, _) if error.to_string().contains("in no project") => {
+            (Exit::Denied, _) if failure.is(Code::NoProject) => {
                 failure.hint("To create a flag or segment in your project, add --project NAME.")
             }
             (Exit::Timeout, _) => {

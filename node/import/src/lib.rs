@@ -120,6 +120,8 @@ pub enum ReadError {
     Syntax(String),
     #[error("{0}")]
     Form(String),
+    #[error("it is in the format of {name}; use --from {name}", name = .0.name())]
+    WrongVendor(Vendor),
     /// The file has several environments and none was chosen, or it lacks the chosen one.
     #[error("{}; choose one of: {}", match .wanted {
         Some(wanted) => format!("it has no environment {wanted:?}"),
@@ -172,10 +174,7 @@ impl Vendor {
                 .into_iter()
                 .find(|other| documents.iter().any(|document| other.reads(document)))
         {
-            return Err(ReadError::Form(format!(
-                "it is in the format of {0}; use --from {0}",
-                other.name()
-            )));
+            return Err(ReadError::WrongVendor(other));
         }
         let mut translation = match self {
             Self::Launchdarkly => launchdarkly::translate(&documents, sdks, environment),

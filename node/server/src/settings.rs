@@ -342,10 +342,16 @@ pub fn read_file(file: &Path) -> Result<(Given, Additional), SettingsError> {
 fn parse_file(text: &str) -> Result<(Given, Additional), SettingsError> {
     let additional = Additional::augment_args(clap::Command::new("file"));
     let names = Vec::from_iter(additional.get_arguments().filter_map(clap::Arg::get_long));
+    let given = Given::augment_args(clap::Command::new("file"));
+    let known = Vec::from_iter(given.get_arguments().filter_map(clap::Arg::get_long));
+    let mut unknown_spans = Vec::new();
     let parsed = toml::de::DeTable::parse(text).and_then(|mut table| {
         for name in &names {
             table.get_mut().remove(*name);
         }
+        let keys = table.get_ref().keys();
+        let unknown = keys.filter(|key| !known.contains(&key.get_ref().as_ref()));
+        unknown_spans.extend(unknown.map(toml::Spanned::span));
         Ok((
             Given::deserialize(toml::de::Deserializer::from(table))?,
             toml::from_str(text)?,
@@ -355,7 +361,7 @@ fn parse_file(text: &str) -> Result<(Given, Additional), SettingsError> {
         why.set_input(Some(text));
         let mut message = why.to_string().trim_end().to_owned();
         // The message ends with the keys of `Given`.
-        if why.message().starts_with("unknown field") {
+        if why.span().is_some_and(|span| unknown_spans.contains(&span)) {
             message.extend(names.iter().map(|name| format!(", `{name}`")));
         }
         SettingsError(message)

@@ -129,9 +129,24 @@ fn a_cluster_that_encrypts_everything_serves_whoever_trusts_it() {
     )
     .exits(0);
     let plain = urls.replace("https:", "http:");
+    // The `doctor` of releases up to 0.3.0 matches these words.
     run(&["flag", "list"], &[("PENNON_URL", &plain)])
         .exits(1)
         .complains("write https://");
+    run(&["doctor"], &[("PENNON_URL", &plain)]).prints("the server requires TLS");
+}
+
+#[test]
+fn https_to_a_plain_port_is_explained() {
+    let node = crate::support::Single::start();
+    let url = node.url.replace("http:", "https:");
+    let dir = certificates();
+    let ca = file(&dir, "ca.pem");
+    let variables = [("PENNON_URL", url.as_str()), ("PENNON_CA_FILE", &ca)];
+    run(&["flag", "list"], &variables)
+        .exits(5)
+        .complains("Check that the URL's scheme");
+    run(&["doctor"], &variables).prints("Use http:// in the URL");
 }
 
 #[test]

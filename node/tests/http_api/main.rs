@@ -12,6 +12,7 @@ mod access;
 mod applications;
 mod backup;
 mod cleanup;
+mod codes;
 mod conditional;
 mod contexts;
 mod degraded;

@@ -77,7 +77,7 @@ fn warning<'a>(reply: &'a Reply, code: &str) -> &'a str {
 
 /// Besides the unassigned `a` and `beta`, project checkout has `cart` and `buyers`, and search has `rank` and `readers`.
 /// Returns an admin, and an editor of checkout.
-async fn teams(api: &Api) -> (Holder<'_>, Holder<'_>) {
+pub(crate) async fn teams(api: &Api) -> (Holder<'_>, Holder<'_>) {
     let admin = admin(api).await;
     admin.create("/v1/environments/test", json!({})).await;
     for (project, flag, segment) in [

@@ -335,7 +335,7 @@ fn check_problem(reply: &Reply, at: &str) {
         .and_then(|kind| kind.strip_prefix("/problems/"));
     assert!(slug.is_some_and(|slug| !slug.is_empty()), "{at}");
     assert_eq!(reply.json["status"], json!(reply.status.as_u16()), "{at}");
-    for field in ["title", "detail"] {
+    for field in ["code", "title", "detail"] {
         assert!(
             reply.json[field]
                 .as_str()

@@ -19,12 +19,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
+use pennon_evaluator::Code;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::{Event, Queued};
+use crate::compat;
 
 /// The most events of a batch; nodes take a thousand.
 pub(super) const BATCH_LEN_MAX: usize = 1_000;
@@ -72,6 +74,21 @@ pub enum Answer {
     Refused,
     /// The node knows nothing of exposures.
     Unknown,
+}
+
+/// An [`Answer`] with the codes of its rejections, for which the released [`Outcome`] has no field.
+#[derive(Debug)]
+pub struct CodedAnswer {
+    pub answer: Answer,
+    /// By event id. Empty from nodes up to release 0.3.0.
+    pub(crate) codes: BTreeMap<String, String>,
+}
+
+impl From<Answer> for CodedAnswer {
+    fn from(answer: Answer) -> Self {
+        let codes = BTreeMap::new();
+        Self { answer, codes }
+    }
 }
 
 /// What became of one event.
@@ -129,16 +146,16 @@ struct Numbered {
 
 impl Numbered {
     /// Removes what a node rejected, if the exposure is useful without it. True if it should be sent again.
-    fn amend(&mut self, rejection: &str) -> bool {
+    fn amend(&mut self, rejection: Option<Code>) -> bool {
         if !self.has_context {
             return false;
         }
         // A node of release 0.2.0. Nothing is remembered, so that units are sent from the moment it is upgraded.
-        if rejection.starts_with("unknown field") {
+        if rejection == Some(Code::UnknownField) {
             return self.remove_context();
         }
         // `exposures` would use the node's time for a clock that is ahead, but `events` does so only without `at`.
-        rejection.starts_with("at is in the future") && self.remove(&["at"])
+        rejection == Some(Code::FutureTime) && self.remove(&["at"])
     }
 
     fn remove_context(&mut self) -> bool {
@@ -349,13 +366,19 @@ impl Uploads {
 
     /// Takes the answer to an upload. That of one that was given up changes nothing.
     pub fn landed(&mut self, upload: UploadId, answer: Answer, now: Duration) {
+        self.landed_with_codes(upload, answer.into(), now);
+    }
+
+    /// The same for the result of [`crate::response::upload_answer`].
+    pub fn landed_with_codes(&mut self, upload: UploadId, answer: CodedAnswer, now: Duration) {
+        let CodedAnswer { answer, codes } = answer;
         let since = match self.phase {
             Phase::Sending { id, since } if id == upload => since,
             _ => return,
         };
         self.phase = Phase::Resting;
         match answer {
-            Answer::Outcomes(outcomes) if self.settle(&outcomes) => {
+            Answer::Outcomes(outcomes) if self.settle(&outcomes, &codes) => {
                 (self.failures, self.unknown) = (0, 0);
             }
             Answer::Outcomes(_) => self.pause(None, now),
@@ -393,7 +416,7 @@ impl Uploads {
     }
 
     /// Takes out what has an outcome, or amends it; says whether that was anything.
-    fn settle(&mut self, outcomes: &[Outcome]) -> bool {
+    fn settle(&mut self, outcomes: &[Outcome], codes: &BTreeMap<String, String>) -> bool {
         let by_id: BTreeMap<&str, &Outcome> =
             outcomes.iter().map(|one| (one.id.as_str(), one)).collect();
         let before = self.batch.len();
@@ -403,9 +426,13 @@ impl Uploads {
             let Some(found) = by_id.get(event.id.as_str()) else {
                 return true; // I10
             };
+            let code = match codes.get(&found.id) {
+                Some(code) => Code::parse(code),
+                None => found.detail.as_deref().and_then(compat::event_code),
+            };
             match found.outcome {
                 Fate::Accepted | Fate::Duplicate => settled.sent += 1,
-                Fate::Rejected if event.amend(found.detail.as_deref().unwrap_or_default()) => {
+                Fate::Rejected if event.amend(code) => {
                     is_amended = true;
                     return true;
                 }

@@ -329,6 +329,29 @@ fn a_rejected_exposure_is_sent_again_without_the_fields_that_the_node_cannot_tak
 }
 
 #[test]
+fn the_code_of_a_rejection_takes_precedence_over_its_wording() {
+    for (code, detail, kept) in [
+        ("unknown-field", "reworded", Some(vec!["at"])),
+        ("future-time", "reworded", Some(vec!["unit", "attributes"])),
+        ("added-later", "unknown field", None),
+    ] {
+        let (mut uploads, mut now) = (with_context(), ms(0));
+        let first = send(&mut uploads, &mut now);
+        let body = serde_json::json!({"results": [
+            {"id": ids(&first)[0], "outcome": "rejected", "code": code, "detail": detail},
+            {"id": ids(&first)[1], "outcome": "accepted"},
+        ]});
+        let answer = crate::response::upload_answer(body.to_string().as_bytes()).unwrap();
+        uploads.landed_with_codes(first.id, answer, now);
+        assert_eq!(
+            uploads.next(now).map(|again| shape(&again).1),
+            kept,
+            "{code}"
+        );
+    }
+}
+
+#[test]
 fn any_other_rejection_of_an_exposure_with_a_unit_is_final() {
     let (mut uploads, mut now) = (with_context(), ms(0));
     let first = send(&mut uploads, &mut now);

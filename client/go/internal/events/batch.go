@@ -3,7 +3,6 @@ package events
 import (
 	"encoding/json"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -44,13 +43,13 @@ func (n *numbered) removeContext() {
 }
 
 // amend removes what a node rejected, and reports whether the exposure should be sent again without it.
-func (n *numbered) amend(rejection string) bool {
+func (n *numbered) amend(code string) bool {
 	switch {
 	case !n.hasContext():
 		return false
-	case strings.HasPrefix(rejection, "unknown field"): // a node of release 0.2.0
+	case code == codeUnknownField: // a node of release 0.2.0
 		n.removeContext()
-	case strings.HasPrefix(rejection, "at is in the future") && n.At != "":
+	case code == codeFutureTime && n.At != "":
 		n.At = ""
 		n.encode()
 	default:

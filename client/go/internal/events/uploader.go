@@ -217,7 +217,7 @@ func (u *Uploader) fallBack() {
 }
 
 type result struct {
-	ID, Outcome, Detail string
+	ID, Outcome, Code, Detail string
 }
 
 // settle removes the events that have an outcome from the batch.
@@ -237,7 +237,7 @@ func (u *Uploader) settle(response []byte) error {
 			sent++
 		case found.Outcome != "rejected":
 			return false
-		case n.amend(found.Detail):
+		case n.amend(found.rejectionCode()):
 			amended++
 			return false
 		default:

@@ -8,6 +8,7 @@ use axum::extract::Query;
 use clap::Args;
 use http::StatusCode;
 use pennon_client::api::{Session, SignIn, SignInStart, ops};
+use pennon_evaluator::Code;
 use serde_json::Value;
 use tokio::net::TcpListener;
 
@@ -156,7 +157,7 @@ pub async fn whoami(asking: &Asking) -> Result<(), Failure> {
 
 pub async fn logout(asking: &Asking) -> Result<(), Failure> {
     match asking.call(ops::SignOut::new()).await {
-        Err(failure) if failure.text().contains("no sign-in") => {
+        Err(failure) if failure.is(Code::NotSignedIn) => {
             return Err(failure.reworded("you are not signed in with pennon login".into()));
         }
         Err(failure) if failure.exit() != Exit::Denied => return Err(failure),

@@ -15,6 +15,7 @@ use pennon_client::api::{
     Approval, Change, ChangesWritten, DryRun, Expected, ObjectName, Operation, WriteOperation,
     Written, ops,
 };
+use pennon_evaluator::Code;
 use pennon_raft_store::command::ObjectKind;
 use pennon_raft_store::plan::APPLIED_REASON;
 use serde_json::{Value, json};
@@ -381,7 +382,7 @@ pub(crate) fn report(
 
 /// Adds to a conflict how to try again.
 fn again(failure: Failure, place: &ObjectName, verb: &str) -> Failure {
-    if place.kind == "flag" && verb == "delete" && failure.refusal().r#type.ends_with("in-use") {
+    if place.kind == "flag" && verb == "delete" && failure.is(Code::ReferenceInUse) {
         return failure.hint("To delete its policies too, add --with-policies.");
     }
     if failure.exit() != Exit::Conflict {

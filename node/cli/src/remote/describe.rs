@@ -2,6 +2,7 @@
 
 use pennon_client::api::{DescribeRequest, FlagDescription, ops};
 use pennon_editing::managed::{Owner, Owners};
+use pennon_evaluator::Code;
 
 use super::connection::Asking;
 use crate::failure::Failure;
@@ -16,7 +17,7 @@ pub(crate) async fn request(
         .await
     {
         Ok(response) => Ok(response.into_inner().items),
-        Err(failure) if failure.text().contains("unknown path") => {
+        Err(failure) if failure.is(Code::UnknownPath) => {
             // Not `Exit::NotFound`, which would tell a script that the flag does not exist.
             let why = "this command needs a node of release 0.3.0 or later";
             Err(Failure::other(why)

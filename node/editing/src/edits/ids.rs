@@ -25,7 +25,7 @@ const ID_HEADERS: [&str; 10] = [
 pub fn read_edit(edit: &MembersEdit, notes: &mut Vec<Warning>) -> Result<MemberEdit, EditError> {
     let mut ids = edit.ids.clone().unwrap_or_default();
     if let Some(text) = &edit.text {
-        ids.extend(read(text, edit.column.as_deref(), notes).map_err(invalid)?);
+        ids.extend(read(text, edit.column.as_deref(), notes)?);
     }
     if ids.is_empty() || ids.iter().any(String::is_empty) {
         return Err(invalid("expected at least one id, and no empty one"));
@@ -81,9 +81,13 @@ fn rows(text: &str) -> Vec<Vec<String>> {
     .collect()
 }
 
-fn read(text: &str, column: Option<&str>, notes: &mut Vec<Warning>) -> Result<Vec<String>, String> {
+fn read(
+    text: &str,
+    column: Option<&str>,
+    notes: &mut Vec<Warning>,
+) -> Result<Vec<String>, EditError> {
     if text.matches('"').count() % 2 == 1 {
-        return Err("a quote is not closed".into());
+        return Err(invalid("a quote is not closed"));
     }
     let rows = rows(text);
 
@@ -113,10 +117,10 @@ fn read(text: &str, column: Option<&str>, notes: &mut Vec<Warning>) -> Result<Ve
                 .iter()
                 .find(|row| row.iter().skip(header.len()).any(|cell| !cell.is_empty()))
             {
-                return Err(format!(
+                return Err(invalid(format!(
                     "a row has more columns than the header: {:.100}",
                     row.join(", ")
-                ));
+                )));
             }
             notes.extend(
                 column
@@ -134,25 +138,20 @@ fn read(text: &str, column: Option<&str>, notes: &mut Vec<Warning>) -> Result<Ve
         [] if column.is_none() && (body.is_empty() || rows.iter().all(|row| width(row) == 1)) => {
             rows.iter().flatten().collect()
         }
-        _ => {
-            return Err(format!(
-                "name the one column that holds the ids; the first row has: {:.200}",
-                header.join(", ")
-            ));
-        }
+        _ => return Err(EditError::AmbiguousColumn(header.join(", "))),
     };
     let is_rounded = |id: &str| id.contains("E+") && id.replace(',', ".").parse::<f64>().is_ok();
     match ids
         .iter()
         .find(|id| id.contains(char::is_control) || is_rounded(id))
     {
-        Some(id) if is_rounded(id) => Err(format!(
+        Some(id) if is_rounded(id) => Err(invalid(format!(
             "a spreadsheet rounded the id {id}; format the column as text and export it again"
-        )),
-        Some(id) => Err(format!(
+        ))),
+        Some(id) => Err(invalid(format!(
             "an id contains a line break or control character: {:.60}",
             id.escape_debug().to_string()
-        )),
+        ))),
         None => Ok(ids
             .into_iter()
             .filter(|id| !id.is_empty())

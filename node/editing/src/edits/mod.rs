@@ -38,6 +38,10 @@ pub(crate) struct Edited {
 pub enum EditError {
     #[error("{0}")]
     Invalid(String),
+    #[error("name the one column that holds the ids; the first row has: {0:.200}")]
+    AmbiguousColumn(String),
+    #[error("{0}; choose whether to keep or overwrite segments")]
+    SegmentDiffers(String),
     #[error("there is no rule {0:?}")]
     UnknownRule(String),
     #[error("the position must be from 1 to {0}")]

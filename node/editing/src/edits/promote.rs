@@ -168,10 +168,8 @@ fn copy_segments(
                     .push(note(format!("{differs} and is overwritten")));
             }
             (None, Some(other)) => {
-                return Err(invalid(format!(
-                    "{differs}, where flag {other} also uses it; choose whether to keep or \
-                     overwrite segments"
-                )));
+                let why = format!("{differs}, where flag {other} also uses it");
+                return Err(EditError::SegmentDiffers(why));
             }
             (Some(word), _) => {
                 return Err(invalid(format!(

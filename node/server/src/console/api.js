@@ -12,7 +12,7 @@ import * as json from './json.js';
  * @typedef {Record<string, string | number | boolean | null | undefined>} Query
  * @typedef {{method: string, where: string, text?: string, at?: number}} Request
  * @typedef {{version: number, previous_version?: number, pending?: string, warnings?: Warning[]}} Outcome What every write returns.
- * @typedef {{quota?: string, reasons?: string[], faults?: Fault[], users?: string[], current?: {updated_by: string}}} Details
+ * @typedef {{code?: string, vendor?: string, quota?: string, reasons?: string[], faults?: Fault[], users?: string[], current?: {updated_by: string}}} Details
  */
 
 /** Longest wait for an answer. A write says itself when it does not know its outcome, after 10 s. */

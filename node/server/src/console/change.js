@@ -180,16 +180,19 @@ const plain = (message) => message
 /** The node's warnings about a change. */
 export const warningList = (warnings) => (warnings ?? []).map((one) => h('p', { class: one.pointer ? 'notice pointed' : 'notice' }, faultText(one)));
 
+/** How many users of an object the message of a problem names. */
+const USERS_NAMED = 3;
+
 /** Why something was refused, with what the node said about it. */
 export function problem(why) {
-  const { faults = [], users = [], current } = why.fields ?? {};
-  const isRace = why.slug === 'version-conflict' && why.message.includes('review its current value');
+  const { code, faults = [], users = [], current } = why.fields ?? {};
+  const isRace = code === 'version-conflict';
   const race = `${current?.updated_by ?? 'Someone'} saved a conflicting change. Nothing was saved; cancel and review again.`;
   return h(
     'div', { class: 'problem', role: 'alert' },
     h('p', { class: why.message.startsWith('/') ? 'no pointed' : 'no' }, isRace ? race : plain(why.message)),
     // The first is the message.
     faults.length > 1 && h('ul', null, faults.slice(1).map((one) => h('li', null, faultText(one)))),
-    users.some((user) => !why.message.includes(user)) && h('p', null, `Used by ${users.join(', ')}.`),
+    users.length > USERS_NAMED && h('p', null, `Used by ${users.join(', ')}.`),
   );
 }

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::state::FlagState;
+use pennon_evaluator::{Code, EnvironmentKey};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Body, Event};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase, MetricKind, StoredValue};
 use smol_str::SmolStr;
 
+use super::json::EventRejection;
 use super::json::VERSION_BY_TIME;
 use super::names;
 
@@ -90,7 +91,7 @@ impl<'a> Catalog<'a> {
     }
 
     /// Says why an event is rejected.
-    pub(crate) fn check(&mut self, event: &Event) -> Result<(), String> {
+    pub(crate) fn check(&mut self, event: &Event) -> Result<(), EventRejection> {
         match &event.body {
             Body::Outcome {
                 metric: name,
@@ -112,13 +113,14 @@ impl<'a> Catalog<'a> {
                     None => {
                         let is_awaited = || names::is_awaited(&self.view, self.environment, name);
                         if !*self.awaited.entry(name.clone()).or_insert_with(is_awaited) {
-                            return Err(names::unknown_event(&self.view, name));
+                            let why = names::unknown_event(&self.view, name);
+                            return Err(EventRejection::new(Code::UnknownMetric, why));
                         }
                     }
                     Some(kinds)
                         if value.is_nan() && (own.is_some() || kinds.iter().all(is_sum)) =>
                     {
-                        return Err(format!("value is required by the sum metric {name}"));
+                        return Err(format!("value is required by the sum metric {name}").into());
                     }
                     Some(_) => {}
                 }
@@ -140,10 +142,9 @@ impl<'a> Catalog<'a> {
                 let state = self.flags.entry(flag.clone()).or_insert_with(read).as_ref();
                 let exists = |state: &FlagState| names::has(state, variant, experiment.as_deref());
                 if !state.is_some_and(exists) {
-                    return Err(
-                        "a browser token can report only existing flags, variants and experiments"
-                            .into(),
-                    );
+                    let why =
+                        "a browser token can report only existing flags, variants and experiments";
+                    return Err(EventRejection::new(Code::NotFound, why));
                 }
             }
             // The flag may have been deleted since.

@@ -2,7 +2,7 @@
 
 use pennon_client::api;
 use pennon_editing::limits::EVENTS_MAX;
-use pennon_evaluator::{FlagKey, KEY_LEN_MAX, Version};
+use pennon_evaluator::{Code, FlagKey, KEY_LEN_MAX, Version};
 use pennon_raft_store::exposures::{Body, Context, Event, parse_time};
 use serde::Deserialize;
 use serde_json::Value;
@@ -23,7 +23,28 @@ const VALUE_MAX: f64 = 1e15;
 pub(crate) const VERSION_BY_TIME: u64 = u64::MAX;
 
 /// The id as sent, and the event or why it is rejected.
-pub(crate) type Parsed = (String, Result<Event, String>);
+pub(crate) type Parsed = (String, Result<Event, EventRejection>);
+
+/// Why one event is not stored.
+#[derive(Debug, PartialEq)]
+pub(crate) struct EventRejection {
+    pub(crate) code: Code,
+    pub(crate) detail: String,
+}
+
+impl EventRejection {
+    pub(crate) fn new(code: Code, detail: impl Into<String>) -> Self {
+        let detail = detail.into();
+        Self { code, detail }
+    }
+}
+
+/// An invalid value that has no narrower code.
+impl<T: Into<String>> From<T> for EventRejection {
+    fn from(detail: T) -> Self {
+        Self::new(Code::Validation, detail)
+    }
+}
 
 /// Parses the events of one request.
 pub(crate) struct Parser {
@@ -87,12 +108,12 @@ impl Parser {
                 serde_json::from_str(json)
                     .map(|Id { id }| id)
                     .unwrap_or_default(),
-                Err(why.to_string()),
+                Err(unreadable(json, &why)),
             ),
         }
     }
 
-    fn event(&self, fields: &Fields) -> Result<Event, String> {
+    fn event(&self, fields: &Fields) -> Result<Event, EventRejection> {
         let id = text(&fields.id, "id", ID_LEN_MAX)?;
         if !id
             .bytes()
@@ -104,7 +125,8 @@ impl Parser {
         let time_ms = match at.as_deref().map(parse_time) {
             Some(Some(ms)) if ms <= self.now_ms + AHEAD_MS_MAX => ms,
             Some(Some(_)) if !self.exposures_only => {
-                return Err("at is in the future; check the sender's clock".into());
+                let why = "at is in the future; check the sender's clock";
+                return Err(EventRejection::new(Code::FutureTime, why));
             }
             Some(None) if !self.exposures_only => {
                 return Err("at must be an RFC 3339 time, such as 2026-03-01T12:00:00Z".into());
@@ -150,7 +172,8 @@ impl Parser {
         };
         let context = context(fields)?;
         if self.exposures_only && context != Context::default() {
-            return Err("unknown field: only /events takes unit and attributes".into());
+            let why = "unknown field: only /events takes unit and attributes";
+            return Err(EventRejection::new(Code::UnknownField, why));
         }
         event.set_context(&context);
         Ok(event)
@@ -171,6 +194,14 @@ impl Parser {
             experiment: optional(&fields.experiment, "experiment", KEY_LEN_MAX)?,
             at: at.filter(|_| self.exposures_only),
         })
+    }
+}
+
+fn unreadable(json: &str, why: &serde_json::Error) -> EventRejection {
+    // Each field takes any value, and a `Value` repeats no name, so only an unknown name fails here.
+    match serde_json::from_str::<Value>(json).map(Fields::deserialize) {
+        Ok(Err(_)) => EventRejection::new(Code::UnknownField, why.to_string()),
+        _ => why.to_string().into(),
     }
 }
 
@@ -322,7 +353,7 @@ mod tests {
         ] {
             let mut bad = good.clone();
             bad[field] = value;
-            let why = parser.one(&bad.to_string()).1.unwrap_err();
+            let why = parser.one(&bad.to_string()).1.unwrap_err().detail;
             assert!(why.contains(said), "{field}: {why}");
         }
     }

@@ -477,7 +477,7 @@ pub fn host_of(address: &str) -> &str {
 const PLAIN: &str = "the peer does not use TLS";
 
 /// What somebody hears who speaks HTTP to an encrypted port.
-const SPEAK_HTTPS: &str = r#"{"type":"/problems/validation","title":"the request is not valid","status":400,"detail":"this port requires TLS: write https:// in the URL"}"#;
+const SPEAK_HTTPS: &str = r#"{"type":"/problems/validation","code":"tls-required","title":"the request is not valid","status":400,"detail":"this port requires TLS: write https:// in the URL"}"#;
 
 /// Has the handshake of a connection that was accepted.
 async fn greet(

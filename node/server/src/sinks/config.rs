@@ -30,12 +30,20 @@ enum Kind {
     File(file::Directory),
 }
 
+/// Whether an error is about a top-level value that is not a table.
+fn is_outside_a_table(text: &str, error: &toml::de::Error) -> bool {
+    toml::de::DeTable::parse(text).is_ok_and(|file| {
+        let mut values = file.get_ref().values();
+        values.any(|value| !value.get_ref().is_table() && error.span() == Some(value.span()))
+    })
+}
+
 /// Reads a sinks file and the files that it names. Errors never quote a line, which could hold a misplaced password.
 pub fn read(path: &Path) -> Result<Vec<Sink>, String> {
     let text = pennon_client::read_text(path).map_err(|why| why.to_string())?;
     let entries: BTreeMap<String, Entry> =
         toml::from_str(&text).map_err(|why: toml::de::Error| {
-            match why.message().contains("struct Entry") {
+            match is_outside_a_table(&text, &why) {
                 true => toml_error(
                     &text,
                     &why,

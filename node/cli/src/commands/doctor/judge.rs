@@ -8,6 +8,7 @@
 use jiff::SignedDuration;
 use pennon_client::admin::Cluster;
 use pennon_editing::version::mixed_releases;
+use pennon_evaluator::Code;
 
 use super::environments::environments;
 use super::finding::{Finding, State};
@@ -100,19 +101,19 @@ pub(super) fn unreached(silence: &Silence) -> (String, &'static str) {
             "connection refused".to_owned(),
             "Start the node or correct the address. If the node exited, check its log.",
         ),
-        Reached::Connected if why.contains("https://") => (
+        Reached::Connected if silence.code == Some(Code::TlsRequired) => (
             "the server requires TLS".to_owned(),
             "Use https:// in the URL.",
         ),
-        Reached::Connected if why.contains("http://") => (
+        Reached::Connected if silence.code == Some(Code::TlsUnsupported) => (
             "the server does not use TLS".to_owned(),
             "Use http:// in the URL.",
         ),
-        Reached::Connected if why.contains("certificate") => (
+        Reached::Connected if silence.code == Some(Code::UntrustedCertificate) => (
             format!("the server certificate is not trusted: {why}"),
             "Pass its CA with --ca-file FILE, and use a host name listed in the certificate.",
         ),
-        Reached::Connected if why.contains("took too long") => (
+        Reached::Connected if silence.code == Some(Code::TimedOut) => (
             "connected, but the request timed out".to_owned(),
             "Check the port. If it is correct, the node is unresponsive: save its log and restart it.",
         ),
@@ -155,12 +156,7 @@ fn token(access: &Access, cluster: Option<&Cluster>) -> Finding {
         )
         .todo("Ask a cluster administrator for a new one: pennon token create."),
         (Some(_), Some(403)) => {
-            // Keep the part that describes the token. Older nodes use the second wording.
-            let separators = [", but this request requires", ", and this needs"];
-            let whose = separators
-                .iter()
-                .find_map(|text| Some(refusal.why.split_once(text)?.0));
-            finding(State::Good, whose.unwrap_or(&refusal.why))
+            finding(State::Good, refusal.caller.as_ref().unwrap_or(&refusal.why))
         }
         _ => unseen(CHECK, "the token's permissions", refusal),
     }

@@ -17,7 +17,8 @@ use http::{HeaderMap, HeaderValue, Method};
 use jiff::Timestamp;
 use pennon_client::admin::{Admin, Collection};
 use pennon_client::api::{Operation, ops};
-use pennon_client::{Connecting, Connector, Endpoint, Error, Io, TcpConnector};
+use pennon_client::{Connecting, Connector, Endpoint, Error, Io, TcpConnector, compat};
+use pennon_evaluator::Code;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::Instant;
 
@@ -84,6 +85,7 @@ pub(super) async fn look(asking: &Asking, environment: Option<&str>) -> Result<S
 fn nobody(given: Vec<Given>) -> Seen {
     let refusal = || Refusal {
         status: None,
+        caller: None,
         why: "no node responds".to_owned(),
     };
     Seen {
@@ -170,8 +172,8 @@ impl Asker<'_> {
         };
         let [first, second] = schemes.map(|scheme| format!("{scheme}{api}"));
         let place = self.place(&first).await;
-        match &place.node {
-            Err(silence) if silence.why.contains(schemes[1]) => self.place(&second).await,
+        match place.node.as_ref().err().and_then(|silence| silence.code) {
+            Some(Code::TlsRequired | Code::TlsUnsupported) => self.place(&second).await,
             _ => place,
         }
     }
@@ -286,10 +288,10 @@ async fn node(admin: &Admin, steps: &Steps) -> Result<Node, Silence> {
         },
         Err(error) if error.slug() == "not-ready" => Ready::No(reasons(&error)),
         _ if is_node => Ready::Unsaid,
-        Err(error) if !said(&error).starts_with("unexpected response") => {
+        Err(error) if error.code() != Some(Code::UnexpectedResponse) => {
             return Err(steps.silence(&error));
         }
-        _ => return Err(steps.silence_of("unexpected response".to_owned())),
+        _ => return Err(steps.silence_of(None, "unexpected response".to_owned())),
     };
     let clock = date.and_then(|date| Clock::read(&date, sent, had));
     Ok(Node {
@@ -309,8 +311,15 @@ fn reasons(error: &Error) -> String {
 }
 
 fn refusal(error: &Error) -> Refusal {
+    let caller = error
+        .problem()
+        .and_then(|problem| match problem.field("caller") {
+            Some(caller) => caller.as_str(),
+            None => compat::caller(problem.detail()),
+        });
     Refusal {
         status: error.status(),
+        caller: caller.map(Into::into),
         why: said(error),
     }
 }
@@ -347,15 +356,15 @@ impl Steps {
     }
 
     fn silence(&self, error: &Error) -> Silence {
-        self.silence_of(said(error))
+        self.silence_of(error.code(), said(error))
     }
 
-    fn silence_of(&self, why: String) -> Silence {
+    fn silence_of(&self, code: Option<Code>, why: String) -> Silence {
         let all = [Reached::Connected, Reached::Refused, Reached::Named];
         let now = self.0.load(Ordering::Relaxed);
         let reached = all.into_iter().find(|step| *step as u8 == now);
         let reached = reached.unwrap_or(Reached::Nothing);
-        Silence { reached, why }
+        Silence { reached, code, why }
     }
 }
 

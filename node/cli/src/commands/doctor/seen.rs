@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use pennon_client::admin::{Cluster, EnvironmentStatus};
+use pennon_evaluator::Code;
 
 /// `Date` tells whole seconds, of a clock that may have been looked at a second ago.
 const DATE_STEP: SignedDuration = SignedDuration::from_secs(2);
@@ -79,6 +80,7 @@ pub(super) enum Ready {
 #[derive(Clone, Debug)]
 pub(super) struct Silence {
     pub(super) reached: Reached,
+    pub(super) code: Option<Code>,
     /// What went wrong, in the words of whoever noticed.
     pub(super) why: String,
 }
@@ -100,6 +102,8 @@ pub(super) enum Reached {
 #[derive(Clone, Debug)]
 pub(super) struct Refusal {
     pub(super) status: Option<u16>,
+    /// How the node describes a token that lacks the permission.
+    pub(super) caller: Option<String>,
     pub(super) why: String,
 }
 

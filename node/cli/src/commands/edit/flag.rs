@@ -1,9 +1,13 @@
 //! The `pennon flag` commands that edit targeting.
 
 use clap::{Args, Subcommand, ValueEnum};
-use pennon_client::api::{DescribeRequest, ObjectName, PreviewRequest, PromoteEdit};
+use pennon_client::api::{
+    DescribeRequest, ForbiddenProblem, ObjectName, PreviewRequest, PromoteEdit,
+};
+use pennon_client::compat;
 use pennon_editing::edits::targeting::Edit;
 use pennon_editing::present::diff::has_changes;
+use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag, Prerequisite};
 use pennon_raft_store::command::ObjectKind;
 use serde_json::json;
@@ -11,7 +15,7 @@ use serde_json::json;
 use super::fields::FlagFields;
 use super::rule::read_split;
 use super::{PolicyArgs, ReviewArgs, document, draft, read_or_null};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::differ::print_diff;
 use crate::remote::connection::Asking;
 use crate::remote::describe;
@@ -253,15 +257,26 @@ impl Definition {
     }
 }
 
+/// The segment for whose project the token lacks a role.
+fn forbidden_segment(failure: &Failure) -> Option<String> {
+    if failure.exit() != Exit::Denied {
+        return None;
+    }
+    let problem: ForbiddenProblem = serde_json::from_value(failure.problem()).ok()?;
+    match problem.object {
+        Some(object) => (object.kind == ObjectKind::Segment.as_str()).then_some(object.key),
+        None => compat::forbidden_segment(&failure.refusal().detail).map(Into::into),
+    }
+}
+
 impl Between {
     /// Adds what to do about a segment that stops a promotion.
     async fn with_remedy(&self, asking: &Asking, failure: Failure) -> Failure {
-        let (text, Self { from, to, .. }) = (failure.text(), self);
-        if text.contains("keep or overwrite") {
+        let Self { from, to, .. } = self;
+        if failure.is(Code::SegmentDiffers) {
             return failure.hint("Use --segments keep or --segments overwrite.");
         }
-        let refused = text.split("but changing the segment ").nth(1);
-        let Some(key) = refused.and_then(|rest| rest.split(' ').next()) else {
+        let Some(key) = &forbidden_segment(&failure) else {
             return failure;
         };
         let segment = ObjectName::new(ObjectKind::Segment.as_str(), Some(to), key);

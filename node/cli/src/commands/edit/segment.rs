@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use pennon_client::api::{MembersEdit, Object, ObjectName, PreviewRequest};
 use pennon_editing::stored::segments_named;
+use pennon_evaluator::Code;
 use pennon_raft_store::command::ObjectKind;
 use serde_json::json;
 
@@ -76,12 +77,10 @@ impl SegmentVerb {
         let request = build!(PreviewRequest { members });
         let summary = format!("{action} subjects");
         let saved = args.review.save(asking, request, &summary, &[]).await;
-        saved.map_err(
-            |failure| match failure.text().contains("name the one column") {
-                true => failure.hint("Use --column NAME."),
-                false => failure,
-            },
-        )
+        saved.map_err(|failure| match failure.is(Code::AmbiguousColumn) {
+            true => failure.hint("Use --column NAME."),
+            false => failure,
+        })
     }
 }
 

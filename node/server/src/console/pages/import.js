@@ -130,7 +130,7 @@ function importForm(page, { values, upload, reset, release }, flags) {
     const request = structuredClone({ ...values, text: await readText(file) });
     const report = await api.evaluate(api.path('import'), { ...request, dry_run: true }).catch((why) => {
       // The node's remedy is an option of the CLI.
-      const vendor = VENDORS.find(([key]) => why.message.includes(`use --from ${key}`))?.[1];
+      const vendor = VENDORS.find(([key]) => key === why.fields?.vendor)?.[1];
       throw vendor ? new Error(`This file is in the format of ${vendor}. Choose ${vendor} as the vendor.`) : why;
     });
     // Whether it needs approval depends on the current environments.

@@ -13,6 +13,7 @@
 use std::time::Duration;
 
 use http::header::AUTHORIZATION;
+use pennon_client::api;
 use pennon_evaluator::{Token, TokenId, TokenKind, TokenRole};
 use pennon_raft_store::command::{ObjectId, ObjectKind};
 use pennon_raft_store::machine::View;
@@ -226,8 +227,11 @@ fn refused(call: &Call, caller: &Caller) -> Problem {
             format!("an admin token, or an environment in the {ENVIRONMENT} header")
         }
     };
-    // `pennon doctor` splits the message at ", and this needs".
-    Problem::forbidden(format!("{}, and this needs {needs}", described(caller)))
+    let caller = described(caller);
+    let problem = Problem::forbidden(format!("{caller}, and this needs {needs}"));
+    problem.with(build!(api::ForbiddenProblem {
+        caller: Some(caller)
+    }))
 }
 
 /// Says that a write of a change set is not theirs to make.

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use http::header::{ALLOW, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
-use pennon_client::api;
+use pennon_client::{api, compat};
 use pennon_evaluator::{Code, Fault, Version};
 use pennon_raft_store::command::{Expected, ObjectId, Refusal};
 use pennon_raft_store::plan::Rejection;
@@ -374,6 +374,7 @@ pub(crate) struct Problem(Box<Parts>);
 #[derive(Clone, Debug)]
 struct Parts {
     slug: Slug,
+    code: Code,
     status: StatusCode,
     detail: String,
     fields: Map<String, Value>,
@@ -391,12 +392,19 @@ impl Problem {
     pub(crate) fn new(slug: Slug, detail: impl Into<String>) -> Self {
         Self(Box::new(Parts {
             slug,
+            code: slug.meaning().code,
             status: slug.status(),
             detail: detail.into(),
             fields: Map::new(),
             decided: None,
             headers: Vec::new(),
         }))
+    }
+
+    /// Names a narrower cause than the problem type.
+    pub(crate) fn with_code(mut self, code: Code) -> Self {
+        self.0.code = code;
+        self
     }
 
     /// Adds the fields of this problem type.
@@ -449,6 +457,7 @@ impl Problem {
         let slug = parts.slug;
         let head = build!(api::Problem {
             r#type: format!("/problems/{}", slug.as_str()),
+            code: Some(parts.code.as_str().into()),
             title: slug.title().into(),
             status: parts.status.as_u16(),
             detail: parts.detail
@@ -476,6 +485,7 @@ impl Problem {
             Slug::NotFound,
             format!("unknown path {path}; GET /openapi.json lists every path"),
         )
+        .with_code(Code::UnknownPath)
     }
 
     pub(crate) fn method_not_allowed(method: &str, allow: &str) -> Self {
@@ -593,7 +603,7 @@ impl Problem {
             "this node may lag by {staleness_ms} ms and the staleness bound is {bound_ms} ms; use \
              another node, or allow a stale response with ?consistency=stale"
         );
-        let problem = Self::new(Slug::NotFreshEnough, detail);
+        let problem = Self::new(Slug::NotFreshEnough, detail).with_code(Code::PastStalenessBound);
         problem
             .with(build!(api::NotFreshEnoughProblem {
                 staleness_ms: Some(staleness_ms),
@@ -614,6 +624,7 @@ impl Problem {
                 "no leader with a quorum could be reached in time; try again, ask another node, \
                  or read with ?consistency=bounded or =stale",
             )
+            .with_code(Code::ReadWithoutQuorum)
             .retry(),
             ReadError::NotFreshEnough { wanted, have } => {
                 let detail = format!(
@@ -739,7 +750,14 @@ impl Problem {
                 Self::new(Slug::ApprovalRequired, detail)
             }
             Rejection::WrongState(_, why) => Self::new(Slug::WrongState, why),
-            Rejection::Forbidden(_, why) => Self::forbidden(format!("{why}; nothing was changed")),
+            Rejection::Forbidden(object, why) => {
+                // The leader's reply has the layout of release 0.3.0, which holds only the sentence.
+                let code = compat::problem_code(Code::Forbidden, &why);
+                let object = Some(named(&object));
+                Self::forbidden(format!("{why}; nothing was changed"))
+                    .with_code(code)
+                    .with(build!(api::ForbiddenProblem { object }))
+            }
             Rejection::Other(refusal) => Self::other_refusal(&refusal, in_list),
             unknown => Self::internal(&format!("unknown rejection: {unknown:?}")),
         }

@@ -6,10 +6,13 @@ use clap::ValueEnum;
 use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::bookkeeping;
-use pennon_editing::edits::import::{Existing, HISTORY_MAX, Import, Options, Plan, Write};
+use pennon_editing::edits::import::{
+    Existing, HISTORY_MAX, Import, ImportError, Options, Plan, Write,
+};
 use pennon_editing::projects;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Fault, Version};
+use pennon_evaluator::{Code, Fault, Version};
+use pennon_import::ReadError;
 use pennon_raft_store::command::{Change, Expected, ObjectId, Origin, Refusal};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
 
@@ -53,7 +56,7 @@ pub(crate) async fn post(mut call: Call) -> Result<Answer, Problem> {
         .core()?
         .compute(move || Import::read(&request.text, options));
     let import = import.await.map_err(|why| Problem::internal(&why))?;
-    let import = import.map_err(|why| invalid(why.option().unwrap_or("text"), &why))?;
+    let import = import.map_err(|why| unreadable(&why))?;
     let reasons = [import.switch_reason(), import.reason()];
     let (decided, mut plan) = plan(&call, import).await?;
     if call.param("at").is_some() {
@@ -91,6 +94,16 @@ pub(crate) async fn post(mut call: Call) -> Result<Answer, Problem> {
         }
         None => problem,
     })
+}
+
+fn unreadable(why: &ImportError) -> Problem {
+    let problem = invalid(why.option().unwrap_or("text"), why);
+    match why {
+        ImportError::File(ReadError::WrongVendor(vendor)) => problem
+            .with_code(Code::WrongVendor)
+            .with(serde_json::json!({"vendor": vendor.name()})),
+        _ => problem,
+    }
 }
 
 fn options(request: &api::ImportRequest) -> Result<Options, Problem> {

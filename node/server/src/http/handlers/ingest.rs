@@ -8,15 +8,15 @@ use std::time::Duration;
 use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::limits::EVENTS_MAX;
-use pennon_evaluator::{Fault, json_kind};
+use pennon_evaluator::{Code, Fault, json_kind};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::Stored;
 use serde_json::Value;
 
 use crate::exposures::ExposureError;
 use crate::exposures::catalog::Catalog;
-use crate::exposures::json::{Parsed, Parser};
-use crate::exposures::reuse::Taken;
+use crate::exposures::json::{EventRejection, Parsed, Parser};
+use crate::exposures::reuse::{Reuse, Taken};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -114,7 +114,7 @@ pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Pro
 
 /// `sent` has each event's id and why it was rejected; `stored` has the results of the others.
 fn results(
-    sent: Vec<(String, Option<String>)>,
+    sent: Vec<(String, Option<EventRejection>)>,
     stored: &[Taken],
     from_browser: bool,
 ) -> api::ExposuresTaken {
@@ -124,19 +124,25 @@ fn results(
         "the event is older than the deduplication window and may already have been counted";
     let (mut stored, mut taken) = (stored.iter(), api::ExposuresTaken::default());
     for (id, rejection) in sent {
-        let (outcome, count, detail) = match rejection.ok_or_else(|| stored.next()) {
-            Ok(why) => ("rejected", &mut taken.rejected, Some(why)),
-            Err(Some(Ok(Stored::New(_)))) => ("accepted", &mut taken.accepted, None),
-            Err(Some(Ok(Stored::Held(_)))) => ("duplicate", &mut taken.duplicate, None),
-            Err(Some(Err(reuse))) => ("rejected", &mut taken.rejected, Some(reuse.to_string())),
-            Err(Some(Ok(Stored::Late))) => ("rejected", &mut taken.rejected, Some(LATE.into())),
-            Err(_) if from_browser => ("rejected", &mut taken.rejected, Some(FULL.into())),
-            Err(_) => ("rejected", &mut taken.rejected, Some(UNCOUNTED.into())),
+        let result = match rejection.ok_or_else(|| stored.next()) {
+            Ok(rejection) => Err((rejection.code, rejection.detail)),
+            Err(Some(Ok(Stored::New(_)))) => Ok(("accepted", &mut taken.accepted)),
+            Err(Some(Ok(Stored::Held(_)))) => Ok(("duplicate", &mut taken.duplicate)),
+            Err(Some(Err(why @ Reuse::OtherContents))) => Err((Code::IdReused, why.to_string())),
+            Err(Some(Err(why @ Reuse::OtherMetric))) => {
+                Err((Code::FeatureNotEnabled, why.to_string()))
+            }
+            Err(Some(Ok(Stored::Late))) => Err((Code::TooLate, LATE.into())),
+            Err(_) if from_browser => Err((Code::BrowserBudgetFull, FULL.into())),
+            Err(_) => Err((Code::QuotaExceeded, UNCOUNTED.into())),
         };
+        let (code, detail) = result.as_ref().err().cloned().unzip();
+        let (outcome, count) = result.unwrap_or(("rejected", &mut taken.rejected));
         *count += 1;
         taken.results.push(build!(api::ExposureResult {
             id,
             outcome: outcome.into(),
+            code: code.map(|code| code.as_str().into()),
             detail
         }));
     }

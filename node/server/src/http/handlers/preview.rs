@@ -6,7 +6,7 @@ use pennon_editing::edits::EditError;
 use pennon_editing::edits::review::Editor;
 use pennon_editing::present;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{EnvironmentKey, Fault, Subject, Version};
+use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject, Version};
 use pennon_raft_store::command::{Change, Expected, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::Request;
@@ -149,8 +149,12 @@ fn problem(editor: &Editor, error: &EditError) -> Problem {
             let found = editor.view.object(object);
             let current = found.map(|found| objects::shown(object.key(), found));
             let version = found.map(|found| found.version);
-            Problem::conflict(object, Expected::Any, version, current).reworded(error.to_string())
+            Problem::conflict(object, Expected::Any, version, current)
+                .reworded(error.to_string())
+                .with_code(Code::EditConflict)
         }
+        EditError::AmbiguousColumn(_) => invalid(error).with_code(Code::AmbiguousColumn),
+        EditError::SegmentDiffers(_) => invalid(error).with_code(Code::SegmentDiffers),
         other => invalid(other),
     }
 }

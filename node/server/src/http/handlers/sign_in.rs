@@ -4,7 +4,7 @@ use http::header::{CACHE_CONTROL, HeaderValue};
 use pennon_client::admin::NewToken;
 use pennon_client::api;
 use pennon_editing::stored;
-use pennon_evaluator::{TokenKind, TokenRole};
+use pennon_evaluator::{Code, TokenKind, TokenRole};
 use pennon_raft_store::command::{Expected, ObjectId, Origin, Outcome};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
@@ -169,7 +169,9 @@ pub(crate) async fn sign_out(call: Call) -> Result<Answer, Problem> {
         .caller
         .token()
         .filter(|token| token.is_sign_in())
-        .ok_or_else(|| invalid("this token is no sign-in; an admin can revoke it"))?;
+        .ok_or_else(|| {
+            invalid("this token is no sign-in; an admin can revoke it").with_code(Code::NotSignedIn)
+        })?;
     let object = ObjectId::token(token.id.shared());
     let mut value = stored::value(&call.core()?.view(), &object);
     value["expires_at"] = objects::time(0).into();

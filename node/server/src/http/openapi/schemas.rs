@@ -61,7 +61,10 @@ pub(super) fn all() -> Value {
     let base = merged(&all["OpenFeatureError"], &all["Problem"]);
     for name in Slug::all().map(Slug::schema).collect::<BTreeSet<_>>() {
         all[name] = match name {
-            "Problem" => merged(&all["NotFoundProblem"], &base),
+            "Problem" => {
+                let optional = merged(&all["NotFoundProblem"], &all["ForbiddenProblem"]);
+                merged(&optional, &base)
+            }
             _ => merged(&base, &all[name]),
         };
     }

@@ -93,13 +93,18 @@ fn well() -> Seen {
 fn refusal(status: impl Into<Option<u16>>, why: &str) -> Refusal {
     Refusal {
         status: status.into(),
+        caller: None,
         why: why.to_owned(),
     }
 }
 
 fn silence(reached: Reached, why: &str) -> Silence {
     let why = why.to_owned();
-    Silence { reached, why }
+    Silence {
+        reached,
+        code: None,
+        why,
+    }
 }
 
 /// What is found and not good, after something was changed: `check state member: text`.
@@ -202,26 +207,6 @@ fn an_address_says_how_far_one_got() {
         ),
         (
             Reached::Connected,
-            "this port speaks https: write https:// there",
-            "requires TLS",
-        ),
-        (
-            Reached::Connected,
-            "it may be http:// that is meant",
-            "does not use TLS",
-        ),
-        (
-            Reached::Connected,
-            "invalid peer certificate: UnknownIssuer",
-            "not trusted: invalid",
-        ),
-        (
-            Reached::Connected,
-            "the answer took too long",
-            "the request timed out",
-        ),
-        (
-            Reached::Connected,
             "Not Found (404)",
             "not from a Pennon node: Not Found",
         ),
@@ -235,6 +220,21 @@ fn an_address_says_how_far_one_got() {
         seen.given[0].place.node.as_mut().unwrap().took = Some(Duration::from_secs(2));
     });
     assert_has(&slow, &["address warning", "n1 responds in 2000 ms"]);
+}
+
+#[test]
+fn a_failure_after_connecting_is_judged_by_its_code() {
+    for (code, said) in [
+        (Code::TlsRequired, "requires TLS"),
+        (Code::TlsUnsupported, "does not use TLS"),
+        (Code::UntrustedCertificate, "not trusted: any words"),
+        (Code::TimedOut, "the request timed out"),
+    ] {
+        let mut silence = silence(Reached::Connected, "any words");
+        silence.code = Some(code);
+        let found = one_after(|seen| seen.given[1].place.node = Err(silence));
+        assert_has(&found, &["address bad: http://10.0.0.2:7400: ", said]);
+    }
 }
 
 #[test]

@@ -22,6 +22,8 @@ import pennon.internal.session.Failure;
  * keeps its id until a node says what became of it, and a batch that may have arrived never grows.
  */
 public final class Uploads {
+  private static final String UNKNOWN_FIELD = "unknown-field";
+  private static final String FUTURE_TIME = "future-time";
   static final int BATCH_EVENTS_MAX = 1_000;
 
   private static final int BATCH_BYTES_MAX = 512 << 10;
@@ -173,7 +175,7 @@ public final class Uploads {
       sent++;
     } else if (!"rejected".equals(outcome)) {
       return false;
-    } else if (amend(event, String.valueOf(result.get("detail")))) {
+    } else if (amend(event, rejectionCode(result))) {
       return true;
     } else {
       losses.rejectedBecause(String.valueOf(result.get("detail")));
@@ -185,13 +187,23 @@ public final class Uploads {
   }
 
   /** Removes what a node rejected, if the exposure is useful without it. */
-  private static boolean amend(Map<String, Object> event, String rejection) {
-    if (rejection.startsWith("unknown field")) {
+  private static boolean amend(Map<String, Object> event, String code) {
+    if (code.equals(UNKNOWN_FIELD)) {
       return removeContext(event);
     }
-    return hasContext(event)
-        && rejection.startsWith("at is in the future")
-        && event.remove("at") != null;
+    return hasContext(event) && code.equals(FUTURE_TIME) && event.remove("at") != null;
+  }
+
+  /** Falls back to the wording of nodes up to release 0.3.0, which send no code. */
+  private static String rejectionCode(Fields result) {
+    if (result.get("code") instanceof String code) {
+      return code;
+    }
+    String detail = String.valueOf(result.get("detail"));
+    if (detail.startsWith("unknown field")) {
+      return UNKNOWN_FIELD;
+    }
+    return detail.startsWith("at is in the future") ? FUTURE_TIME : "";
   }
 
   public void onFailure(Failure failure, long now) {

@@ -101,6 +101,21 @@ class UploadsTest {
   }
 
   @Test
+  void theCodeOfARejectionTakesPrecedenceOverItsWording() {
+    expose("org-7");
+    expose("org-8");
+    uploads.next(SECOND);
+    Map<String, Object> amendable =
+        Map.of("id", "id-1", "outcome", "rejected", "code", "unknown-field", "detail", "reworded");
+    Map<String, Object> other =
+        Map.of("id", "id-2", "outcome", "rejected", "code", "later", "detail", "unknown field");
+    uploads.onResults(List.of(new Fields(amendable), new Fields(other)), SECOND);
+    assertEquals(
+        List.of("id-1"),
+        events(uploads.next(SECOND)).stream().map(event -> event.text("id")).toList());
+  }
+
+  @Test
   void eventsThatNoNodeTakesAreCountedAsLost() {
     expose(null);
     for (int node = 0; node < 2; node++) {
