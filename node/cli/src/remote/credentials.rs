@@ -1,12 +1,12 @@
 //! The sign-ins of `pennon login`, by node URL. A token is sent only to the URLs that it was obtained for.
 
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
+use crate::output::replacement::Replacement;
 
 fn file() -> Option<PathBuf> {
     let configured = std::env::var_os("XDG_CONFIG_HOME")
@@ -53,11 +53,7 @@ pub(crate) fn store(urls: &[String], token: Option<&str>) -> Result<(), Failure>
 fn replace(file: &Path, text: &str) -> io::Result<()> {
     fs::create_dir_all(file.parent().unwrap_or(file))?;
     let temporary = file.with_extension(std::process::id().to_string());
-    OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&temporary)?
-        .write_all(text.as_bytes())?;
-    fs::rename(temporary, file)
+    let new = Replacement::with_mode(file, &temporary, 0o600)?;
+    new.file().write_all(text.as_bytes())?;
+    new.commit()
 }

@@ -17,6 +17,7 @@ use pennon_cli::commands::write::{WriteArgs, send};
 use pennon_cli::commands::{delivery, repository};
 use pennon_cli::compact::Compact;
 use pennon_cli::failure::{Exit, Failure};
+use pennon_cli::output::replacement::Replacement;
 use pennon_cli::output::terminal::{Cell, Joined, Paint, SHOWN_MAX, Terminal, agree, counted};
 use pennon_cli::output::warnings;
 use pennon_cli::remote::connection::Asking;
@@ -140,13 +141,11 @@ async fn take(asking: &Asking, file: &Path, force: bool) -> Result<(), Failure> 
     }
     let aside = aside_of(file)?;
     check_quorum(asking).await?;
-    let kept = fetch(asking, &aside).await.and_then(|()| {
-        let backup = open(&aside)?;
-        std::fs::rename(&aside, file).map_err(|why| Failure::unwritable(file, &why))?;
-        sync_directory(file).map(|()| backup)
-    });
-    // What is there is no backup; if it cannot be removed, its name says so.
-    let backup = kept.inspect_err(|_| drop(std::fs::remove_file(&aside)))?;
+    let new = fetch(asking, file, &aside).await?;
+    let backup = open(&aside)?;
+    new.commit()
+        .map_err(|why| Failure::unwritable(file, &why))?;
+    sync_directory(file)?;
     say(&asking.terminal, file, &backup, "saved")
 }
 
@@ -158,12 +157,13 @@ async fn check_quorum(asking: &Asking) -> Result<(), Failure> {
     }
 }
 
-async fn fetch(asking: &Asking, aside: &Path) -> Result<(), Failure> {
+async fn fetch(asking: &Asking, file: &Path, aside: &Path) -> Result<Replacement, Failure> {
     let unwritable = |why| Failure::unwritable(aside, &why);
-    let mut file = File::create(aside).map_err(unwritable)?;
-    let mut keep = |piece: &[u8]| file.write_all(piece);
+    let new = Replacement::new(file, aside).map_err(unwritable)?;
+    let mut keep = |piece: &[u8]| new.file().write_all(piece);
     asking.admin.download("/v1/backup", &mut keep).await?;
-    file.sync_all().map_err(unwritable)
+    new.file().sync_all().map_err(unwritable)?;
+    Ok(new)
 }
 
 fn check(terminal: &Terminal, file: &Path) -> Result<(), Failure> {

@@ -3,9 +3,8 @@
 //! What must hold: what is written works together, which is checked before anything is; an authority that
 //! is there already is used again and never replaced; private keys are for their owner alone.
 
-use std::fs::OpenOptions;
 use std::io::Write;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, chown};
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -13,6 +12,7 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
 use pennon_cli::failure::Failure;
+use pennon_cli::output::replacement::Replacement;
 use pennon_cli::output::terminal::{Terminal, shown};
 use pennon_server::net::tls::{Files, Identity};
 use rcgen::{
@@ -86,37 +86,28 @@ pub(crate) fn make(dir: &Path, hosts: &[String], days: u16) -> Result<Made, Fail
     let authority = authority(&key, today)?;
     if is_new {
         let certificate = authority.self_signed(&key).map_err(failed)?;
-        write(&ca_key, &key.serialize_pem(), true)?;
-        write(&ca, &certificate.pem(), false)?;
+        commit(write(&ca_key, &key.serialize_pem(), true)?, &ca_key)?;
+        commit(write(&ca, &certificate.pem(), false)?, &ca)?;
     }
     let until = today.checked_add(i64::from(days).days()).map_err(failed)?;
     let node_key = new_key()?;
     let node = node(hosts, today, until)?;
     let signed = node.signed_by(&node_key, &Issuer::new(authority, key));
     let signed = signed.map_err(failed)?;
+    let (certificate, key) = (file("node.pem"), file("node.key"));
     // Beside the ones in use, until it is known that they work.
     let new = Files {
-        certificate: file("node.pem.new"),
-        key: file("node.key.new"),
+        certificate: temporary(&certificate),
+        key: temporary(&key),
         authority: Some(ca.clone()),
     };
-    write(&new.key, &node_key.serialize_pem(), true)?;
-    write(&new.certificate, &signed.pem(), false)?;
-    let (certificate, key) = (file("node.pem"), file("node.key"));
-    let replaced = [(&new.key, &key), (&new.certificate, &certificate)];
-    let checked = check(&new, hosts).and_then(|()| {
-        let mut replaced = replaced.iter();
-        replaced.try_for_each(|(new, old)| belong_as(new, old))
-    });
-    if checked.is_err() {
-        for file in [&new.key, &new.certificate] {
-            let _ = std::fs::remove_file(file);
-        }
-    }
-    checked?;
-    for (from, to) in replaced {
-        std::fs::rename(from, to).map_err(|why| Failure::unwritable(to, &why))?;
-    }
+    let written_key = write(&key, &node_key.serialize_pem(), true)?;
+    let written_certificate = write(&certificate, &signed.pem(), false)?;
+    check(&new, hosts)?;
+    belong_as(&new.key, &key)?;
+    belong_as(&new.certificate, &certificate)?;
+    commit(written_key, &key)?;
+    commit(written_certificate, &certificate)?;
     Ok(Made {
         files: Files {
             certificate,
@@ -251,13 +242,20 @@ fn read_key(key: &Path, ca: &Path) -> Result<KeyPair, Failure> {
     KeyPair::from_pem(&text).map_err(|why| Failure::other(format!("{}: {why}", key.display())))
 }
 
-fn write(file: &Path, text: &str, secret: bool) -> Result<(), Failure> {
+fn temporary(file: &Path) -> PathBuf {
+    file.with_added_extension("new")
+}
+
+fn commit(new: Replacement, file: &Path) -> Result<(), Failure> {
+    new.commit().map_err(|why| Failure::unwritable(file, &why))
+}
+
+fn write(file: &Path, text: &str, secret: bool) -> Result<Replacement, Failure> {
     let mode = if secret { 0o600 } else { 0o644 };
-    let mut options = OpenOptions::new();
-    let options = options.write(true).create(true).truncate(true).mode(mode);
-    let written = options.open(file).and_then(|mut open| {
-        open.write_all(text.as_bytes())?;
-        open.sync_all()
+    let written = Replacement::with_mode(file, &temporary(file), mode).and_then(|new| {
+        new.file().write_all(text.as_bytes())?;
+        new.file().sync_all()?;
+        Ok(new)
     });
     written.map_err(|why| Failure::unwritable(file, &why))
 }

@@ -10,6 +10,7 @@ use super::FileFormat;
 use super::writer::EventWriter;
 use crate::failure::{Exit, Failure};
 use crate::input::values::EnvArgs;
+use crate::output::replacement::Replacement;
 use crate::output::terminal::{counted, shown};
 use crate::remote::connection::Asking;
 
@@ -45,25 +46,7 @@ impl Export {
     pub(super) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
         let written = match self.file.as_ref().filter(|file| *file != Path::new("-")) {
             None => self.write(asking, io::stdout()).await?,
-            Some(file) => {
-                // A failed export must not replace an earlier one.
-                let is_device = file.exists() && !file.is_file();
-                let partial = if is_device {
-                    file.clone()
-                } else {
-                    file.with_added_extension("partial")
-                };
-                let out = std::fs::File::create(&partial).map_err(|why| {
-                    Failure::usage(format!("cannot write {}: {why}", file.display()))
-                })?;
-                let written = self.write(asking, out).await;
-                match written {
-                    _ if is_device => {}
-                    Ok(_) => std::fs::rename(partial, file)?,
-                    Err(_) => std::fs::remove_file(partial)?,
-                }
-                written?
-            }
+            Some(file) => self.write_file(asking, file).await?,
         };
         asking.terminal.note(format!(
             "exported {}; to continue: --after {}",
@@ -84,6 +67,20 @@ impl Export {
                 .hint("When pennon cluster status says healthy, continue with --after."));
         }
         Ok(())
+    }
+
+    async fn write_file(&self, asking: &Asking, file: &Path) -> Result<Written, Failure> {
+        let unwritable = |why| Failure::usage(format!("cannot write {}: {why}", file.display()));
+        if file.exists() && !file.is_file() {
+            let device = std::fs::File::create(file).map_err(unwritable)?;
+            return self.write(asking, device).await;
+        }
+        // A failed export must not replace an earlier one.
+        let partial = file.with_added_extension("partial");
+        let new = Replacement::new(file, &partial).map_err(unwritable)?;
+        let written = self.write(asking, new.file().try_clone()?).await?;
+        new.commit()?;
+        Ok(written)
     }
 
     async fn write(

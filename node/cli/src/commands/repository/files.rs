@@ -16,7 +16,7 @@
 //! Left out: comparing with a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use pennon_editing::kinds::{KINDS, KindSpec};
@@ -29,6 +29,7 @@ use serde_json::{Value, json};
 use crate::compact::Compact;
 use crate::failure::{Exit, Failure};
 use crate::input::document::{EXPORTED_VERSION as VERSION, is_yaml, read_file, without_envelope};
+use crate::output::replacement::Replacement;
 use crate::output::terminal::pretty;
 
 const EXPORTED: &str = "pennon.json";
@@ -520,14 +521,12 @@ fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     let folder = folder.unwrap_or(Path::new("."));
     let name = name.map(|name| name.to_string_lossy()).unwrap_or_default();
     let aside = folder.join(format!("{ASIDE}{name}"));
-    std::fs::create_dir_all(folder)
-        .and_then(|()| std::fs::write(&aside, text))
-        .and_then(|()| std::fs::rename(&aside, path))
-        .map_err(|why| {
-            // What is left of it is hidden, and replaced the next time.
-            let _ = std::fs::remove_file(&aside);
-            Failure::unwritable(path, &why)
-        })
+    let written = std::fs::create_dir_all(folder).and_then(|()| {
+        let new = Replacement::new(path, &aside)?;
+        new.file().write_all(text.as_bytes())?;
+        new.commit()
+    });
+    written.map_err(|why| Failure::unwritable(path, &why))
 }
 
 fn remove(path: &Path) -> Result<(), Failure> {
