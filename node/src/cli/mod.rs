@@ -16,7 +16,6 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use pennon_cli::commands::pending::{PendingKind, PendingVerb};
@@ -173,30 +172,27 @@ fn command() -> clap::Command {
 
 /// Global options are parsed for every command, but `dev` connects to nothing: `--token` would not protect it, and
 /// `--url` would not move it. Their environment variables are meant for other commands, and `--output` formats errors.
-fn refuse_client_options_of_dev(matches: ArgMatches) -> Result<ArgMatches, clap::Error> {
+fn warn_of_client_options_of_dev(matches: &ArgMatches, cli: &Cli) {
     let Some(dev) = matches.subcommand_matches("dev") else {
-        return Ok(matches);
+        return;
     };
     for option in Cli::command().get_arguments() {
         let id = option.get_id().as_str();
         if id != "output" && dev.value_source(id) == Some(ValueSource::CommandLine) {
             let name = option.get_long().unwrap_or(id);
-            let text = format!(
-                "--{name} applies to commands that connect to a cluster; remove it from pennon dev\n"
-            );
-            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, text));
+            cli.connection.terminal().note(format!(
+"warning: pennon dev ignores --{name}, which applies to commands that connect to a cluster"
+));
         }
     }
-    Ok(matches)
 }
 
 /// Runs the command that the process was started with.
 pub fn main() -> ExitCode {
     let parsed = command()
         .try_get_matches()
-        .and_then(refuse_client_options_of_dev)
-        .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, projects(&matches))));
-    let (cli, projects) = match parsed {
+        .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
+    let (cli, matches) = match parsed {
         Ok(parsed) => parsed,
         Err(error) => {
             // Nobody is left to tell when this cannot be printed.
@@ -205,7 +201,8 @@ pub fn main() -> ExitCode {
         }
     };
     let terminal = cli.connection.terminal();
-    match run(cli, &projects) {
+    warn_of_client_options_of_dev(&matches, &cli);
+    match run(cli, &projects(&matches)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             terminal.failure(&failure);

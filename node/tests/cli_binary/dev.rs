@@ -1,4 +1,4 @@
-//! Every option of `pennon dev` takes effect or is refused.
+//! Every option of `pennon dev` takes effect, warns or is refused.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -135,17 +135,25 @@ fn log_format_applies() {
 
 #[test]
 fn an_option_that_cannot_work_is_refused_before_anything_is_written() {
-    for (options, expected) in [
-        ("--oidc-file oidc.toml", "does not support --oidc-file"),
-        ("--prometheus-url nonsense", "--prometheus-url"),
-        ("--webhook-allow nonsense", "--webhook-allow"),
-        ("--sinks-file missing.toml", "--sinks-file"),
-        ("--token secret", "--token applies to commands"),
-        ("--url http://127.0.0.1:1", "--url applies to commands"),
-    ] {
-        let mut dev = Dev::spawn(options);
-        dev.process.says(expected);
-        assert_eq!(dev.process.ended(), Some(2), "{options}");
-        assert!(!dev.directory.path().join("pennon-dev").exists());
+    let mut dev = Dev::spawn("--sinks-file missing.toml");
+    dev.process.says("--sinks-file");
+    assert_eq!(dev.process.ended(), Some(2));
+    assert!(!dev.directory.path().join("pennon-dev").exists());
+}
+
+#[test]
+fn an_option_that_release_0_2_0_ignored_only_warns() {
+    let options = [
+        ("--oidc-file", "missing.toml"),
+        ("--prometheus-url", "nonsense"),
+        ("--webhook-allow", "nonsense"),
+        ("--token", "secret"),
+        ("--url", "http://127.0.0.1:1"),
+    ];
+    let line = options.map(|(name, value)| format!("{name} {value}"));
+    let log = Dev::start(&line.join(" ")).process.err();
+    for (name, _) in options {
+        let warning = format!("warning: pennon dev ignores {name}");
+        assert_eq!(log.matches(&warning).count(), 1, "{name}: {log}");
     }
 }
