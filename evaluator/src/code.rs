@@ -109,6 +109,7 @@ codes! {
     NegatedPrerequisite = "negated-prerequisite",
     NeverMatches = "never-matches",
     Note = "note",
+    NothingScheduled = "nothing-scheduled",
     OffIsCallerDefault = "off-is-caller-default",
     OtherProject = "other-project",
     PendingChange = "pending-change",

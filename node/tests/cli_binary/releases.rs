@@ -184,9 +184,37 @@ fn a_member_can_be_scheduled_to_come_and_to_go() {
     node.run("segment remove s -e e u --at 2999-01-06T09:00Z")
         .exits(0)
         .prints("scheduled for");
-    node.run("flag rollout f -e e on=100 --at 2999-01-06T09:00Z")
-        .exits(1)
-        .complains("nothing was scheduled");
+}
+
+#[track_caller]
+fn assert_schedules_nothing(node: &crate::support::Single, edit: &str) {
+    let pending = || node.run("pending list -o json").exits(0).json()["items"].take();
+    let before = pending();
+    let line = format!("{edit} --at 2999-01-06T09:00Z");
+    node.run(&line)
+        .exits(0)
+        .prints("nothing to change")
+        .complains("warning: nothing was scheduled");
+    for options in ["-o json", "-o json --dry-run"] {
+        let preview = node.run(&format!("{line} {options}")).exits(0).json();
+        let last = preview["warnings"].as_array().unwrap().last().unwrap();
+        assert_eq!(last["code"], "nothing-scheduled");
+        assert_eq!(preview["changes"], serde_json::json!([]));
+    }
+    assert_eq!(pending(), before);
+}
+
+#[test]
+fn a_scheduled_edit_that_changes_nothing_only_warns() {
+    assert_schedules_nothing(&with_flag(), "flag rollout f -e e on=100");
+}
+
+#[test]
+fn a_scheduled_edit_that_repeats_an_earlier_one_only_warns() {
+    let node = with_flag();
+    node.run("flag rollout f -e e on=50 --at 2999-01-05T09:00Z")
+        .exits(0);
+    assert_schedules_nothing(&node, "flag rollout f -e e on=50");
 }
 
 #[test]

@@ -130,10 +130,10 @@ impl ReviewArgs {
             change.op = "members".into();
             preview.changes = vec![json!(change)];
         }
-        match preview.changes.is_empty() && self.why.is_scheduled() && !self.why.is_dry_run() {
-            true => Err(scheduled::unchanged()),
-            false => Ok(()),
+        if preview.changes.is_empty() && self.why.is_scheduled() {
+            preview.warnings.push(scheduled::unchanged());
         }
+        Ok(())
     }
 
     /// The warning that an approval is needed, for a dry run or for a person who can be asked to request one.

@@ -44,8 +44,9 @@ pub(super) async fn expected(
     Ok(Some(expected).filter(|expected| expected != current && !expected.is_null()))
 }
 
-pub(super) fn unchanged() -> Failure {
-    Failure::other("nothing was scheduled: the edit does not change the value at that time")
+pub(super) fn unchanged() -> Warning {
+    let message = "nothing was scheduled: the edit does not change the value at that time";
+    Code::NothingScheduled.warning(message.into())
 }
 
 impl ReviewArgs {
@@ -58,8 +59,14 @@ impl ReviewArgs {
         summary: &str,
         mut warnings: Vec<Warning>,
     ) -> Result<(), Failure> {
+        let terminal = &asking.terminal;
         if value == base {
-            return Err(unchanged());
+            warnings.push(unchanged());
+            let preview = build!(Preview { warnings });
+            if terminal.is_table() {
+                print_review(terminal, &preview)?;
+            }
+            return terminal.result(&json!(preview), "nothing to change");
         }
         if !self.subjects.is_empty() {
             warnings.push(Code::Note.warning("test subjects are not evaluated for an edit that follows other scheduled changes"
@@ -79,7 +86,6 @@ impl ReviewArgs {
                 (environment.protected == Some(true)).then(|| policy.scope.env.clone())
             )
         });
-        let terminal = &asking.terminal;
         if terminal.is_table() {
             terminal.line("After the changes that are scheduled before it:")?;
             print_review(terminal, &preview)?;
