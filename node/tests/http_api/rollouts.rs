@@ -351,3 +351,27 @@ async fn a_browser_token_cannot_dilute_a_ratio_through_its_denominator() {
     assert!(text.starts_with("\"1 with on"), "{text}");
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn the_cli_of_release_0_2_0_lists_only_the_fields_that_it_knows() {
+    let (_node, api) = cluster().await;
+    let request = json!({"steps": [5, 100], "every_seconds": 3600, "bucket_by": "org"});
+    let started = api
+        .post(&format!("{PROD}/flags/f:rollout"), request)
+        .await
+        .ok();
+    let get = async |path: &str, agent| {
+        let reply = api.send("GET", path, &[("user-agent", agent)], None).await;
+        reply.ok().json
+    };
+    let list = "/v1/pending-changes";
+    let old = get(list, "pennon-client/0.1.0").await;
+    let known =
+        json!({"steps": [5.0, 100.0], "every_seconds": 3600, "variant": "on", "control": "off"});
+    assert_eq!(old["items"][0]["value"]["rollout"], known);
+    let new = get(list, "pennon-client/0.3.0").await;
+    assert_eq!(new["items"][0]["value"]["rollout"]["bucket_by"], "org");
+    let key = started.json["pending"].as_str().unwrap();
+    let single = get(&format!("{list}/{key}"), "pennon-client/0.1.0").await;
+    assert_eq!(single["value"]["rollout"]["bucket_by"], "org");
+}

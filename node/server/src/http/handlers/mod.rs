@@ -4,6 +4,7 @@ pub(super) mod audit;
 pub(super) mod backup;
 pub(super) mod changes;
 pub(super) mod cluster;
+mod compat;
 pub(super) mod console;
 pub(super) mod evaluate;
 pub(crate) mod events;

@@ -18,7 +18,7 @@ use pennon_raft_store::machine::{Machine, Object, View};
 use pennon_raft_store::plan::Operation;
 use serde_json::Value;
 
-use super::write;
+use super::{compat, write};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::{Problem, Slug};
@@ -101,6 +101,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let after = call.param("after").map(str::to_owned);
     let (core, caller) = (call.core()?, call.caller.clone());
     let filter = flag_filter(&call);
+    let trims_rollouts = kind == ObjectKind::Pending && compat::is_release_0_2(&call);
     let text = core
         .compute(move || {
             let objects = view.objects(kind, environment.as_ref(), after.as_deref());
@@ -112,6 +113,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
                 &view,
                 objects.filter(|(id, found)| caller.may_see_value(id, Some(&found.value))),
                 limit,
+                trims_rollouts,
             ) // I12
         })
         .await;
@@ -141,6 +143,7 @@ fn page<'a>(
     view: &View,
     mut objects: impl Iterator<Item = (&'a ObjectId, &'a Arc<Object>)>,
     limit: usize,
+    trims_rollouts: bool,
 ) -> String {
     let mut text = String::from("{\"items\":[");
     let mut last = None;
@@ -148,7 +151,12 @@ fn page<'a>(
         if last.is_some() {
             text.push(',');
         }
-        write_object(&mut text, id.key(), object);
+        let trimmed = trims_rollouts.then(|| compat::listed_rollout(object));
+        write_object(
+            &mut text,
+            id.key(),
+            trimmed.flatten().as_ref().unwrap_or(object),
+        );
         last = Some(id.key());
     }
     let _ = write!(text, "],\"version\":{}", view.version());
