@@ -33,8 +33,8 @@ use pennon_evaluator::{
 use serde::{Deserialize, Serialize};
 
 use crate::model::command::{
-    Batch, Change, ClusterId, Command, CompiledChange, Item, ObjectId, ObjectKind, Origin, Outcome,
-    Refusal, Verdict, Write, WriteResult,
+    Batch, Change, ClusterId, Command, CompiledChange, Item, Kind, ObjectId, ObjectKind, Origin,
+    Outcome, Refusal, Verdict, Write, WriteResult,
 };
 use crate::model::level::{FIRST_LEVEL, Features};
 use crate::model::window::{Known, Window};
@@ -428,12 +428,12 @@ impl Machine {
         let before = old.as_ref().map(|object| &*object.value);
         self.derive(id, before, write.value.as_deref());
         self.note_large(id, write.value.as_ref());
-        if id.kind() == ObjectKind::Flag {
+        if id.stored_kind() == Kind::Flag {
             self.flags =
                 self.flags + usize::from(write.value.is_some()) - usize::from(old.is_some());
             self.note_creation(write, origin, old.is_none());
         }
-        if id.kind() == ObjectKind::Environment
+        if id.stored_kind() == Kind::Environment
             && let Ok(environment) = EnvironmentKey::try_from(id.key())
         {
             if write.value.is_none() {
@@ -644,9 +644,9 @@ impl Machine {
 
     /// The objects of one kind (in one environment, for scoped kinds), in key order, from the key
     /// after `after` on.
-    pub fn objects<'a>(
+    pub fn objects_of<'a>(
         &'a self,
-        kind: ObjectKind,
+        kind: Kind,
         environment: Option<&'a EnvironmentKey>,
         after: Option<&str>,
     ) -> impl Iterator<Item = (&'a ObjectId, &'a Arc<Object>)> {
@@ -655,17 +655,36 @@ impl Machine {
         let begin = start.clone();
         self.objects
             .range(start..)
-            .take_while(move |(id, _)| id.kind() == kind && id.environment() == environment)
+            .take_while(move |(id, _)| id.stored_kind() == kind && id.environment() == environment)
             .filter(move |(id, _)| !(skip && **id == begin))
     }
 
-    /// How many objects of a kind there are, in all environments.
+    /// [`Self::objects_of`] for a released kind.
+    pub fn objects<'a>(
+        &'a self,
+        kind: ObjectKind,
+        environment: Option<&'a EnvironmentKey>,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = (&'a ObjectId, &'a Arc<Object>)> {
+        self.objects_of(kind.into(), environment, after)
+    }
+
+    /// [`Self::count_of`] for a released kind.
     pub fn count(&self, kind: ObjectKind) -> usize {
+        self.count_of(kind.into())
+    }
+
+    /// How many objects of a kind there are, in all environments.
+    pub fn count_of(&self, kind: Kind) -> usize {
         match kind {
-            ObjectKind::Environment => self.environments.len(),
-            ObjectKind::Flag => self.flags,
-            ObjectKind::Token => self.tokens.len(),
-            kind => self.objects.keys().filter(|id| id.kind() == kind).count(),
+            Kind::Environment => self.environments.len(),
+            Kind::Flag => self.flags,
+            Kind::Token => self.tokens.len(),
+            kind => self
+                .objects
+                .keys()
+                .filter(|id| id.stored_kind() == kind)
+                .count(),
         }
     }
 

@@ -41,8 +41,7 @@ use pennon_evaluator::{
 
 use crate::machine::{Machine, Object, UNPACKED_LEN_MAX};
 use crate::model::command::{
-    Batch, CompiledChange, Item, ObjectId, ObjectKind, Outcome, Refusal, Verdict, Write,
-    WriteResult,
+    Batch, CompiledChange, Item, Kind, ObjectId, Outcome, Refusal, Verdict, Write, WriteResult,
 };
 use crate::model::kind::{is_format_1, parse_flag};
 use crate::model::level::{EXPLICIT_FALLBACKS, LARGE_VALUES, STATE_FORMAT_2};
@@ -256,14 +255,14 @@ impl Draft {
 
     /// Whether the batch already decided something about this object.
     fn is_touched(&self, asked: &RequestedWrite) -> bool {
-        match (asked.object.kind(), &asked.operation) {
+        match (asked.object.stored_kind(), &asked.operation) {
             // Judged by the batch so far, so that all writes of one token fit into a batch.
             (_, Operation::Rely) => false,
             // Which tokens there may be depends on which there are.
-            (ObjectKind::Token, _) => {
+            (Kind::Token, _) => {
                 let mut tokens = self.touched.range(tokens::any()..);
                 let first = tokens.next();
-                first.is_some_and(|object| object.kind() == ObjectKind::Token)
+                first.is_some_and(|object| object.stored_kind() == Kind::Token)
             }
             _ => self.touched.contains(&asked.object),
         }
@@ -342,7 +341,7 @@ impl Draft {
         let mut changes = request.changes();
         if let (Some(write), None) = (changes.next(), changes.next())
             && let Operation::Pending(action) = &write.operation
-            && write.object.kind() == ObjectKind::Pending
+            && write.object.stored_kind() == Kind::Pending
         {
             return pending::decide(self, &request.origin, write, action);
         }
@@ -400,10 +399,9 @@ impl Draft {
         decided.compiled = self.compile(&next, &decided, &limits)?;
         // Older nodes recompile the source, even if the state has format 1.
         let is_newer = |write: &Write| {
-            write
-                .value
-                .as_ref()
-                .is_some_and(|json| !is_format_1(write.object.kind(), write.object.key(), json))
+            write.value.as_ref().is_some_and(|json| {
+                !is_format_1(write.object.stored_kind(), write.object.key(), json)
+            })
         };
         if next.level() < STATE_FORMAT_2 && decided.writes.iter().any(is_newer) {
             self.check_level(STATE_FORMAT_2)?;
@@ -612,9 +610,9 @@ impl Draft {
             faults,
         };
         let check_value =
-            || (object.kind().spec().check_value)(object.key(), value).map_err(invalid);
-        match object.kind() {
-            ObjectKind::Flag => {
+            || (object.stored_kind().spec().check_value)(object.key(), value).map_err(invalid);
+        match object.stored_kind() {
+            Kind::Flag => {
                 let config = parse_flag(object.key(), value).map_err(invalid)?;
                 config.check_within(limits).map_err(invalid)?;
                 if !restores {
@@ -625,7 +623,7 @@ impl Draft {
                     _ => Ok(()),
                 }
             }
-            ObjectKind::Policy => {
+            Kind::Policy => {
                 let flag = ObjectId::flag(object.key_arc());
                 match next.object(&flag) {
                     None => Err(Refusal::NotFound { object: flag }),
@@ -634,13 +632,13 @@ impl Draft {
                     Some(_) => check_value(),
                 }
             }
-            ObjectKind::Retention if !restores => {
+            Kind::Retention if !restores => {
                 let object = ObjectId::environment_object(object.key_arc());
                 next.object(&object).ok_or(Refusal::NotFound { object })?;
                 check_value()
             }
             // The machine has just parsed it.
-            ObjectKind::Pending if next.pending(object.key()).is_some() => Ok(()),
+            Kind::Pending if next.pending(object.key()).is_some() => Ok(()),
             _ if decided.edited.contains_key(object) => Ok(()),
             _ => check_value(),
         }
@@ -678,16 +676,12 @@ impl Draft {
     /// Nobody adds what would be too many; what is there already may change.
     fn check_quotas(&self, next: &Machine, limits: &Limits) -> Result<(), Refusal> {
         for (kind, what, max) in [
-            (ObjectKind::Flag, "flags", limits.flags_max),
-            (
-                ObjectKind::Environment,
-                "environments",
-                limits.environments_max,
-            ),
-            (ObjectKind::Token, "tokens", tokens::COUNT_MAX),
+            (Kind::Flag, "flags", limits.flags_max),
+            (Kind::Environment, "environments", limits.environments_max),
+            (Kind::Token, "tokens", tokens::COUNT_MAX),
         ] {
-            let count = next.count(kind);
-            if count > max && count > self.machine.count(kind) {
+            let count = next.count_of(kind);
+            if count > max && count > self.machine.count_of(kind) {
                 let (what, max) = (what.into(), max as u64);
                 return Err(Refusal::Quota { what, max });
             }
@@ -705,7 +699,7 @@ impl Draft {
     ) -> Result<(), Refusal> {
         for write in &decided.writes {
             // A flag can be a prerequisite before it has a policy: a restore goes back to that.
-            if restores && write.object.kind() == ObjectKind::Policy {
+            if restores && write.object.stored_kind() == Kind::Policy {
                 continue;
             }
             let users = users_left(&self.machine, next, write);
@@ -797,7 +791,7 @@ impl Decided {
     fn implied(&self) -> impl Iterator<Item = &ObjectId> {
         let objects = self.writes.iter().map(|write| &write.object);
         objects.filter(|object| {
-            self.is_action || matches!(object.kind(), ObjectKind::Experiment | ObjectKind::Pending)
+            self.is_action || matches!(object.stored_kind(), Kind::Experiment | Kind::Pending)
         })
     }
 
@@ -813,7 +807,7 @@ impl Decided {
         self.writes
             .iter()
             .map(|write| &write.object)
-            .filter(|object| object.kind() == ObjectKind::Experiment)
+            .filter(|object| object.stored_kind() == Kind::Experiment)
     }
 
     /// The limits for compiling a state: they bound its policy when that is written here. A

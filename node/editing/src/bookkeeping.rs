@@ -1,7 +1,7 @@
 //! Recognizes the writes that change no result: those of an owner, project, removal date, description or tag.
 
 use pennon_evaluator::document::{Document, Flag, Segment};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{PendingChange, PendingOp};
@@ -16,13 +16,13 @@ pub fn is_put(before: &Machine, object: &ObjectId, text: &str) -> bool {
     let Some(old) = before.object(object).map(|found| &*found.value) else {
         return false;
     };
-    match object.kind() {
+    match object.stored_kind() {
         _ if old.len().max(text.len()) > LEN_MAX => false,
-        ObjectKind::Flag => match [old, text].map(Flag::parse) {
+        Kind::Flag => match [old, text].map(Flag::parse) {
             [Ok(old), Ok(new)] => serve_alike(before, old, new),
             _ => false,
         },
-        ObjectKind::Segment => match [old, text].map(Segment::parse) {
+        Kind::Segment => match [old, text].map(Segment::parse) {
             [Ok(mut old), Ok(new)] => {
                 old.project.clone_from(&new.project);
                 old == new
@@ -49,7 +49,7 @@ pub fn other_objects(before: &Machine, change: &PendingChange) -> Vec<ObjectId> 
 }
 
 fn serve_alike(view: &Machine, mut old: Flag, new: Flag) -> bool {
-    let mut applications = view.objects(ObjectKind::Application, None, None);
+    let mut applications = view.objects_of(Kind::Application, None, None);
     let has_same_applications = old.tags == new.tags
         || applications.all(|(id, _)| {
             let application = stored::value(view, id);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pennon_evaluator::{SecretHash, Token, TokenKind, TokenRole};
-use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
+use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{PendingChange, PendingScope, StoredValue};
@@ -63,7 +63,7 @@ impl Caller {
             Self::Operator => return None,
             Self::Holder(token) => (token.id.shared(), Expected::Present),
         };
-        let known = view.features().of_kind(ObjectKind::Token) <= view.level();
+        let known = view.features().level_of(Kind::Token) <= view.level();
         known.then(|| RequestedWrite::new(ObjectId::token(id), Operation::Rely, expected))
     }
 
@@ -72,7 +72,7 @@ impl Caller {
         if self.may_see(object) {
             return true;
         }
-        let is_several = object.kind() == ObjectKind::Pending
+        let is_several = object.stored_kind() == Kind::Pending
             && PendingScope::of(object.key()) == PendingScope::Several;
         let change = value.filter(|_| is_several && self.may_see_flags());
         let change = change.and_then(|text| PendingChange::parse(text).ok());
@@ -90,12 +90,12 @@ impl Caller {
         let Self::Holder(token) = self else {
             return true;
         };
-        match (token.kind, object.kind()) {
+        match (token.kind, object.stored_kind()) {
             (TokenKind::Admin, _) => true,
             (TokenKind::Server | TokenKind::Browser, _) => false,
             (TokenKind::Writer, kind) if KindSpec::of(kind).is_admin_only() => false,
-            (TokenKind::Writer, ObjectKind::Environment) => token.covers(object.key()),
-            (TokenKind::Writer, ObjectKind::Pending) => match PendingScope::of(object.key()) {
+            (TokenKind::Writer, Kind::Environment) => token.covers(object.key()),
+            (TokenKind::Writer, Kind::Pending) => match PendingScope::of(object.key()) {
                 PendingScope::Shared => true,
                 PendingScope::Environment(environment) => token.covers(environment),
                 PendingScope::Several => token.covers_all(),
@@ -112,16 +112,16 @@ impl Caller {
         let Self::Holder(token) = self else {
             return true;
         };
-        match (token.kind, object.kind()) {
+        match (token.kind, object.stored_kind()) {
             (TokenKind::Admin, _) => true,
             (TokenKind::Server | TokenKind::Browser, _) => false,
             (TokenKind::Writer, kind) if KindSpec::of(kind).write_requires_admin(object.key()) => {
                 false
             }
-            (TokenKind::Writer, ObjectKind::Environment | ObjectKind::Retention) => {
+            (TokenKind::Writer, Kind::Environment | Kind::Retention) => {
                 self.is_editor("*") && self.is_editor(object.key())
             }
-            (TokenKind::Writer, kind) if kind == ObjectKind::Flag || kind.is_scoped() => {
+            (TokenKind::Writer, kind) if kind == Kind::Flag || kind.is_scoped() => {
                 self.best_role(object.environment().map(|key| key.as_str()))
                     >= Some(TokenRole::Editor)
             }

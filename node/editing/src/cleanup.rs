@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pennon_client::api::{CleanupItem, FlagUsage};
 use pennon_evaluator::document::{Flag, Policy};
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
 use crate::managed::Owners;
@@ -43,7 +43,7 @@ pub struct Survey<'a> {
 impl Survey<'_> {
     /// The flags that have a reason to be removed, by key. Archived ones are left out.
     pub fn items(&self, filter: &FlagFilter) -> Vec<CleanupItem> {
-        let flags = self.view.objects(ObjectKind::Flag, None, None);
+        let flags = self.view.objects_of(Kind::Flag, None, None);
         let items = flags.filter_map(|(id, _)| {
             let flag: Flag = document(self.view, id)?;
             (!flag.archived && filter.matches(&flag)).then(|| self.item(id.key(), flag))

@@ -1,9 +1,9 @@
 //! The table of stored object kinds.
 //!
 //! A row gives a kind its HTTP routes (list, get, put, delete, history), permissions, CLI command and
-//! export folder. Its name, scope and validation belong to [`ObjectKind`] in the store.
+//! export folder. Its name, scope and validation belong to [`Kind`] in the store.
 
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{
     AutopilotConfig, EventRetention, ExperimentConfig, Metric, PendingChange, Webhook,
 };
@@ -15,7 +15,7 @@ const MIB: usize = 1 << 20;
 /// How one object kind is exposed.
 #[derive(Debug)]
 pub struct KindSpec {
-    pub kind: ObjectKind,
+    pub kind: Kind,
     /// The collection's path segment, OpenAPI tag and export folder.
     pub plural: &'static str,
     /// The path parameter that holds the key.
@@ -49,9 +49,9 @@ pub enum Access {
 }
 
 /// Every kind, in documentation order. The length makes a missing row a compile error.
-pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
+pub static KINDS: [KindSpec; Kind::ALL.len()] = [
     KindSpec {
-        kind: ObjectKind::Flag,
+        kind: Kind::Flag,
         plural: "flags",
         key_parameter: "flag",
         schema: "FlagConfig",
@@ -63,7 +63,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage flag definitions, and enable or disable flags",
     },
     KindSpec {
-        kind: ObjectKind::Environment,
+        kind: Kind::Environment,
         plural: "environments",
         key_parameter: "environment",
         schema: "Environment",
@@ -75,7 +75,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage environments",
     },
     KindSpec {
-        kind: ObjectKind::Policy,
+        kind: Kind::Policy,
         plural: "policies",
         key_parameter: "flag",
         schema: "TargetingPolicy",
@@ -87,7 +87,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage targeting policies: how a flag is served in one environment",
     },
     KindSpec {
-        kind: ObjectKind::Segment,
+        kind: Kind::Segment,
         plural: "segments",
         key_parameter: "segment",
         schema: "SegmentPolicy",
@@ -99,7 +99,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage segments: reusable groups of subjects in one environment",
     },
     KindSpec {
-        kind: ObjectKind::Metric,
+        kind: Kind::Metric,
         plural: "metrics",
         key_parameter: "metric",
         schema: "Metric",
@@ -111,7 +111,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage metrics: what experiments measure",
     },
     KindSpec {
-        kind: ObjectKind::Experiment,
+        kind: Kind::Experiment,
         plural: "experiments",
         key_parameter: "experiment",
         schema: "ExperimentConfig",
@@ -124,7 +124,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Start and stop A/B tests, and read their results",
     },
     KindSpec {
-        kind: ObjectKind::Retention,
+        kind: Kind::Retention,
         plural: "retentions",
         key_parameter: "environment",
         schema: "EventRetention",
@@ -136,7 +136,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage how long each environment keeps its events",
     },
     KindSpec {
-        kind: ObjectKind::Application,
+        kind: Kind::Application,
         plural: "applications",
         key_parameter: "application",
         schema: "Application",
@@ -148,7 +148,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage applications: the flags a program needs, selected by tag",
     },
     KindSpec {
-        kind: ObjectKind::Setting,
+        kind: Kind::Setting,
         plural: "settings",
         key_parameter: "setting",
         schema: "Setting",
@@ -161,7 +161,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage cluster settings: limits and history retention",
     },
     KindSpec {
-        kind: ObjectKind::Token,
+        kind: Kind::Token,
         plural: "tokens",
         key_parameter: "token",
         schema: "Token",
@@ -173,7 +173,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage access tokens",
     },
     KindSpec {
-        kind: ObjectKind::Autopilot,
+        kind: Kind::Autopilot,
         plural: "autopilots",
         key_parameter: "autopilot",
         schema: "AutopilotConfig",
@@ -185,7 +185,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage the voter target and the removal of unreachable members",
     },
     KindSpec {
-        kind: ObjectKind::Pending,
+        kind: Kind::Pending,
         plural: "pending-changes",
         key_parameter: "pending",
         schema: "PendingChange",
@@ -197,7 +197,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
         about: "Manage all changes that wait for an approval, a time or a guard",
     },
     KindSpec {
-        kind: ObjectKind::Webhook,
+        kind: Kind::Webhook,
         plural: "webhooks",
         key_parameter: "webhook",
         schema: "Webhook",
@@ -212,7 +212,7 @@ pub static KINDS: [KindSpec; ObjectKind::ALL.len()] = [
 
 impl KindSpec {
     /// Returns the row of a kind.
-    pub fn of(kind: ObjectKind) -> &'static KindSpec {
+    pub fn of(kind: Kind) -> &'static KindSpec {
         let row = KINDS.iter().find(|row| row.kind == kind);
         row.unwrap_or_else(|| unreachable!("KINDS has one row per kind"))
     }
@@ -279,7 +279,7 @@ mod tests {
 
     #[test]
     fn every_kind_has_its_own_row_path_and_command() {
-        let rows = ObjectKind::ALL.map(KindSpec::of);
+        let rows = Kind::ALL.map(KindSpec::of);
         assert_eq!(BTreeSet::from(rows.map(|row| row.plural)).len(), rows.len());
         assert_eq!(
             BTreeSet::from(rows.map(|row| row.command)).len(),
@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn only_the_retention_setting_requires_an_admin() {
         use pennon_evaluator::Setting;
-        let settings = KindSpec::of(ObjectKind::Setting);
+        let settings = KindSpec::of(Kind::Setting);
         assert!(settings.write_requires_admin(Setting::History.as_str()));
         assert!(!settings.write_requires_admin(Setting::Limits.as_str()));
     }

@@ -8,7 +8,7 @@ use pennon_evaluator::lint::{self, Documents, Warning};
 use pennon_evaluator::{
     Code, EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, StateKey, Version, parse_json,
 };
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, Object};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{ExperimentConfig, StoredValue, Webhook};
@@ -58,13 +58,13 @@ impl<'a> Write<'a> {
 
     fn of_value(&self, after: &dyn Objects) -> Option<Vec<Warning>> {
         let key = self.object.key();
-        match (self.object.kind(), self.object.environment()) {
-            (ObjectKind::Flag, _) => {
+        match (self.object.stored_kind(), self.object.environment()) {
+            (Kind::Flag, _) => {
                 let config = Extended::<FlagConfig>::parse(&key.parse().ok()?, self.value).ok()?;
                 Some([lint::config(&config.base), self.of_visibility(after)].concat())
             }
-            (ObjectKind::Policy, Some(environment)) => self.of_policy(&Scope(after, environment)),
-            (ObjectKind::Segment, Some(environment)) => {
+            (Kind::Policy, Some(environment)) => self.of_policy(&Scope(after, environment)),
+            (Kind::Segment, Some(environment)) => {
                 let key = key.parse().ok()?;
                 let segment = Segment::parse(self.value).ok()?;
                 let dependents = std::iter::once_with(|| after.dependents(environment, &key));
@@ -76,7 +76,7 @@ impl<'a> Write<'a> {
                     &scope,
                 ))
             }
-            (ObjectKind::Webhook, _) => {
+            (Kind::Webhook, _) => {
                 let names = Webhook::parse(self.value).ok()?.environments.into_iter();
                 let exists = |name: &str| after.text(&ObjectId::environment_object(name)).is_some();
                 let unknown = names.filter(|name| !exists(name)).map(|name| {
@@ -166,7 +166,7 @@ pub(crate) fn visible_to_browsers(flag: &str) -> Warning {
 pub fn retired(before: &Machine, writes: &[RequestedWrite]) -> Vec<(ObjectId, Arc<Object>)> {
     let retired = writes.iter().filter(|write| match &write.operation {
         Operation::Put(value) => {
-            write.object.kind() == ObjectKind::Flag
+            write.object.stored_kind() == Kind::Flag
                 && (value.contains("archived") || value.contains("\\u"))
                 && before.object(&write.object).is_some()
                 && Flag::parse(value).is_ok_and(|flag| flag.archived)
@@ -180,8 +180,8 @@ pub fn retired(before: &Machine, writes: &[RequestedWrite]) -> Vec<(ObjectId, Ar
 
 /// What archiving a flag, or deleting a policy or an experiment, leaves running. `previous` is the replaced value.
 pub fn left_running(after: &Machine, object: &ObjectId, previous: &str) -> Vec<Warning> {
-    let messages = match (object.kind(), after.object(object)) {
-        (ObjectKind::Flag, Some(now)) => {
+    let messages = match (object.stored_kind(), after.object(object)) {
+        (Kind::Flag, Some(now)) => {
             let is_archived = |text| Flag::parse(text).is_ok_and(|flag| flag.archived);
             let environments = after
                 .environments()
@@ -200,8 +200,8 @@ pub fn left_running(after: &Machine, object: &ObjectId, previous: &str) -> Vec<W
                 })
                 .collect()
         }
-        (ObjectKind::Policy, None) => ended_experiments(after, object, previous),
-        (ObjectKind::Experiment, None) => Vec::from_iter(orphaned_rule(after, object, previous)),
+        (Kind::Policy, None) => ended_experiments(after, object, previous),
+        (Kind::Experiment, None) => Vec::from_iter(orphaned_rule(after, object, previous)),
         _ => Vec::new(),
     };
     let warning = |message| Code::LeftRunning.warning(message);

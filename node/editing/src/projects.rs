@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, StateKey, StateKind};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, project_in};
 use pennon_raft_store::plan::{Operation, Rejection, Request, RequestedWrite, check_projects};
 
@@ -84,8 +84,8 @@ struct Use<'a> {
 }
 
 fn use_in_words((policy, Use { used, pending }): (&ObjectId, &Use<'_>)) -> String {
-    let kind = match used.kind() {
-        ObjectKind::Segment => "segment",
+    let kind = match used.stored_kind() {
+        Kind::Segment => "segment",
         _ => "prerequisite",
     };
     let environment = policy.environment().map_or("", |key| key.as_str());
@@ -115,9 +115,9 @@ pub(crate) fn users_of(
         StateKind::Flag => ObjectId::policy(environment.clone(), state.shared()),
         _ => ObjectId::segment(environment.clone(), state.shared()),
     };
-    let used = match object.kind() {
-        ObjectKind::Flag => ObjectId::policy(environment.clone(), object.key_arc()),
-        ObjectKind::Policy | ObjectKind::Segment => object.clone(),
+    let used = match object.stored_kind() {
+        Kind::Flag => ObjectId::policy(environment.clone(), object.key_arc()),
+        Kind::Policy | Kind::Segment => object.clone(),
         _ => return BTreeMap::new(),
     };
     let mut users = BTreeMap::new();
@@ -127,8 +127,8 @@ pub(crate) fn users_of(
         if users.contains_key(&used) {
             continue;
         }
-        let kind = match used.kind() {
-            ObjectKind::Policy => StateKind::Flag,
+        let kind = match used.stored_kind() {
+            Kind::Policy => StateKind::Flag,
             _ => StateKind::Segment,
         };
         if let Ok(state) = StateKey::new(kind, used.key()) {
@@ -141,16 +141,16 @@ pub(crate) fn users_of(
         users.insert(used, pending);
     }
     let is_start =
-        |user: &ObjectId| object.kind() != ObjectKind::Segment && user.key() == object.key();
-    users.retain(|user, _| user.kind() == ObjectKind::Policy && !is_start(user));
+        |user: &ObjectId| object.stored_kind() != Kind::Segment && user.key() == object.key();
+    users.retain(|user, _| user.stored_kind() == Kind::Policy && !is_start(user));
     users
 }
 
 /// A value without the field `project` takes its object out of the project, which a replacement can do by mistake.
 pub fn left(before: &Machine, write: &RequestedWrite) -> Option<Warning> {
     let object = &write.object;
-    let (ObjectKind::Flag | ObjectKind::Segment, Operation::Put(text)) =
-        (object.kind(), &write.operation)
+    let (Kind::Flag | Kind::Segment, Operation::Put(text)) =
+        (object.stored_kind(), &write.operation)
     else {
         return None;
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use pennon_evaluator::document::{Document, Policy, Segment};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{Metric, StoredValue};
 use serde_json::Value;
@@ -36,11 +36,9 @@ pub(crate) fn segment_rules(text: &str) -> Option<Segment> {
 }
 
 /// The segments that a policy or a segment names.
-pub fn segments_named(kind: ObjectKind, text: &str) -> Vec<String> {
+pub fn segments_named(kind: Kind, text: &str) -> Vec<String> {
     let named = match kind {
-        ObjectKind::Segment => {
-            segment_rules(text).map(|one| one.segments().map(Into::into).collect())
-        }
+        Kind::Segment => segment_rules(text).map(|one| one.segments().map(Into::into).collect()),
         _ => Policy::parse(text)
             .ok()
             .map(|one| one.segments().map(Into::into).collect()),
@@ -54,9 +52,9 @@ pub fn used_by(object: &ObjectId, text: &str) -> Vec<ObjectId> {
         return Vec::new();
     };
     let mut used = vec![ObjectId::environment_object(environment.shared())];
-    let segments = segments_named(object.kind(), text).into_iter();
+    let segments = segments_named(object.stored_kind(), text).into_iter();
     used.extend(segments.map(|key| ObjectId::segment(environment.clone(), key)));
-    if object.kind() == ObjectKind::Policy {
+    if object.stored_kind() == Kind::Policy {
         used.push(ObjectId::flag(object.key()));
         let prerequisites = Policy::parse(text).map(|policy| policy.prerequisites);
         for one in prerequisites.into_iter().flatten() {
@@ -75,7 +73,7 @@ pub(crate) fn segments_below(view: &Machine, policy: &ObjectId) -> BTreeSet<Stri
         let (Some(object), Some(environment)) = (view.object(&id), id.environment()) else {
             continue;
         };
-        for key in segments_named(id.kind(), &object.value) {
+        for key in segments_named(id.stored_kind(), &object.value) {
             if found.insert(key.clone()) {
                 queue.push(ObjectId::segment(environment.clone(), key));
             }

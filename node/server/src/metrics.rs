@@ -10,7 +10,7 @@ use std::time::Duration;
 use http::StatusCode;
 use pennon_client::api::EventStatus;
 use pennon_editing::limits::WRITE_MAX;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::raft::{MemberStatus, Role};
 use pennon_raft_store::values::Obstacle;
 use prometheus_client::encoding::text::encode;
@@ -499,13 +499,8 @@ impl Page {
         ] {
             self.one(name, help, value);
         }
-        let count = |kind: ObjectKind| ("kind", kind.as_str(), whole(view.count(kind) as u64));
-        let kinds = [
-            ObjectKind::Environment,
-            ObjectKind::Flag,
-            ObjectKind::Policy,
-            ObjectKind::Segment,
-        ];
+        let count = |kind: Kind| ("kind", kind.as_str(), whole(view.count_of(kind) as u64));
+        let kinds = [Kind::Environment, Kind::Flag, Kind::Policy, Kind::Segment];
         self.several("pennon_objects", "Objects in the cluster", kinds.map(count));
     }
 

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::disk::Disk;
 use pennon_raft_store::exposures::Checkpoint;
 use pennon_raft_store::machine::Machine;
@@ -93,7 +93,7 @@ impl QueueId {
     }
 
     fn all(view: &Machine) -> Vec<Self> {
-        let objects = view.objects(ObjectKind::Webhook, None, None);
+        let objects = view.objects_of(Kind::Webhook, None, None);
         let ids = objects.filter_map(|(object, found)| {
             Some(Self::new(object.key(), &Webhook::parse(&found.value).ok()?))
         });

@@ -14,7 +14,7 @@ use pennon_evaluator::{
 use serde::Deserialize;
 
 use super::Machine;
-use crate::model::command::{ObjectId, ObjectKind};
+use crate::model::command::{Kind, ObjectId};
 
 impl Machine {
     /// The limits in force: the defaults until the setting `limits` says something else.
@@ -54,14 +54,14 @@ impl Machine {
 
     /// Takes note of what an object was and is; `None` where it does not exist.
     pub(super) fn derive(&mut self, id: &ObjectId, before: Option<&str>, now: Option<&str>) {
-        match id.kind() {
-            ObjectKind::Setting if id.key() == Setting::Limits.as_str() => {
+        match id.stored_kind() {
+            Kind::Setting if id.key() == Setting::Limits.as_str() => {
                 self.limits = now.map_or(Limits::DEFAULT, Limits::stored);
             }
-            ObjectKind::Setting if id.key() == Setting::History.as_str() => {
+            Kind::Setting if id.key() == Setting::History.as_str() => {
                 self.retention = now.map_or(Retention::DEFAULT, Retention::stored);
             }
-            ObjectKind::Flag => {
+            Kind::Flag => {
                 self.tag(id.key(), before, now);
                 if now.is_some_and(says_server_only) {
                     self.server_only.insert(id.key_arc());
@@ -69,9 +69,9 @@ impl Machine {
                     self.server_only.remove(id.key());
                 }
             }
-            ObjectKind::Token => self.admit(id, now),
-            ObjectKind::Environment => self.releases.note_environment(id, now),
-            ObjectKind::Pending => self.releases.note_pending(id, before, now),
+            Kind::Token => self.admit(id, now),
+            Kind::Environment => self.releases.note_environment(id, now),
+            Kind::Pending => self.releases.note_pending(id, before, now),
             _ => {}
         }
     }

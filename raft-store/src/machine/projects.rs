@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Machine;
-use crate::model::command::{ObjectId, ObjectKind, Origin, Write};
+use crate::model::command::{Kind, ObjectId, Origin, Write};
 use crate::model::level::PROJECTS;
 
 /// Who added a flag to the cluster, and when.
@@ -34,9 +34,9 @@ pub fn project_in(text: &str) -> Option<String> {
 impl Machine {
     /// The project of a stored flag or segment, or of the flag that a policy is for.
     pub fn project_of(&self, object: &ObjectId) -> Option<String> {
-        match object.kind() {
-            ObjectKind::Flag | ObjectKind::Segment => project_in(&self.object(object)?.value),
-            ObjectKind::Policy => self.project_of(&ObjectId::flag(object.key_arc())),
+        match object.stored_kind() {
+            Kind::Flag | Kind::Segment => project_in(&self.object(object)?.value),
+            Kind::Policy => self.project_of(&ObjectId::flag(object.key_arc())),
             _ => None,
         }
     }

@@ -7,7 +7,7 @@ use pennon_evaluator::{EnvironmentKey, StateKey, Version};
 use serde::{Deserialize, Serialize};
 
 use super::{Compiled, Machine, MachineHead, Object, object_hash};
-use crate::model::command::{ClusterId, CompiledChange, ObjectId, ObjectKind};
+use crate::model::command::{ClusterId, CompiledChange, Kind, ObjectId};
 use crate::model::level::FIRST_LEVEL;
 use crate::storage::log::LogId;
 
@@ -86,12 +86,12 @@ impl Machine {
         match record {
             SnapshotRecord::Object(id, object) => {
                 self.digest.add(object_hash(&id, &object));
-                if id.kind() == ObjectKind::Environment
+                if id.stored_kind() == Kind::Environment
                     && let Ok(environment) = EnvironmentKey::try_from(id.key())
                 {
                     self.environments.insert(environment, Compiled::default());
                 }
-                self.flags += usize::from(id.kind() == ObjectKind::Flag);
+                self.flags += usize::from(id.stored_kind() == Kind::Flag);
                 self.derive(&id, None, Some(&object.value));
                 self.note_large(&id, Some(&object.value));
                 self.objects.insert(id, Arc::new(object));

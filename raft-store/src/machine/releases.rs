@@ -7,7 +7,7 @@ use pennon_evaluator::{EnvironmentKey, Limits, Setting};
 use serde_json::Value;
 
 use super::Machine;
-use crate::model::command::{ObjectId, ObjectKind};
+use crate::model::command::{Kind, ObjectId};
 use crate::model::values::{Obstacle, PendingChange, PendingState, StoredValue};
 
 #[derive(Clone, Debug, Default)]
@@ -87,14 +87,14 @@ impl Machine {
 
     /// The environments in which a write of this object can change what is served.
     pub fn served_by(&self, object: &ObjectId) -> Vec<EnvironmentKey> {
-        let is_affected = |environment: &&EnvironmentKey| match object.kind() {
-            ObjectKind::Policy | ObjectKind::Segment => object.environment() == Some(environment),
-            ObjectKind::Environment => object.key() == environment.as_str(),
-            ObjectKind::Flag => {
+        let is_affected = |environment: &&EnvironmentKey| match object.stored_kind() {
+            Kind::Policy | Kind::Segment => object.environment() == Some(environment),
+            Kind::Environment => object.key() == environment.as_str(),
+            Kind::Flag => {
                 let policy = ObjectId::policy((*environment).clone(), object.key_arc());
                 self.object(&policy).is_some() || self.pending_on(&policy).next().is_some()
             }
-            ObjectKind::Application => self.object(object).is_some(),
+            Kind::Application => self.object(object).is_some(),
             _ => false,
         };
         self.environments().filter(is_affected).cloned().collect()
@@ -143,7 +143,7 @@ impl Machine {
     /// Whether one of them is so large that reading it takes milliseconds.
     pub fn has_large_pending_change(&self) -> bool {
         self.large.iter().any(|(id, value)| {
-            id.kind() == ObjectKind::Pending
+            id.stored_kind() == Kind::Pending
                 && value.len() >= 128 << 10
                 && self.pending(id.key()).is_some()
         })

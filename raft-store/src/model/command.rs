@@ -13,7 +13,8 @@ use bytes::Bytes;
 use pennon_evaluator::{EnvironmentKey, Fault, StateKey, Version};
 use serde::{Deserialize, Serialize};
 
-pub use super::kind::ObjectKind;
+pub use super::compat::object_kind::ObjectKind;
+pub use super::kind::Kind;
 
 /// Names one cluster for as long as its data lives. Shown as 32 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -54,7 +55,7 @@ impl FromStr for ClusterId {
 /// Names one object of ground state. Ordered by kind, environment, key, so that a list is a range.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ObjectId {
-    kind: ObjectKind,
+    kind: Kind,
     environment: Option<EnvironmentKey>,
     key: Arc<str>,
 }
@@ -72,35 +73,40 @@ pub enum ObjectIdError {
     /// The key is invalid for the kind, for this reason.
     #[error("{0}")]
     InvalidKey(String),
+    /// One of the first two cases, for a kind that [`ObjectKind`] lacks.
+    #[error("kind {:?} {} an environment", .0.as_str(), if .0.is_scoped() { "requires" } else { "does not take" })]
+    WrongScope(Kind),
 }
 
 impl ObjectId {
     /// Names an object of any kind.
     ///
     /// ```
-    /// use pennon_raft_store::command::{ObjectId, ObjectKind};
-    /// assert_eq!(ObjectId::new(ObjectKind::Flag, None, "dark"), Ok(ObjectId::flag("dark")));
-    /// assert!(ObjectId::new(ObjectKind::Policy, None, "dark").is_err());
+    /// use pennon_raft_store::command::{Kind, ObjectId};
+    /// assert_eq!(ObjectId::of_kind(Kind::Flag, None, "dark"), Ok(ObjectId::flag("dark")));
+    /// assert!(ObjectId::of_kind(Kind::Policy, None, "dark").is_err());
     /// ```
     ///
     /// # Errors
     /// The environment does not match the scope of the kind, or the key is invalid for it.
-    pub fn new(
-        kind: ObjectKind,
+    pub fn of_kind(
+        kind: Kind,
         environment: Option<EnvironmentKey>,
         key: &str,
     ) -> Result<Self, ObjectIdError> {
-        match (kind.is_scoped(), &environment) {
-            (true, None) => return Err(ObjectIdError::MissingEnvironment(kind)),
-            (false, Some(_)) => return Err(ObjectIdError::UnexpectedEnvironment(kind)),
-            _ => {}
+        if kind.is_scoped() != environment.is_some() {
+            return Err(match (ObjectKind::exactly(kind), kind.is_scoped()) {
+                (Some(kind), true) => ObjectIdError::MissingEnvironment(kind),
+                (Some(kind), false) => ObjectIdError::UnexpectedEnvironment(kind),
+                (None, _) => ObjectIdError::WrongScope(kind),
+            });
         }
         (kind.spec().check_key)(key).map_err(ObjectIdError::InvalidKey)?;
         Ok(Self::unchecked(kind, environment, key))
     }
 
     pub(crate) fn unchecked(
-        kind: ObjectKind,
+        kind: Kind,
         environment: Option<EnvironmentKey>,
         key: impl Into<Arc<str>>,
     ) -> Self {
@@ -113,56 +119,56 @@ impl ObjectId {
 
     /// Names a FlagConfig.
     pub fn flag(key: impl Into<Arc<str>>) -> Self {
-        Self::unchecked(ObjectKind::Flag, None, key)
+        Self::unchecked(Kind::Flag, None, key)
     }
 
     /// Names an environment.
     pub fn environment_object(key: impl Into<Arc<str>>) -> Self {
-        Self::unchecked(ObjectKind::Environment, None, key)
+        Self::unchecked(Kind::Environment, None, key)
     }
 
     /// Names the policy of a flag in an environment.
     pub fn policy(environment: EnvironmentKey, flag: impl Into<Arc<str>>) -> Self {
-        Self::unchecked(ObjectKind::Policy, Some(environment), flag)
+        Self::unchecked(Kind::Policy, Some(environment), flag)
     }
 
     /// Names a segment in an environment.
     pub fn segment(environment: EnvironmentKey, key: impl Into<Arc<str>>) -> Self {
-        Self::unchecked(ObjectKind::Segment, Some(environment), key)
+        Self::unchecked(Kind::Segment, Some(environment), key)
     }
 
     /// Names a setting of the cluster.
     pub fn setting(name: impl Into<Arc<str>>) -> Self {
-        Self::unchecked(ObjectKind::Setting, None, name)
+        Self::unchecked(Kind::Setting, None, name)
     }
 
     /// Names an application.
     pub fn application(key: impl Into<Arc<str>>) -> Self {
-        Self::unchecked(ObjectKind::Application, None, key)
+        Self::unchecked(Kind::Application, None, key)
     }
 
     /// Names a metric.
     pub fn metric(key: impl Into<Arc<str>>) -> Self {
-        Self::unchecked(ObjectKind::Metric, None, key)
+        Self::unchecked(Kind::Metric, None, key)
     }
 
     /// Names an experiment in an environment.
     pub fn experiment(environment: EnvironmentKey, key: impl Into<Arc<str>>) -> Self {
-        Self::unchecked(ObjectKind::Experiment, Some(environment), key)
+        Self::unchecked(Kind::Experiment, Some(environment), key)
     }
 
     /// Names a token by its id.
     pub fn token(id: impl Into<Arc<str>>) -> Self {
-        Self::unchecked(ObjectKind::Token, None, id)
+        Self::unchecked(Kind::Token, None, id)
     }
 
     /// Names a pending change.
     pub fn pending(key: impl Into<Arc<str>>) -> Self {
-        Self::unchecked(ObjectKind::Pending, None, key)
+        Self::unchecked(Kind::Pending, None, key)
     }
 
     /// The kind.
-    pub fn kind(&self) -> ObjectKind {
+    pub fn stored_kind(&self) -> Kind {
         self.kind
     }
 

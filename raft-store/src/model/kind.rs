@@ -32,15 +32,17 @@ pub(crate) struct KindSpec {
 /// Declares the enum, its list and its rows together, so that none can omit a kind.
 macro_rules! object_kinds {
     ($($(#[$doc:meta])* $kind:ident => $spec:expr,)*) => {
-        /// The kinds of source configuration. Released and exhaustive, so it gains no variant.
+        /// The kinds of source configuration. Their positions are stored, so a new one goes last.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        pub enum ObjectKind {
+        #[non_exhaustive]
+        pub enum Kind {
             $($(#[$doc])* $kind,)*
         }
 
-        impl ObjectKind {
-            /// All kinds, in stored order.
-            pub const ALL: [Self; [$(ObjectKind::$kind),*].len()] = [$(Self::$kind),*];
+        impl Kind {
+            /// All kinds, in stored order. Its length grows, so it is only for the node's crates.
+            #[doc(hidden)]
+            pub const ALL: [Self; [$(Kind::$kind),*].len()] = [$(Self::$kind),*];
 
             pub(crate) const fn spec(self) -> KindSpec {
                 match self {
@@ -161,7 +163,7 @@ object_kinds! {
     },
 }
 
-impl ObjectKind {
+impl Kind {
     /// The name used in paths, responses and logs.
     pub const fn as_str(self) -> &'static str {
         self.spec().name
@@ -181,7 +183,7 @@ impl ObjectKind {
     }
 }
 
-impl FromStr for ObjectKind {
+impl FromStr for Kind {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -203,13 +205,13 @@ fn parse_key<K: FromStr<Err: Display>>(key: &str) -> Result<K, Vec<Fault>> {
 }
 
 /// Whether a release without state format 2 can parse a valid value.
-pub(crate) fn is_format_1(kind: ObjectKind, key: &str, json: &str) -> bool {
+pub(crate) fn is_format_1(kind: Kind, key: &str, json: &str) -> bool {
     match kind {
-        ObjectKind::Flag => parse_key(key)
+        Kind::Flag => parse_key(key)
             .and_then(|key| FlagConfig::parse(&key, json))
             .is_ok(),
-        ObjectKind::Policy => TargetingPolicy::parse(json).is_ok(),
-        ObjectKind::Segment => SegmentPolicy::parse(json).is_ok(),
+        Kind::Policy => TargetingPolicy::parse(json).is_ok(),
+        Kind::Segment => SegmentPolicy::parse(json).is_ok(),
         _ => true,
     }
 }
@@ -221,7 +223,7 @@ pub(crate) fn parse_flag(key: &str, json: &str) -> Result<FlagConfig, Vec<Fault>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::command::{ObjectId, ObjectIdError};
+    use crate::model::command::{ObjectId, ObjectIdError, ObjectKind};
 
     #[test]
     fn released_kinds_keep_their_stored_positions() {
@@ -231,20 +233,26 @@ mod tests {
         for (position, name) in released.split(' ').enumerate() {
             let id = ObjectId::unchecked(name.parse().unwrap(), None, "key");
             assert_eq!(usize::from(id.history_key()[0]), position);
+            assert_eq!(ObjectKind::ALL[position].as_str(), name);
+            assert_eq!(
+                ObjectKind::exactly(id.stored_kind()).unwrap() as usize,
+                position
+            );
         }
     }
 
     #[test]
     fn every_kind_rejects_a_wrong_scope_key_or_value() {
         let environment = |given: bool| given.then(|| "production".parse().unwrap());
-        for kind in ObjectKind::ALL {
-            let id = ObjectId::new(kind, environment(kind.is_scoped()), "");
+        for kind in Kind::ALL {
+            let id = ObjectId::of_kind(kind, environment(kind.is_scoped()), "");
             assert!(matches!(id, Err(ObjectIdError::InvalidKey(_))), "{kind:?}");
-            let expected = match kind.is_scoped() {
-                true => ObjectIdError::MissingEnvironment(kind),
-                false => ObjectIdError::UnexpectedEnvironment(kind),
+            let expected = match ObjectKind::exactly(kind) {
+                Some(kind) if kind.is_scoped() => ObjectIdError::MissingEnvironment(kind),
+                Some(kind) => ObjectIdError::UnexpectedEnvironment(kind),
+                None => ObjectIdError::WrongScope(kind),
             };
-            let id = ObjectId::new(kind, environment(!kind.is_scoped()), "limits");
+            let id = ObjectId::of_kind(kind, environment(!kind.is_scoped()), "limits");
             assert_eq!(id, Err(expected));
             assert!(
                 (kind.spec().check_value)("limits", "[]").is_err(),

@@ -31,7 +31,7 @@
 
 use pennon_evaluator::StateKind;
 
-use crate::model::command::{CompiledChange, Item, ObjectKind, Verdict, Write};
+use crate::model::command::{CompiledChange, Item, Kind, ObjectKind, Verdict, Write};
 use crate::model::compat::ChangeRequest;
 use crate::model::request::{Operation, Request};
 
@@ -42,9 +42,9 @@ pub const FIRST_LEVEL: u32 = 1;
 /// release cannot read needs a new level.
 pub const FEATURE_LEVEL: u32 = {
     let (mut highest, mut row) = (TAILS, 0);
-    while row < BROUGHT.len() {
-        if BROUGHT[row].1 > highest {
-            highest = BROUGHT[row].1;
+    while row < Kind::ALL.len() {
+        if Kind::ALL[row].spec().level > highest {
+            highest = Kind::ALL[row].spec().level;
         }
         row += 1;
     }
@@ -99,7 +99,7 @@ const BROUGHT: &[(Part, u32)] = &{
     let mut row = 0;
     while row < ObjectKind::ALL.len() {
         let kind = ObjectKind::ALL[row];
-        parts[row] = (Part::Object(kind), kind.spec().level);
+        parts[row] = (Part::Object(kind), kind.stored().spec().level);
         row += 1;
     }
     parts
@@ -231,9 +231,12 @@ impl Features {
 
     /// The level that a change set needs, as far as that is seen before it is compiled.
     pub fn required_by(&self, request: &Request) -> u32 {
-        let kinds = request.writes.iter().map(|write| write.object.kind());
-        let kinds = kinds.chain(request.overrides_approval.then_some(ObjectKind::Pending));
-        let level = self.highest(kinds.map(Part::Object));
+        let kinds = request
+            .writes
+            .iter()
+            .map(|write| write.object.stored_kind());
+        let kinds = kinds.chain(request.overrides_approval.then_some(Kind::Pending));
+        let level = kinds.fold(FIRST_LEVEL, |level, kind| level.max(self.level_of(kind)));
         let mut operations = request.writes.iter().map(|write| &write.operation);
         match operations.any(|operation| matches!(operation, Operation::Members(_))) {
             true => level.max(LARGE_VALUES),
@@ -247,6 +250,12 @@ impl Features {
     }
 
     /// The level that objects of a kind need.
+    pub fn level_of(&self, kind: Kind) -> u32 {
+        // `Part` is released, and cannot name a later kind.
+        ObjectKind::exactly(kind).map_or(kind.spec().level, |kind| self.of_kind(kind))
+    }
+
+    /// [`Self::level_of`] for a released kind.
     pub fn of_kind(&self, kind: ObjectKind) -> u32 {
         self.highest(std::iter::once(Part::Object(kind)))
     }
@@ -263,7 +272,9 @@ impl Features {
 
     /// The level that writes and what follows from them need.
     pub(crate) fn of_writes(&self, writes: &[Write], compiled: &[CompiledChange]) -> u32 {
-        let objects = writes.iter().map(|write| Part::Object(write.object.kind()));
+        let objects = writes
+            .iter()
+            .map(|write| self.level_of(write.object.stored_kind()));
         let states = compiled.iter().flat_map(|change| {
             let names = std::iter::once(&change.key).chain(&change.uses);
             let format = change.state.as_ref().and_then(|bytes| bytes.first());
@@ -271,7 +282,7 @@ impl Features {
                 .map(|name| Part::Name(name.kind()))
                 .chain(format.map(|format| Part::State(*format)))
         });
-        self.highest(objects.chain(states))
+        objects.fold(self.highest(states), u32::max)
     }
 
     fn highest(&self, parts: impl Iterator<Item = Part>) -> u32 {
@@ -333,7 +344,10 @@ mod tests {
             assert!(brought != FIRST.contains(&part), "{part:?} needs a level");
         }
         let levels = BROUGHT.iter().map(|(_, level)| *level);
-        assert_eq!(levels.fold(PROJECTS, u32::max), FEATURE_LEVEL);
+        assert!(levels.max() <= Some(FEATURE_LEVEL));
+        for kind in &Kind::ALL[ObjectKind::ALL.len()..] {
+            assert!(Features::THIS.level_of(*kind) > PROJECTS, "{kind:?}");
+        }
         // Levels up to 3 are released, so a new kind cannot join one of them.
         for kind in ObjectKind::ALL
             .into_iter()

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::{Decided, Refused, Rejection};
 use crate::machine::Machine;
-use crate::model::command::{ObjectId, ObjectKind, Refusal};
+use crate::model::command::{Kind, ObjectId, Refusal};
 use crate::model::level::RELEASES;
 
 /// Where a change set may pass the gate.
@@ -25,7 +25,7 @@ pub(super) fn check(
     let mut environments = decided
         .writes
         .iter()
-        .filter(|write| write.object.kind() == ObjectKind::Environment);
+        .filter(|write| write.object.stored_kind() == Kind::Environment);
     if before.level() < RELEASES
         && environments.any(|write| write.value.as_deref().is_some_and(has_field))
     {
@@ -80,11 +80,11 @@ pub(super) fn is_harmless(machine: &Machine, object: &ObjectId, value: Option<&s
     let (Some(found), Some(value)) = (machine.object(object), value) else {
         return false;
     };
-    if object.kind() == ObjectKind::Segment && !value.contains(IMPORTED) {
+    if object.stored_kind() == Kind::Segment && !value.contains(IMPORTED) {
         return *found.value == *value;
     }
     let mut sides = [parsed(Some(&found.value)), parsed(Some(value))];
-    if object.kind() == ObjectKind::Policy && document::is_enabled(value) == Some(false) {
+    if object.stored_kind() == Kind::Policy && document::is_enabled(value) == Some(false) {
         sides[0] = parsed(Some(&document::with_enabled(&found.value, false)));
     }
     for fields in sides.iter_mut().filter_map(Value::as_object_mut) {

@@ -11,7 +11,7 @@ use pennon_evaluator::{
 };
 
 use crate::machine::Machine;
-use crate::model::command::{CompiledChange, ObjectId, ObjectKind, Write};
+use crate::model::command::{CompiledChange, Kind, ObjectId, Write};
 
 /// A compile fault and the object it is in.
 pub(super) enum StateFault {
@@ -157,23 +157,23 @@ impl References for GroundReferences<'_> {
 pub(super) fn users_left(before: &Machine, next: &Machine, write: &Write) -> Vec<String> {
     let object = &write.object;
     let deleted = write.value.is_none();
-    match (object.kind(), object.environment()) {
-        (ObjectKind::Environment, _) if deleted => {
+    match (object.stored_kind(), object.environment()) {
+        (Kind::Environment, _) if deleted => {
             let Ok(environment) = EnvironmentKey::try_from(object.key()) else {
                 return Vec::new();
             };
-            let kinds = ObjectKind::ALL.into_iter().rev();
-            let inside = kinds.flat_map(|kind| next.objects(kind, Some(&environment), None));
+            let kinds = Kind::ALL.into_iter().rev();
+            let inside = kinds.flat_map(|kind| next.objects_of(kind, Some(&environment), None));
             inside.map(|(id, _)| id.to_string()).collect()
         }
-        (ObjectKind::Metric, _) if deleted => super::phases::users_of_metric(next, object.key()),
+        (Kind::Metric, _) if deleted => super::phases::users_of_metric(next, object.key()),
         // Its users name its variants and nothing else of it. It may be large, and most have no users.
-        (ObjectKind::Flag, _)
+        (Kind::Flag, _)
             if !deleted && (!is_used(next, object) || keeps_variants(before, next, object)) =>
         {
             Vec::new()
         }
-        (ObjectKind::Flag, _) => {
+        (Kind::Flag, _) => {
             let mut users = Vec::new();
             for environment in next.environments() {
                 let policy = ObjectId::policy(environment.clone(), object.key_arc());
@@ -242,9 +242,9 @@ fn broken_users(
 }
 
 fn state_key(object: &ObjectId) -> Option<StateKey> {
-    match object.kind() {
-        ObjectKind::Flag | ObjectKind::Policy => StateKey::new(StateKind::Flag, object.key()).ok(),
-        ObjectKind::Segment => StateKey::new(StateKind::Segment, object.key()).ok(),
+    match object.stored_kind() {
+        Kind::Flag | Kind::Policy => StateKey::new(StateKind::Flag, object.key()).ok(),
+        Kind::Segment => StateKey::new(StateKind::Segment, object.key()).ok(),
         _ => None,
     }
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::approvals::parsed;
 use super::{flag_of, pending::members, rule_shares};
 use crate::machine::Machine;
-use crate::model::command::{ObjectId, ObjectKind};
+use crate::model::command::{Kind, ObjectId};
 use crate::model::course::{self, Course};
 use crate::model::merge::{absent_policy, merge};
 use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite};
@@ -104,10 +104,10 @@ impl<'a> Forecast<'a> {
 
     /// What a put was made against. Two changes that each create a policy or a segment both started from an empty one.
     fn base(self, write: &PendingWrite, current: &Value) -> Value {
-        match self.object.kind() {
+        match self.object.stored_kind() {
             _ if !write.before.is_null() || current.is_null() => write.before.clone(),
-            ObjectKind::Segment => json!({}),
-            ObjectKind::Policy => {
+            Kind::Segment => json!({}),
+            Kind::Policy => {
                 let flag = flag_of(self.machine, self.object).ok();
                 let known = flag.zip(Policy::from_json(current).ok());
                 known.map_or(Value::Null, |(flag, policy)| {
@@ -327,7 +327,7 @@ impl<'a> Forecast<'a> {
             };
             found.extend(clash.map(|clash| (*other_key, clash)));
         }
-        if self.object.kind() == ObjectKind::Policy && change.state != PendingState::Active {
+        if self.object.stored_kind() == Kind::Policy && change.state != PendingState::Active {
             let mut approved = change.clone();
             (approved.state, approved.approved_by) = (PendingState::Active, None);
             let mut with_it = changes.clone();

@@ -1,7 +1,7 @@
 //! Protects what the guard of an open rollout reads.
 
 use super::{Authority, Decided, Draft, Refused, Rejection};
-use crate::model::command::{ObjectId, ObjectKind, Write};
+use crate::model::command::{Kind, ObjectId, Write};
 use crate::model::values::PendingChange;
 
 pub(super) fn check(
@@ -11,12 +11,12 @@ pub(super) fn check(
     restores: bool,
 ) -> Result<(), Refused> {
     for Write { object, value, .. } in &decided.writes {
-        if !matches!(object.kind(), ObjectKind::Metric | ObjectKind::Experiment) {
+        if !matches!(object.stored_kind(), Kind::Metric | Kind::Experiment) {
             continue;
         }
         let stored = draft.machine.object(object).map(|found| &found.value);
         // A restore that removes a rollout's experiment also removes its rule.
-        if stored == value.as_ref() || restores && object.kind() == ObjectKind::Experiment {
+        if stored == value.as_ref() || restores && object.stored_kind() == Kind::Experiment {
             continue;
         }
         let mut open = draft.machine.unfinished().filter(|(key, change)| {
@@ -37,9 +37,9 @@ fn reads(change: &PendingChange, object: &ObjectId) -> bool {
     let Some(ramp) = &change.rollout else {
         return false;
     };
-    match object.kind() {
+    match object.stored_kind() {
         // A rollout from before level 8 has no copy of its metric.
-        ObjectKind::Metric => {
+        Kind::Metric => {
             change.definitions.is_empty() && ramp.metric.as_deref() == Some(object.key())
         }
         _ => {

@@ -15,7 +15,7 @@ use super::forecast::{Changes, Expecting, Forecast, is_earlier};
 use super::pending::Transition;
 use super::{Authority, Decided, Draft, RuleShare, roles};
 use crate::machine::project_in;
-use crate::model::command::{Expected, ObjectId, ObjectKind, Origin, Refusal, Write};
+use crate::model::command::{Expected, Kind, ObjectId, Origin, Refusal, Write};
 use crate::model::level::Planted;
 use crate::model::request::{Operation, Request};
 use crate::model::values::{PendingChange, PendingOp, PendingState, PendingWrite};
@@ -51,7 +51,7 @@ pub(super) fn update(
     let values = BTreeMap::from_iter(values);
     for (object, value) in &values {
         others.lapse_conflicting(object, *value);
-        if object.kind() == ObjectKind::Flag {
+        if object.stored_kind() == Kind::Flag {
             others.leave_project(object, *value);
         }
     }
@@ -61,7 +61,7 @@ pub(super) fn update(
         // Others may have built on it.
         for object in own_objects
             .iter()
-            .filter(|one| one.kind() == ObjectKind::Policy && !values.contains_key(one))
+            .filter(|one| one.stored_kind() == Kind::Policy && !values.contains_key(one))
         {
             others.lapse_conflicting(
                 object,
@@ -81,7 +81,7 @@ pub(super) fn update(
     if *request.origin.actor != *PendingChange::SCHEDULER {
         let deleted = values
             .iter()
-            .filter(|(id, value)| id.kind() == ObjectKind::Token && value.is_none());
+            .filter(|(id, value)| id.stored_kind() == Kind::Token && value.is_none());
         for token in deleted.filter_map(|(id, _)| draft.machine.token(id.key())) {
             others.revoke(&token.holder());
         }
@@ -100,7 +100,7 @@ fn check_not_forged(
     decided: &Decided,
 ) -> Result<(), Refusal> {
     let is_forged = |write: &&Write| {
-        write.object.kind() == ObjectKind::Pending
+        write.object.stored_kind() == Kind::Pending
             && authority
                 .pending
                 .is_none_or(|(own, _)| *own != write.object)
@@ -190,7 +190,7 @@ impl<'a> Others<'a> {
             .filter(|write| write.operation == Operation::Enable(false));
         let written = values.iter().filter(|(object, value)| {
             let before = machine.object(object).map(|found| &*found.value);
-            object.kind() == ObjectKind::Policy
+            object.stored_kind() == Kind::Policy
                 && (machine.pending_on(object).next().is_some()
                     || before.is_some_and(|text| text.contains("/rollout-")))
                 && [before, **value].map(|text| is_enabled(text?)) == [Some(true), Some(false)]
@@ -320,7 +320,7 @@ impl<'a> Others<'a> {
     fn review_again(&mut self, object: &ObjectId, written: Option<Option<&str>>) {
         let machine = &self.draft.machine;
         let mut open = machine.pending_on(object);
-        if object.kind() != ObjectKind::Policy || !open.any(|(_, one)| one.needs_approval) {
+        if object.stored_kind() != Kind::Policy || !open.any(|(_, one)| one.needs_approval) {
             return;
         }
         let forecast = Forecast { machine, object };

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::{json, value::RawValue};
 
 use super::{Decided, Draft};
-use crate::model::command::{CompiledChange, ObjectId, ObjectKind, Refusal};
+use crate::model::command::{CompiledChange, Kind, ObjectId, Refusal};
 
 impl Draft {
     /// The segment's new value, or `None` if the edit changes nothing. Notes its new state in `decided`.
@@ -29,8 +29,8 @@ impl Draft {
             write: at,
             faults: vec![Fault::new(pointer, message)],
         };
-        let (ObjectKind::Segment, Some(environment), Ok(key)) = (
-            object.kind(),
+        let (Kind::Segment, Some(environment), Ok(key)) = (
+            object.stored_kind(),
             object.environment(),
             StateKey::new(StateKind::Segment, object.key()),
         ) else {

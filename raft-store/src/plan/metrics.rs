@@ -6,40 +6,40 @@ use pennon_evaluator::document::IMPORTED;
 use super::approvals::parsed;
 use super::{Decided, Draft, Refused};
 use crate::machine::Machine;
-use crate::model::command::{ObjectId, ObjectKind, Refusal, Write};
+use crate::model::command::{Kind, ObjectId, Refusal, Write};
 use crate::model::level::{ANALYSIS, GUARDS, IMPORT_RECORDS, PROJECTS, SERVER_ONLY};
 use crate::model::values::{Metric, StoredValue};
 
 /// The feature level of each field that is not in the first form of its object. An older node cannot read it even as null.
-const FIELDS: [(ObjectKind, &str, u32); 19] = [
-    (ObjectKind::Flag, "project", PROJECTS),
-    (ObjectKind::Flag, "owner", PROJECTS),
-    (ObjectKind::Flag, "remove_by", PROJECTS),
-    (ObjectKind::Segment, "project", PROJECTS),
-    (ObjectKind::Flag, IMPORTED, IMPORT_RECORDS),
-    (ObjectKind::Policy, IMPORTED, IMPORT_RECORDS),
-    (ObjectKind::Policy, "off_variant", IMPORT_RECORDS),
-    (ObjectKind::Segment, IMPORTED, IMPORT_RECORDS),
-    (ObjectKind::Flag, "server_only", SERVER_ONLY),
-    (ObjectKind::Metric, "browser_events", GUARDS),
-    (ObjectKind::Metric, "event", ANALYSIS),
-    (ObjectKind::Metric, "floor", ANALYSIS),
-    (ObjectKind::Metric, "delay_seconds", ANALYSIS),
-    (ObjectKind::Metric, "denominator", ANALYSIS),
-    (ObjectKind::Experiment, "cuped_seconds", ANALYSIS),
-    (ObjectKind::Experiment, "target_effect", ANALYSIS),
-    (ObjectKind::Experiment, "late_seconds", ANALYSIS),
-    (ObjectKind::Experiment, "stopped_version", ANALYSIS),
-    (ObjectKind::Experiment, "excludes_history", ANALYSIS),
+const FIELDS: [(Kind, &str, u32); 19] = [
+    (Kind::Flag, "project", PROJECTS),
+    (Kind::Flag, "owner", PROJECTS),
+    (Kind::Flag, "remove_by", PROJECTS),
+    (Kind::Segment, "project", PROJECTS),
+    (Kind::Flag, IMPORTED, IMPORT_RECORDS),
+    (Kind::Policy, IMPORTED, IMPORT_RECORDS),
+    (Kind::Policy, "off_variant", IMPORT_RECORDS),
+    (Kind::Segment, IMPORTED, IMPORT_RECORDS),
+    (Kind::Flag, "server_only", SERVER_ONLY),
+    (Kind::Metric, "browser_events", GUARDS),
+    (Kind::Metric, "event", ANALYSIS),
+    (Kind::Metric, "floor", ANALYSIS),
+    (Kind::Metric, "delay_seconds", ANALYSIS),
+    (Kind::Metric, "denominator", ANALYSIS),
+    (Kind::Experiment, "cuped_seconds", ANALYSIS),
+    (Kind::Experiment, "target_effect", ANALYSIS),
+    (Kind::Experiment, "late_seconds", ANALYSIS),
+    (Kind::Experiment, "stopped_version", ANALYSIS),
+    (Kind::Experiment, "excludes_history", ANALYSIS),
 ];
 
 pub(super) fn check(draft: &Draft, decided: &Decided) -> Result<(), Refused> {
     for Write { object, value, .. } in &decided.writes {
-        let is_checked = match object.kind() {
-            ObjectKind::Metric | ObjectKind::Experiment => true,
-            ObjectKind::Flag => draft.machine.level() < PROJECTS,
+        let is_checked = match object.stored_kind() {
+            Kind::Metric | Kind::Experiment => true,
+            Kind::Flag => draft.machine.level() < PROJECTS,
             // Segments can be large, so only one that may name a new field is parsed.
-            ObjectKind::Policy | ObjectKind::Segment => {
+            Kind::Policy | Kind::Segment => {
                 let hints = [IMPORTED, "off_variant", "project", "\\u"];
                 draft.machine.level() < PROJECTS
                     && value
@@ -53,11 +53,11 @@ pub(super) fn check(draft: &Draft, decided: &Decided) -> Result<(), Refused> {
         }
         let fields = parsed(value.as_deref());
         for (kind, name, level) in FIELDS {
-            if kind == object.kind() && fields.get(name).is_some() {
+            if kind == object.stored_kind() && fields.get(name).is_some() {
                 draft.check_level(level)?;
             }
         }
-        if object.kind() != ObjectKind::Flag
+        if object.stored_kind() != Kind::Flag
             && let Some(denominator) = fields["denominator"].as_str()
         {
             check_ratio(&draft.machine, decided, object, denominator)?;
@@ -102,7 +102,7 @@ pub(super) fn ratios_over<'a>(
     machine: &'a Machine,
     denominator: &'a str,
 ) -> impl Iterator<Item = &'a ObjectId> {
-    let metrics = machine.objects(ObjectKind::Metric, None, None);
+    let metrics = machine.objects_of(Kind::Metric, None, None);
     metrics.filter_map(move |(id, object)| {
         (Metric::parse(&object.value).ok()?.denominator? == denominator).then_some(id)
     })

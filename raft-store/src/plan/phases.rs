@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::{Decided, Draft};
 use crate::machine::Machine;
-use crate::model::command::{Expected, ObjectId, ObjectKind, Refusal, Write};
+use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
 use crate::model::level::ANALYSIS;
 use crate::model::values::{
     ExperimentConfig, ExperimentDesign, ExperimentPhase, LATE_SECONDS, PHASES_MAX, StoredValue,
@@ -93,16 +93,16 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal
 fn affected(machine: &Machine, decided: &Decided) -> BTreeSet<ObjectId> {
     let mut found: BTreeSet<_> = decided.experiments().cloned().collect();
     for Write { object, value, .. } in &decided.writes {
-        if object.kind() == ObjectKind::Flag {
+        if object.stored_kind() == Kind::Flag {
             let environments = machine.environments();
             found.extend(environments.flat_map(|one| experiments_on(machine, one, object.key())));
         }
-        let (ObjectKind::Policy, Some(environment)) = (object.kind(), object.environment()) else {
+        let (Kind::Policy, Some(environment)) = (object.stored_kind(), object.environment()) else {
             continue;
         };
         if decided.switched.contains(object)
             || machine
-                .objects(ObjectKind::Experiment, Some(environment), None)
+                .objects_of(Kind::Experiment, Some(environment), None)
                 .next()
                 .is_none()
         {
@@ -312,7 +312,7 @@ fn serves_the_same(
 pub(super) fn users_of_metric(machine: &Machine, metric: &str) -> Vec<String> {
     let all = machine
         .environments()
-        .flat_map(|environment| machine.objects(ObjectKind::Experiment, Some(environment), None));
+        .flat_map(|environment| machine.objects_of(Kind::Experiment, Some(environment), None));
     let needs = |config: ExperimentConfig| {
         !config.is_stopped() && config.metrics.iter().any(|key| key == metric)
     };

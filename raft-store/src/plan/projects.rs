@@ -12,7 +12,7 @@ use pennon_evaluator::{Token, TokenRole};
 use serde::Deserialize;
 
 use crate::machine::{Machine, project_in};
-use crate::model::command::{Expected, ObjectId, ObjectKind};
+use crate::model::command::{Expected, Kind, ObjectId};
 use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
 use crate::model::values::{PendingAction, PendingChange, PendingOp, StoredValue};
 
@@ -61,8 +61,8 @@ impl Missing {
             self.role_words()
         );
         // The refusal holds until the object that names the project changes.
-        let about = match self.object.kind() {
-            ObjectKind::Policy => ObjectId::flag(self.object.key_arc()),
+        let about = match self.object.stored_kind() {
+            Kind::Policy => ObjectId::flag(self.object.key_arc()),
             _ => self.object,
         };
         Rejection::Forbidden(about, why)
@@ -76,7 +76,7 @@ impl Missing {
 pub fn check_projects(machine: &Machine, request: &Request) -> Result<(), Rejection> {
     let relied = request.writes.iter().filter(|write| {
         write.operation == Operation::Rely
-            && write.object.kind() == ObjectKind::Token
+            && write.object.stored_kind() == Kind::Token
             && write.expected == Expected::Present
     });
     let tokens = relied.filter_map(|write| machine.token(write.object.key()));
@@ -173,9 +173,9 @@ impl<'a> Rights<'a> {
     fn check_requested(&self, write: &RequestedWrite) -> Result<(), Box<Missing>> {
         let object = &write.object;
         let is_on_call = |name: &str| self.token.is_on_call(name);
-        match (&write.operation, object.kind()) {
+        match (&write.operation, object.stored_kind()) {
             (Operation::Pending(action), _) => self.check_action(object, action),
-            (Operation::Enable(false), ObjectKind::Policy)
+            (Operation::Enable(false), Kind::Policy)
                 if object
                     .environment()
                     .is_some_and(|key| is_on_call(key.as_str())) =>
@@ -183,7 +183,7 @@ impl<'a> Rights<'a> {
                 Ok(())
             }
             // A sign-out. No write can change the roles of a token.
-            (Operation::Put(_), ObjectKind::Token)
+            (Operation::Put(_), Kind::Token)
                 if self.token.is_sign_in() && object.key() == self.token.id.as_str() =>
             {
                 Ok(())
@@ -228,7 +228,7 @@ impl<'a> Rights<'a> {
             self.require(TokenRole::Editor, &experiment, &projects, own)?;
         }
         // The experiments of a deleted flag are in no project, and would join that of a new flag with its key.
-        if object.kind() == ObjectKind::Flag && self.machine.object(object).is_none() {
+        if object.stored_kind() == Kind::Flag && self.machine.object(object).is_none() {
             for orphan in self.experiments_on(object.key()) {
                 let environment = orphan.environment().map(|key| key.as_str());
                 self.require(
@@ -248,7 +248,7 @@ impl<'a> Rights<'a> {
             for environment in self.machine.environments() {
                 for (id, stored) in
                     self.machine
-                        .objects(ObjectKind::Experiment, Some(environment), None)
+                        .objects_of(Kind::Experiment, Some(environment), None)
                 {
                     let flag = flag_of_experiment(&stored.value);
                     by_flag.entry(flag).or_default().push(id.clone());
@@ -261,8 +261,8 @@ impl<'a> Rights<'a> {
 
     /// The stored experiments that a policy names for the first time.
     fn joined_experiments(&self, object: &ObjectId, value: Option<&str>) -> Vec<ObjectId> {
-        let (ObjectKind::Policy, Some(environment), Some(value)) =
-            (object.kind(), object.environment(), value)
+        let (Kind::Policy, Some(environment), Some(value)) =
+            (object.stored_kind(), object.environment(), value)
         else {
             return Vec::new();
         };
@@ -299,11 +299,11 @@ impl<'a> Rights<'a> {
             true => BTreeSet::from([None]),
             false => projects,
         };
-        match object.kind() {
-            ObjectKind::Flag | ObjectKind::Policy => of_flag(object.key()),
+        match object.stored_kind() {
+            Kind::Flag | Kind::Policy => of_flag(object.key()),
             // An edit of members creates a missing segment without a project.
-            ObjectKind::Segment => or_unassigned(self.texts(object).map(project_in).collect()),
-            ObjectKind::Experiment => {
+            Kind::Segment => or_unassigned(self.texts(object).map(project_in).collect()),
+            Kind::Experiment => {
                 let flags = self.texts(object).map(flag_of_experiment);
                 or_unassigned(flags.flat_map(|key| or_unassigned(of_flag(&key))).collect())
             }

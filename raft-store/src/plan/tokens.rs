@@ -8,7 +8,7 @@ use pennon_evaluator::{Fault, Token, TokenId, TokenKind, Version};
 
 use super::{Decided, Refused};
 use crate::machine::Machine;
-use crate::model::command::{ObjectId, ObjectKind, Refusal, Write};
+use crate::model::command::{Kind, ObjectId, Refusal, Write};
 use crate::model::level::{PROJECTS, RELEASES, TOKEN_GUARDS};
 
 /// Tokens in one cluster at most.
@@ -23,7 +23,7 @@ pub(super) fn any() -> ObjectId {
 pub(super) fn found(machine: &Machine, token: &ObjectId) -> Option<Version> {
     let object = match token.key() {
         "" => machine
-            .objects(ObjectKind::Token, None, None)
+            .objects_of(Kind::Token, None, None)
             .map(|(_, object)| object)
             .next(),
         _ => machine.object(token),
@@ -35,7 +35,7 @@ pub(super) fn found(machine: &Machine, token: &ObjectId) -> Option<Version> {
 pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Result<(), Refused> {
     let tokens = || {
         let writes = decided.writes.iter();
-        writes.filter(|write| write.object.kind() == ObjectKind::Token)
+        writes.filter(|write| write.object.stored_kind() == Kind::Token)
     };
     let Some(first) = tokens().next() else {
         return Ok(());
@@ -46,7 +46,7 @@ pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Resu
         }
     }
     // Nodes with sign-in have an admin token file.
-    if next.tokens().filter(|token| token.is_sign_in()).count() == next.count(ObjectKind::Token)
+    if next.tokens().filter(|token| token.is_sign_in()).count() == next.count_of(Kind::Token)
         || next
             .tokens()
             .any(|token| token.kind == TokenKind::Admin && !token.expires())
@@ -58,7 +58,7 @@ pub(super) fn check(before: &Machine, next: &Machine, decided: &Decided) -> Resu
         let message = "the first token must be an admin token that does not expire";
         return Err(invalid(decided, first, Fault::new("/kind", message)));
     };
-    let others = next.objects(ObjectKind::Token, None, None);
+    let others = next.objects_of(Kind::Token, None, None);
     let users = others.map(|(id, _)| {
         format!("{id}, which could not be revoked without an admin token that does not expire")
     });

@@ -4,14 +4,14 @@
 use serde_json::json;
 
 use super::{Decided, Draft};
-use crate::model::command::{ObjectKind, Refusal};
+use crate::model::command::{Kind, Refusal};
 use crate::model::values::{StoredValue, Webhook};
 
 pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> {
     for write in decided
         .writes
         .iter_mut()
-        .filter(|write| write.object.kind() == ObjectKind::Webhook)
+        .filter(|write| write.object.stored_kind() == Kind::Webhook)
     {
         let stored = draft
             .machine

@@ -275,7 +275,7 @@ fn check_complaints(refusal: &Refusal, request: &ChangeRequest, next: &Ground) {
         panic!("{refusal:?}")
     };
     let object = &request.writes[*write as usize].object;
-    assert_eq!(object.kind(), ObjectKind::Policy);
+    assert_eq!(object.stored_kind(), ObjectKind::Policy.into());
     let ours = &next.policies[object.key()];
     for fault in faults {
         let rule = fault.pointer.split('/').nth(2).unwrap();

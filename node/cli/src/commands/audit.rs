@@ -7,7 +7,7 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use pennon_client::Version;
 use pennon_client::api::{Audit, AuditLine, Origin, ops};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 
 use crate::commands::objects::lists::{moment, print_rows};
 use crate::failure::Failure;
@@ -33,7 +33,7 @@ pub struct AuditCommand {
 
     /// Filter by object kind
     #[arg(long, value_name = "KIND", 
-        value_parser = PossibleValuesParser::new(ObjectKind::ALL.map(ObjectKind::as_str)))]
+        value_parser = PossibleValuesParser::new(Kind::ALL.map(Kind::as_str)))]
     kind: Option<String>,
 
     /// Filter by environment, including changes to the environment itself

@@ -10,7 +10,7 @@ use pennon_editing::present::named;
 use pennon_editing::stored::segments_named;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{Code, DEPTH_MAX, Version};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::{Value, json};
 
@@ -288,15 +288,15 @@ const SEGMENTS: u8 = 2;
 const FLAGS: u8 = 3;
 
 fn node(object: &ObjectId) -> Node<'_> {
-    match object.kind() {
-        ObjectKind::Setting | ObjectKind::Environment => (0, None, object.key()),
-        ObjectKind::Segment => (
+    match object.stored_kind() {
+        Kind::Setting | Kind::Environment => (0, None, object.key()),
+        Kind::Segment => (
             SEGMENTS,
             object.environment().map(|key| key.as_str()),
             object.key(),
         ),
-        ObjectKind::Flag | ObjectKind::Policy => (FLAGS, None, object.key()),
-        ObjectKind::Experiment => (FLAGS + 1, None, object.key()),
+        Kind::Flag | Kind::Policy => (FLAGS, None, object.key()),
+        Kind::Experiment => (FLAGS + 1, None, object.key()),
         _ => (1, None, object.key()),
     }
 }
@@ -311,8 +311,8 @@ fn depths<'a>(writes: &[Write<'a>], deleted: bool) -> BTreeMap<Node<'a>, u8> {
         ) else {
             continue;
         };
-        let used = match write.object.kind() {
-            ObjectKind::Segment => segments_named(ObjectKind::Segment, value),
+        let used = match write.object.stored_kind() {
+            Kind::Segment => segments_named(Kind::Segment, value),
             _ if !value.contains("prerequisites") => continue,
             _ => {
                 let needed = Policy::parse(value).map(|policy| policy.prerequisites);
@@ -339,7 +339,7 @@ fn depths<'a>(writes: &[Write<'a>], deleted: bool) -> BTreeMap<Node<'a>, u8> {
 pub fn id_of(name: &ObjectName) -> Result<ObjectId, Failure> {
     let environment = name.environment.as_deref().and_then(|key| key.parse().ok());
     let kind = name.kind.parse().ok();
-    let id = kind.and_then(|kind| ObjectId::new(kind, environment, &name.key).ok());
+    let id = kind.and_then(|kind| ObjectId::of_kind(kind, environment, &name.key).ok());
     let text = || {
         format!(
             "this release cannot restore objects of kind {:?}; upgrade the CLI",

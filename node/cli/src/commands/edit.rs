@@ -20,7 +20,7 @@ use pennon_editing::managed::Owner;
 use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule, Segment};
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::plan::RuleShare;
 use serde_json::{Value, json};
 
@@ -122,7 +122,7 @@ impl ReviewArgs {
             let edit = read_edit(members, &mut Vec::new())
                 .map_err(|why| Failure::usage(why.to_string()))?;
             let segment = ObjectName::new(
-                ObjectKind::Segment.as_str(),
+                Kind::Segment.as_str(),
                 Some(&members.environment),
                 &members.segment,
             );
@@ -272,14 +272,14 @@ impl PolicyArgs {
     }
 
     fn segment(&self, key: &str) -> ObjectName {
-        ObjectName::new(ObjectKind::Segment.as_str(), Some(&self.scope.env), key)
+        ObjectName::new(Kind::Segment.as_str(), Some(&self.scope.env), key)
     }
 
     /// The stored value, or null, and the policy to edit.
     async fn read(&self, asking: &Asking) -> Result<(Value, Targeting), Failure> {
         let base = read_or_null(asking, &self.place()).await?;
         let described = describe::rules(asking, &self.scope.env, &self.flag).await?;
-        let name = ObjectName::new(ObjectKind::Flag.as_str(), None, &self.flag);
+        let name = ObjectName::new(Kind::Flag.as_str(), None, &self.flag);
         let flag: Flag = document(&asking.get(&name).await?.value)?;
         let policy = match &base {
             Value::Null => initial_policy(&flag),

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 use pennon_client::api::{Evaluation, EvaluationRequest, Object, ops};
 use pennon_editing::present::explanation::{Tree, tree};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde_json::Value;
 
 use super::objects::lists::Listing;
@@ -86,7 +86,7 @@ impl SubjectArgs {
                         .then_some(policy.key),
                 );
             };
-            let _ = asking.each(ObjectKind::Policy, Some(env), visit).await;
+            let _ = asking.each(Kind::Policy, Some(env), visit).await;
             flags.sort_by_key(|flag| !naming.contains(flag));
         }
         let mut all = Tree::default();

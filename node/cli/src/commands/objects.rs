@@ -13,7 +13,7 @@ mod setting;
 pub(super) mod webhook;
 
 use pennon_client::api::{Object, ObjectName, ops};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use self::args::{EnvironmentVerb, ObjectCommand, Verb};
@@ -37,7 +37,7 @@ pub async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> 
         ObjectCommand::ListFlags(list) => list.run(&asking).await,
         ObjectCommand::Flag(verb) => verb.run(&asking).await,
         ObjectCommand::Environment(EnvironmentVerb::Create { key, why }) => {
-            let place = ObjectName::new(ObjectKind::Environment.as_str(), None, &key);
+            let place = ObjectName::new(Kind::Environment.as_str(), None, &key);
             write::create(&asking, &place, &json!({}), &why).await
         }
         ObjectCommand::Environment(EnvironmentVerb::Edit {
@@ -52,17 +52,17 @@ pub async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> 
 
 async fn generic(
     asking: &Asking,
-    kind: ObjectKind,
+    kind: Kind,
     env: Option<&str>,
     verb: Verb,
 ) -> Result<(), Failure> {
     // With --env, a flag's history, diff and undo are those of its policy.
     let place = |key: &str| match (kind, env) {
-        (ObjectKind::Flag, Some(env)) => ObjectName::policy(env, key),
+        (Kind::Flag, Some(env)) => ObjectName::policy(env, key),
         _ => ObjectName::new(kind.as_str(), env, key),
     };
     let suggest_policy = |text: &str, command: String| {
-        if kind == ObjectKind::Flag && env.is_none() && asking.terminal.is_table() {
+        if kind == Kind::Flag && env.is_none() && asking.terminal.is_table() {
             asking
                 .terminal
                 .note(format!("{text}:\n  pennon flag {}", shown(&command)));
@@ -70,9 +70,7 @@ async fn generic(
     };
     match verb {
         Verb::List => lists::run(asking, kind, env).await,
-        Verb::Get(args) if kind == ObjectKind::Setting => {
-            setting::get(asking, &place(&args.key)).await
-        }
+        Verb::Get(args) if kind == Kind::Setting => setting::get(asking, &place(&args.key)).await,
         Verb::Get(args) => get(asking, &place(&args.key)).await,
         Verb::Put(command) => command.run(asking, &place(&command.key)).await,
         Verb::Delete(command) => command.run(asking, &place(&command.key)).await,

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use pennon_client::Version;
 use pennon_client::api::ops::{ApprovePending, CancelPending, PausePending, ResumePending};
 use pennon_client::api::{Approval, Expected, Object, Operation, PendingWritten};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{PendingChange, PendingState};
 
 pub(crate) use self::print::{now_ms, report};
@@ -124,7 +124,7 @@ pub(crate) async fn find(
     is_wanted: impl Fn(&PendingChange) -> bool,
 ) -> Result<Vec<(Object, PendingChange)>, Failure> {
     let mut found = Vec::new();
-    let all = asking.list(ObjectKind::Pending, None).await?;
+    let all = asking.list(Kind::Pending, None).await?;
     for object in all.into_inner().items {
         let change = decode(&object.value)?;
         found.extend(is_wanted(&change).then_some((object, change)));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use pennon_client::api::{FlagConfig, Object, ops};
 use pennon_evaluator::document::Flag;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::objects::lists::Cells::Described;
@@ -98,7 +98,7 @@ impl ListCommand {
         let mut env = self.env.clone();
         if env.is_none() && self.long && asking.terminal.is_table() {
             // The creation of a flag is the same in any environment.
-            let all = asking.list(ObjectKind::Environment, None).await?;
+            let all = asking.list(Kind::Environment, None).await?;
             env = all.items.first().map(|one| one.key.clone());
         }
         let columns: &[Column<'_>] = match (&env, &self.env, self.long) {

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use pennon_client::admin::NewToken;
 use pennon_client::api::{Expected, ObjectName, Token};
 use pennon_evaluator::{TokenId, TokenKind};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde_json::{Value, json};
 
 use crate::commands::objects::lists;
@@ -121,7 +121,7 @@ fn parse_expiry(text: &str) -> Result<String, &'static str> {
 pub(crate) async fn run(command: TokenCommand, asking: Asking) -> Result<(), Failure> {
     match command {
         TokenCommand::Create(command) => create(command, &asking).await,
-        TokenCommand::List => lists::run(&asking, ObjectKind::Token, None).await,
+        TokenCommand::List => lists::run(&asking, Kind::Token, None).await,
         TokenCommand::Revoke(command) => revoke(command, &asking).await,
     }
 }
@@ -139,7 +139,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         "application": command.app, "rate_limit": command.rate_limit,
     });
     set_given(&mut value, &given);
-    let name = ObjectName::new(ObjectKind::Token.as_str(), None, token.id());
+    let name = ObjectName::new(Kind::Token.as_str(), None, token.id());
     let created = command
         .why
         .write(asking, &name, Some(&value), Expected::Absent)
@@ -222,11 +222,7 @@ fn made(token: &NewToken, value: &Value) -> Value {
 async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> {
     let id = TokenId::of(&command.id).map(|id| id.to_string());
     let wanted = id.unwrap_or(command.id);
-    let mut all = asking
-        .list(ObjectKind::Token, None)
-        .await?
-        .into_inner()
-        .items;
+    let mut all = asking.list(Kind::Token, None).await?.into_inner().items;
     all.retain(|one| one.key == wanted || lists::holder(one).as_ref() == Some(&wanted));
     let only = all.first().filter(|_| all.len() == 1);
     let Some(found) = all.iter().find(|one| one.key == wanted).or(only) else {
@@ -234,7 +230,7 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
         let text = format!("{} tokens have this ID or name", all.len());
         return Err(Failure::new(exit, text).hint("To find its ID: pennon token list"));
     };
-    let name = ObjectName::new(ObjectKind::Token.as_str(), None, &found.key);
+    let name = ObjectName::new(Kind::Token.as_str(), None, &found.key);
     let expected = Expected::At(found.version);
     let written = command.why.write(asking, &name, None, expected).await?;
     let was = described(&found.value);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use pennon_client::api::{ClientList, FlagUsage, ops};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::objects::lists::{moment, print_rows};
@@ -38,7 +38,7 @@ impl StaleArgs {
         let environments = match environment {
             Some(key) => vec![key],
             None => {
-                let all = asking.list(ObjectKind::Environment, None).await?;
+                let all = asking.list(Kind::Environment, None).await?;
                 all.items.iter().map(|one| one.key.clone()).collect()
             }
         };

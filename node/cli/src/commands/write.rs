@@ -16,7 +16,7 @@ use pennon_client::api::{
     Written, ops,
 };
 use pennon_evaluator::Code;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::plan::APPLIED_REASON;
 use serde_json::{Value, json};
 
@@ -211,10 +211,10 @@ impl DeleteCommand {
     pub(crate) async fn run_with_policies(&self, asking: &Asking) -> Result<(), Failure> {
         let delete =
             |object, version| Change::new(object, None, Some(version).filter(|_| !self.force));
-        let flag = ObjectName::new(ObjectKind::Flag.as_str(), None, &self.key);
+        let flag = ObjectName::new(Kind::Flag.as_str(), None, &self.key);
         let current = asking.get(&flag).await?.version;
         let mut changes = Vec::new();
-        for environment in &asking.list(ObjectKind::Environment, None).await?.items {
+        for environment in &asking.list(Kind::Environment, None).await?.items {
             let policy = ObjectName::policy(&environment.key, &self.key);
             if let Some(found) = asking.find(&policy).await? {
                 changes.push(delete(policy, found.version));

@@ -7,7 +7,7 @@ use pennon_editing::lint::{self, Objects};
 use pennon_editing::managed::Owner;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, FlagKey, SegmentKey};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 
 use crate::compact::Compact;
 use crate::output::terminal::{Terminal, shown};
@@ -84,7 +84,7 @@ impl Objects for Configuration {
     fn dependents(&self, environment: &EnvironmentKey, _: &SegmentKey) -> Vec<FlagKey> {
         let first = ObjectId::policy(environment.clone(), "");
         let here = self.0.range(&first..).take_while(|(id, _)| {
-            id.kind() == ObjectKind::Policy && id.environment() == Some(environment)
+            id.stored_kind() == Kind::Policy && id.environment() == Some(environment)
         });
         here.filter_map(|(id, _)| id.key().parse().ok()).collect()
     }

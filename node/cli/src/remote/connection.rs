@@ -16,7 +16,7 @@ use pennon_editing::caller::Caller;
 use pennon_client::TcpConnector;
 use pennon_client::admin::{Admin, Response};
 use pennon_client::api::{List, Object, ObjectName, Operation, ops};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -107,7 +107,7 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
     T::deserialize(body).map_err(|why| Failure::other(format!("unexpected response: {why}")))
 }
 
-pub(crate) fn objects(kind: ObjectKind, environment: Option<&str>) -> ops::ListObjects {
+pub(crate) fn objects(kind: Kind, environment: Option<&str>) -> ops::ListObjects {
     ops::ListObjects::new(kind.as_str(), environment.filter(|_| kind.is_scoped()))
 }
 
@@ -156,7 +156,7 @@ impl Asking {
     /// Reads all objects of a kind that has few. Unscoped kinds ignore the environment.
     pub async fn list(
         &self,
-        kind: ObjectKind,
+        kind: Kind,
         environment: Option<&str>,
     ) -> Result<Response<List>, Failure> {
         Ok(self.admin.call_all(objects(kind, environment)).await?)
@@ -165,7 +165,7 @@ impl Asking {
     /// Visits all objects of a kind, with one page in memory at a time.
     pub(crate) async fn each(
         &self,
-        kind: ObjectKind,
+        kind: Kind,
         environment: Option<&str>,
         mut visit: impl FnMut(Object),
     ) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use pennon_client::api::{Object, ObjectName, ops};
 use pennon_editing::edits::list;
 use pennon_editing::kinds::KINDS;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use strsim::osa_distance;
 
 use crate::failure::{Exit, Failure};
@@ -69,13 +69,13 @@ pub async fn check_project(asking: &Asking, project: &str) -> Result<(), Failure
         let roles = roles.flat_map(|(_, roles)| list(roles));
         used.extend(roles.filter_map(|role| Some(role.as_str()?.split_once(':')?.1.to_owned())));
     };
-    asking.each(ObjectKind::Flag, None, &mut visit).await?;
-    for env in &asking.list(ObjectKind::Environment, None).await?.items {
+    asking.each(Kind::Flag, None, &mut visit).await?;
+    for env in &asking.list(Kind::Environment, None).await?.items {
         asking
-            .each(ObjectKind::Segment, Some(&env.key), &mut visit)
+            .each(Kind::Segment, Some(&env.key), &mut visit)
             .await?;
     }
-    let users = match asking.each(ObjectKind::Token, None, visit).await {
+    let users = match asking.each(Kind::Token, None, visit).await {
         Ok(()) => "flag, segment or token",
         Err(_) => "flag or segment that you can see",
     };

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use pennon_client::api::PromoteEdit;
 use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::{Document, Flag, Policy};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RuleShare;
 use serde_json::Value;
@@ -178,7 +178,7 @@ fn copy_segments(
             }
         }
         let text = view.text(&source).unwrap_or_default();
-        needed.extend(stored::segments_named(ObjectKind::Segment, text));
+        needed.extend(stored::segments_named(Kind::Segment, text));
         edited.values.push((target, new));
     }
     Ok(())

@@ -11,8 +11,8 @@ use pennon_evaluator::{
     EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
 };
 use pennon_raft_store::command::{
-    Change, CompiledChange, Expected, Item, ObjectId, ObjectKind, Origin, Outcome, Refusal,
-    Verdict, Write,
+    Change, CompiledChange, Expected, Item, Kind, ObjectId, Origin, Outcome, Refusal, Verdict,
+    Write,
 };
 use pennon_raft_store::level::{LARGE_VALUES, RELEASES};
 use pennon_raft_store::machine::{Machine, View};
@@ -59,12 +59,13 @@ impl Editor {
     /// Names an object, if the caller may write it. Nothing is looked up before that. (I12)
     fn object(
         &self,
-        kind: ObjectKind,
+        kind: Kind,
         environment: Option<&str>,
         key: &str,
     ) -> Result<ObjectId, EditError> {
         let environment = environment.map(EnvironmentKey::try_from).transpose();
-        let object = ObjectId::new(kind, environment.map_err(invalid)?, key).map_err(invalid)?;
+        let object =
+            ObjectId::of_kind(kind, environment.map_err(invalid)?, key).map_err(invalid)?;
         self.check_access(&object)?;
         if let Some(environment) = object.environment() {
             self.check_exists(&ObjectId::environment_object(environment.shared()))?;
@@ -137,12 +138,12 @@ impl Editor {
         let mut base = edit.base.unwrap_or_default();
         let mut value = edit.value.unwrap_or_default();
         let mut notes = match kind {
-            ObjectKind::Policy | ObjectKind::Segment => draft::expand_values(&mut value)?,
+            Kind::Policy | Kind::Segment => draft::expand_values(&mut value)?,
             _ => Vec::new(),
         };
-        let (ObjectKind::Policy, Some(environment)) = (kind, object.environment()) else {
+        let (Kind::Policy, Some(environment)) = (kind, object.environment()) else {
             let value = self.merged(&object, &base, &value)?;
-            if kind == ObjectKind::Flag {
+            if kind == Kind::Flag {
                 variants::check_draft(&self.view, &self.caller, &object, &value)?;
             }
             let follower = self.variant_flag_after(&object, &value);
@@ -178,7 +179,7 @@ impl Editor {
     /// `FLAG/variant` is archived, restored, hidden, shown and moved together with its flag.
     fn variant_flag_after(&self, object: &ObjectId, value: &Value) -> Option<(ObjectId, Value)> {
         let view: &Machine = &self.view;
-        if object.kind() != ObjectKind::Flag {
+        if object.stored_kind() != Kind::Flag {
             return None;
         }
         let before: Flag = document(view, object)?;
@@ -204,7 +205,7 @@ impl Editor {
     /// The segments that hold a flag's percentages move to another project with it.
     fn generated_segments_after(&self, object: &ObjectId, value: &Value) -> Vec<(ObjectId, Value)> {
         let view: &Machine = &self.view;
-        let (ObjectKind::Flag, Ok(flag)) = (object.kind(), Flag::from_json(value)) else {
+        let (Kind::Flag, Ok(flag)) = (object.stored_kind(), Flag::from_json(value)) else {
             return Vec::new();
         };
         let former = view.project_of(object);
@@ -234,7 +235,7 @@ impl Editor {
 
     /// Changes the subject keys of a segment.
     pub fn members(&self, edit: &api::MembersEdit) -> Result<api::Preview, EditError> {
-        let object = self.object(ObjectKind::Segment, Some(&edit.environment), &edit.segment)?;
+        let object = self.object(Kind::Segment, Some(&edit.environment), &edit.segment)?;
         let mut notes = Vec::new();
         let moves_to = edit.project.clone();
         let moves_to = moves_to.filter(|_| edit.project != self.view.project_of(&object));
@@ -299,7 +300,7 @@ impl Editor {
 
     /// Copies a policy to another environment.
     pub fn promote(&self, edit: &api::PromoteEdit) -> Result<api::Preview, EditError> {
-        let target = self.object(ObjectKind::Policy, Some(&edit.to), &edit.flag)?;
+        let target = self.object(Kind::Policy, Some(&edit.to), &edit.flag)?;
         let from = EnvironmentKey::try_from(edit.from.as_str()).map_err(invalid)?;
         let source = ObjectId::policy(from.clone(), edit.flag.as_str());
         if !self.caller.may_see(&source) {
@@ -315,12 +316,8 @@ impl Editor {
         mut changes: Vec<(Change, api::Replaced)>,
     ) -> Result<api::Preview, EditError> {
         // Experiments follow their policy, a revoked token stays revoked, and a step stays taken.
-        let stays = [
-            ObjectKind::Experiment,
-            ObjectKind::Token,
-            ObjectKind::Pending,
-        ];
-        changes.retain(|(change, _)| !stays.contains(&change.object.kind()));
+        let stays = [Kind::Experiment, Kind::Token, Kind::Pending];
+        changes.retain(|(change, _)| !stays.contains(&change.object.stored_kind()));
         let Some((first, _)) = changes.first() else {
             return Err(invalid("the history has no such change that can be undone"));
         };
@@ -492,7 +489,7 @@ impl Editor {
         ));
         for object in implied
             .iter()
-            .filter(|id| id.kind() != ObjectKind::Pending && self.caller.may_see(id))
+            .filter(|id| id.stored_kind() != Kind::Pending && self.caller.may_see(id))
         {
             let change = notes::of_phases(before, after, object);
             preview.warnings.extend(change);

@@ -5,7 +5,7 @@ use std::time::Instant;
 use foldhash::HashSet;
 use pennon_client::api::ObjectDiff;
 use pennon_evaluator::document::{Document, IMPORTED, Policy, Segment};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ pub(crate) struct Outline {
 
 /// The diff of an object. Null is an absent one.
 pub fn of(object: &ObjectId, before: &Value, after: &Value) -> ObjectDiff {
-    let [old, new] = [before, after].map(|value| Outline::of(object.kind(), value));
+    let [old, new] = [before, after].map(|value| Outline::of(object.stored_kind(), value));
     let mut lines = old.diff(&new);
     match (before, after) {
         _ if before == after || has_changes(&lines) => {}
@@ -146,11 +146,11 @@ fn phase(phase: &ExperimentPhase) -> String {
 }
 
 impl Outline {
-    pub(crate) fn of(kind: ObjectKind, value: &Value) -> Self {
+    pub(crate) fn of(kind: Kind, value: &Value) -> Self {
         let document = match kind {
-            ObjectKind::Policy => Policy::from_json(value).ok().map(Self::from),
-            ObjectKind::Segment => Segment::from_json(value).ok().map(Self::from),
-            ObjectKind::Experiment => ExperimentConfig::deserialize(value).ok().map(Self::from),
+            Kind::Policy => Policy::from_json(value).ok().map(Self::from),
+            Kind::Segment => Segment::from_json(value).ok().map(Self::from),
+            Kind::Experiment => ExperimentConfig::deserialize(value).ok().map(Self::from),
             _ => None,
         };
         document.unwrap_or_else(|| Self::of_fields(value))
@@ -246,7 +246,7 @@ mod tests {
     }
 
     fn lines(before: &Value, after: &Value) -> Vec<String> {
-        Outline::of(ObjectKind::Policy, before).diff(&Outline::of(ObjectKind::Policy, after))
+        Outline::of(Kind::Policy, before).diff(&Outline::of(Kind::Policy, after))
     }
 
     #[test]

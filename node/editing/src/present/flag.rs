@@ -197,10 +197,12 @@ fn progress(change: &PendingChange) -> String {
 /// The diff from the policy in `other` to the policy `object`, then those that differ of `FLAG/variant` and of the
 /// segments that either uses.
 pub fn compare(view: &Machine, object: &ObjectId, other: &EnvironmentKey) -> Vec<ObjectDiff> {
-    let counterpart = |id: &ObjectId| ObjectId::new(id.kind(), Some(other.clone()), id.key()).ok();
+    let counterpart =
+        |id: &ObjectId| ObjectId::of_kind(id.stored_kind(), Some(other.clone()), id.key()).ok();
     let diff = |id: &ObjectId| {
         let theirs = counterpart(id)?;
-        let [old, new] = [&theirs, id].map(|id| Outline::of(id.kind(), &stored::value(view, id)));
+        let [old, new] =
+            [&theirs, id].map(|id| Outline::of(id.stored_kind(), &stored::value(view, id)));
         let mut lines = old.diff(&new);
         lines.extend(old.subjects_shared_with(&new));
         match (view.object(&theirs), view.object(id)) {

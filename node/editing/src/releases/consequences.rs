@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use pennon_evaluator::document::{Document, Flag, Policy, is_enabled};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, StateKey, StateKind, Version};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Draft, Operation, RequestedWrite};
 use pennon_raft_store::values::{
@@ -37,7 +37,7 @@ pub fn interrupted<'a>(
 ) -> Vec<Warning> {
     let visible = objects
         .into_iter()
-        .filter(|id| id.kind() == ObjectKind::Pending && caller.may_see_pending(after, id.key())); // I12
+        .filter(|id| id.stored_kind() == Kind::Pending && caller.may_see_pending(after, id.key())); // I12
     let warnings = BTreeSet::from_iter(visible).into_iter().filter_map(|id| {
         if after.version() < version && after.object(id)?.version < version {
             return Some(format!(
@@ -195,7 +195,7 @@ pub(super) fn inherited(
     text: &str,
     own: Option<&str>,
 ) -> Vec<Warning> {
-    let is_relevant = object.kind() == ObjectKind::Policy && view.unfinished().next().is_some();
+    let is_relevant = object.stored_kind() == Kind::Policy && view.unfinished().next().is_some();
     let Some(environment) = object.environment().filter(|_| is_relevant) else {
         return Vec::new();
     };
@@ -213,12 +213,12 @@ pub(super) fn inherited(
     let mut new = &dependencies(Policy::parse(text).ok()) - &old;
     let mut unvisited = Vec::from_iter(new.iter().cloned());
     while let Some(used) = unvisited.pop() {
-        let below = match used.kind() {
-            ObjectKind::Policy => dependencies(document(view, &used)),
+        let below = match used.stored_kind() {
+            Kind::Policy => dependencies(document(view, &used)),
             _ => {
                 let named = view
                     .object(&used)
-                    .map(|found| segments_named(used.kind(), &found.value));
+                    .map(|found| segments_named(used.stored_kind(), &found.value));
                 let named = named.into_iter().flatten();
                 named
                     .map(|key| ObjectId::segment(environment.clone(), key))
@@ -254,7 +254,7 @@ pub fn restored(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
 fn altered_experiments(before: &Machine, write: &RequestedWrite) -> Vec<Warning> {
     let object = &write.object;
     let current = before.object(object).filter(|found| {
-        object.kind() == ObjectKind::Policy && found.value.contains("\"experiment\"")
+        object.stored_kind() == Kind::Policy && found.value.contains("\"experiment\"")
     });
     let Some(Ok(current)) = current.map(|found| Policy::parse(&found.value)) else {
         return Vec::new();
@@ -285,7 +285,7 @@ fn unguarded(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
         let Operation::Put(text) = &write.operation else {
             return None;
         };
-        let may_have_rule = write.object.kind() == ObjectKind::Policy && text.contains("rollout-");
+        let may_have_rule = write.object.stored_kind() == Kind::Policy && text.contains("rollout-");
         let restored = may_have_rule.then(|| Policy::parse(text).ok())??;
         let current =
             document::<Policy>(before, &write.object).map_or(Vec::new(), |policy| policy.rules);
@@ -308,7 +308,7 @@ fn unhidden(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
             return None;
         };
         let key = write.object.key();
-        let was_hidden = write.object.kind() == ObjectKind::Flag && before.is_server_only(key);
+        let was_hidden = write.object.stored_kind() == Kind::Flag && before.is_server_only(key);
         let is_shown = was_hidden && !Flag::parse(text).ok()?.server_only;
         is_shown.then(|| lint::visible_to_browsers(key))
     });
@@ -319,7 +319,7 @@ fn unhidden(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
 /// The latest edit comes first, since that may be a kill switch.
 pub fn enabled_in_bulk(before: &Machine, writes: &[RequestedWrite]) -> Option<Warning> {
     let enabled = writes.iter().filter(|write| match &write.operation {
-        Operation::Put(text) if write.object.kind() == ObjectKind::Policy => {
+        Operation::Put(text) if write.object.stored_kind() == Kind::Policy => {
             before.object(&write.object).is_some() && is_enabled(text) == Some(true)
         }
         _ => false,
@@ -382,7 +382,7 @@ pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) ->
         if let Operation::Put(text) = operation {
             found.extend(inherited(before, caller, object, text, None));
         }
-        if matches!(operation, Operation::Put(text) if object.kind() == ObjectKind::Policy && is_enabled(text) == Some(false))
+        if matches!(operation, Operation::Put(text) if object.stored_kind() == Kind::Policy && is_enabled(text) == Some(false))
         {
             let enables = enables(before, caller, object);
             found.extend(enables.map(|change| {
@@ -392,8 +392,8 @@ pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) ->
                 ))
             }));
         }
-        match (object.kind(), operation) {
-            (ObjectKind::Environment, Operation::Put(text))
+        match (object.stored_kind(), operation) {
+            (Kind::Environment, Operation::Put(text))
                 if !before.requires_approval(object.key()) =>
             {
                 let is_gated = serde_json::from_str::<Value>(text)
@@ -413,7 +413,7 @@ pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) ->
                     ))
                 }));
             }
-            (ObjectKind::Policy, Operation::Enable(true)) => {
+            (Kind::Policy, Operation::Enable(true)) => {
                 let open = before.pending_on(object).filter(|(key, _)| is_visible(key));
                 let suspended = open.filter(|(_, change)| change.state == PendingState::Suspended);
                 found.extend(suspended.map(|(key, change)| {
@@ -423,7 +423,7 @@ pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) ->
                     ))
                 }));
             }
-            (ObjectKind::Policy, _) => {
+            (Kind::Policy, _) => {
                 let turned_on = turned_on(before, object);
                 let stays_on =
                     || matches!(operation, Operation::Put(text) if is_enabled(text) == Some(true));
@@ -431,7 +431,7 @@ pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) ->
                     found.extend(turned_on);
                 }
             }
-            (ObjectKind::Metric, _) => {
+            (Kind::Metric, _) => {
                 let users = before.unfinished().filter(|(key, change)| {
                     change.state.is_open()
                         && change.definitions.contains_key(object.key())
@@ -455,7 +455,7 @@ pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) ->
 pub fn can_break(before: &Machine, write: &RequestedWrite) -> bool {
     let is_contested = matches!(write.operation, Operation::Put(_))
         && before.pending_on(&write.object).next().is_some();
-    write.operation == Operation::Delete || write.object.kind() == ObjectKind::Flag || is_contested
+    write.operation == Operation::Delete || write.object.stored_kind() == Kind::Flag || is_contested
 }
 
 /// The pending changes that name one of these objects, and can no longer be applied.

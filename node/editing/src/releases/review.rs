@@ -6,7 +6,7 @@ use pennon_client::api::ObjectDiff;
 use pennon_evaluator::document::{Document, Policy, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, FlagKey, MemberAction, MemberEdit, SegmentKey};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Clash, Draft, clashes, expected_effect};
 use pennon_raft_store::values::{
@@ -38,7 +38,7 @@ impl Review<'_> {
     fn effect(&self, write: &PendingWrite, object: &ObjectId) -> Option<PendingEffect> {
         let change = self.change;
         let is_waiting =
-            change.state.is_open() && change.step == 0 && object.kind() == ObjectKind::Policy;
+            change.state.is_open() && change.step == 0 && object.stored_kind() == Kind::Policy;
         let is_recorded = change.approved_by.is_some() && write.shown.is_some();
         let is_alone = || self.view.pending_on(object).count() == 1;
         let is_current = |shown: &PendingEffect| {
@@ -108,7 +108,7 @@ impl Review<'_> {
                 .flat_map(|id| consequences::widened(view, self.caller, &id)),
         );
         for (write, object) in change.writes.iter().zip(change.objects()) {
-            if write.op == PendingOp::Put && object.kind() == ObjectKind::Policy {
+            if write.op == PendingOp::Put && object.stored_kind() == Kind::Policy {
                 let text = write.value.to_string();
                 let others =
                     consequences::inherited(view, self.caller, &object, &text, Some(self.key));

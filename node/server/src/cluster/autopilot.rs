@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Origin};
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::{Change, MemberChange, Role};
@@ -26,7 +26,7 @@ const REMOVE_AFTER_SECONDS_DEFAULT: u32 = 600;
 const CHANGE_MAX: Duration = Duration::from_secs(5);
 
 fn object() -> Option<ObjectId> {
-    ObjectId::new(ObjectKind::Autopilot, None, AutopilotConfig::KEY).ok()
+    ObjectId::of_kind(Kind::Autopilot, None, AutopilotConfig::KEY).ok()
 }
 
 /// The stored goals, or the defaults.
@@ -47,9 +47,7 @@ pub(crate) async fn run(
             return;
         };
         let (status, view) = (here.raft.status(), here.raft.view());
-        if status.role != Role::Leader
-            || view.level() < view.features().of_kind(ObjectKind::Autopilot)
-        {
+        if status.role != Role::Leader || view.level() < view.features().level_of(Kind::Autopilot) {
             // What was seen before may have been this node's own partition.
             planner = Planner::default();
             continue;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pennon_editing::stored;
 use pennon_evaluator::state::FlagState;
 use pennon_evaluator::{EnvironmentKey, EvaluationState, StateKey};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::exposures::{Body, Event};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, Metric, MetricKind, StoredValue};
@@ -40,7 +40,7 @@ pub(super) fn own_kind(view: &Machine, event: &str) -> Option<MetricKind> {
 /// By event name, the kinds of the metrics that read it.
 pub(super) fn kinds_by_event(view: &Machine) -> BTreeMap<String, Vec<MetricKind>> {
     let mut kinds = BTreeMap::<_, Vec<_>>::new();
-    for (id, object) in view.objects(ObjectKind::Metric, None, None) {
+    for (id, object) in view.objects_of(Kind::Metric, None, None) {
         if let Ok(metric) = Metric::parse(&object.value) {
             kinds
                 .entry(metric.event(id.key()).to_owned())
@@ -53,7 +53,7 @@ pub(super) fn kinds_by_event(view: &Machine) -> BTreeMap<String, Vec<MetricKind>
 
 /// Whether a stopped experiment still counts the outcomes with this name, although its metric was edited or deleted.
 pub(super) fn is_awaited(view: &Machine, environment: &EnvironmentKey, event: &str) -> bool {
-    let experiments = view.objects(ObjectKind::Experiment, Some(environment), None);
+    let experiments = view.objects_of(Kind::Experiment, Some(environment), None);
     // The first test saves parsing most of them.
     let configs = experiments
         .filter(|(_, object)| object.value.contains(event))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::exposures::{Budget, Exposures, Loss, LossCause, Usage};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{EventRetention, StoredValue};
@@ -31,7 +31,7 @@ impl Retention {
             }
             let default = store.default_budget();
             let budgets =
-                view.objects(ObjectKind::Retention, None, None)
+                view.objects_of(Kind::Retention, None, None)
                     .filter_map(|(id, object)| {
                         let given = EventRetention::parse(&object.value).ok()?;
                         Some((

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pennon_analysis::query::final_ms;
 use pennon_evaluator::Version;
-use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
+use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, Object};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::raft::Leader;
@@ -33,7 +33,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         let (view, now_ms) = (core.view(), core.sharing.time_ms());
         let mut known = std::mem::take(&mut due);
         for environment in view.environments() {
-            for (id, object) in view.objects(ObjectKind::Experiment, Some(environment), None) {
+            for (id, object) in view.objects_of(Kind::Experiment, Some(environment), None) {
                 let read = known
                     .remove(id)
                     .filter(|(version, _)| *version == object.version);

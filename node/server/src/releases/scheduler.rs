@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_evaluator::{Token, Version};
-use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Origin};
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::Leader;
@@ -189,7 +189,7 @@ async fn clean(core: &Core, now_ms: u64) {
 /// Ended sign-ins and old finished changes. An author's latest sign-in stays, so that an admin can still revoke them.
 fn obsolete(view: &Machine, now_ms: u64) -> Vec<ObjectId> {
     let newest_first = |kind| {
-        let mut objects = Vec::from_iter(view.objects(kind, None, None));
+        let mut objects = Vec::from_iter(view.objects_of(kind, None, None));
         objects.sort_by_key(|(_, object)| std::cmp::Reverse(object.version));
         objects.into_iter().map(|(id, _)| id)
     };
@@ -204,11 +204,11 @@ fn obsolete(view: &Machine, now_ms: u64) -> Vec<ObjectId> {
         *count > SIGN_INS_PER_PERSON
             || (token.is_expired(now_ms) && !(*count == 1 && authors.contains(&token.holder())))
     };
-    let sign_ins = newest_first(ObjectKind::Token).filter(|id| {
+    let sign_ins = newest_first(Kind::Token).filter(|id| {
         view.token(id.key())
             .is_some_and(|token| token.is_sign_in() && has_ended(token))
     });
-    let finished = newest_first(ObjectKind::Pending).filter(|id| view.pending(id.key()).is_none());
+    let finished = newest_first(Kind::Pending).filter(|id| view.pending(id.key()).is_none());
     sign_ins
         .chain(finished.skip(FINISHED_MAX))
         .cloned()

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{StoredValue, Webhook};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
@@ -35,7 +35,7 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
         let Some(term) = core.webhook_queues.leading_term() else {
             continue;
         };
-        for (object, found) in core.view().objects(ObjectKind::Webhook, None, None) {
+        for (object, found) in core.view().objects_of(Kind::Webhook, None, None) {
             // An edit starts the task again.
             let name = (object.clone(), found.version, term);
             let task = running.remove(&name).or_else(|| {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Version};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::machine::{CompiledState, Machine, Since, View};
 use pennon_raft_store::plan::compile_extended;
 use pennon_raft_store::raft::{Blocking, Raft};
@@ -114,11 +114,11 @@ fn ground<'a>(
     environment: &'a EnvironmentKey,
 ) -> impl Iterator<Item = StateKey> + 'a {
     let kinds = [
-        (ObjectKind::Policy, StateKind::Flag),
-        (ObjectKind::Segment, StateKind::Segment),
+        (Kind::Policy, StateKind::Flag),
+        (Kind::Segment, StateKind::Segment),
     ];
     kinds.into_iter().flat_map(move |(kind, state)| {
-        let objects = machine.objects(kind, Some(environment), None);
+        let objects = machine.objects_of(kind, Some(environment), None);
         objects.filter_map(move |(id, _)| StateKey::new(state, id.key()).ok())
     })
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pennon_evaluator::{Environment, EnvironmentKey, Version};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::raft::{Change, MemberStatus};
 use tokio::time::Instant;
@@ -300,8 +300,8 @@ fn unreachable(
 /// The environments that these objects can be seen in. One that was deleted is among them: its applications go on with
 /// what they have, for a while.
 fn environments_of(view: &View, written: &[ObjectId]) -> Vec<EnvironmentKey> {
-    let of = |object: &ObjectId| match object.kind() {
-        ObjectKind::Environment => EnvironmentKey::try_from(object.key()).ok(),
+    let of = |object: &ObjectId| match object.stored_kind() {
+        Kind::Environment => EnvironmentKey::try_from(object.key()).ok(),
         _ => object.environment().cloned(),
     };
     let mut found: BTreeSet<EnvironmentKey> = written.iter().filter_map(of).collect();

@@ -27,7 +27,7 @@ use pennon_editing::kinds::KindSpec;
 use pennon_editing::present::named;
 use pennon_editing::stored;
 use pennon_raft_store::backup::{self, Backup, FirstNode, MAGIC, Recovered, Source};
-use pennon_raft_store::command::{ClusterId, ObjectKind};
+use pennon_raft_store::command::{ClusterId, Kind};
 use pennon_raft_store::disk::{Disk, RealDisk};
 use pennon_raft_store::identity::DirectoryLock;
 use pennon_raft_store::machine::Machine;
@@ -151,7 +151,7 @@ async fn take(asking: &Asking, file: &Path, force: bool) -> Result<(), Failure> 
 
 /// Without a quorum, a small read says so, where a transfer would only time out. The transfer reports other failures.
 async fn check_quorum(asking: &Asking) -> Result<(), Failure> {
-    match asking.list(ObjectKind::Environment, None).await {
+    match asking.list(Kind::Environment, None).await {
         Err(failure) if failure.exit() == Exit::Unreachable => Err(failure),
         _ => Ok(()),
     }
@@ -204,7 +204,7 @@ fn say(terminal: &Terminal, file: &Path, backup: &Backup, what: &str) -> Result<
     let history = backup.history_len().map_err(|why| unreadable(file, &why))?;
     if !terminal.is_table() {
         let counts =
-            ObjectKind::ALL.map(|kind| (kind.as_str().to_owned(), machine.count(kind).into()));
+            Kind::ALL.map(|kind| (kind.as_str().to_owned(), machine.count_of(kind).into()));
         return terminal.value(&json!({
             "file": file.display().to_string(),
             "bytes": backup.len_bytes(),
@@ -231,7 +231,7 @@ fn say(terminal: &Terminal, file: &Path, backup: &Backup, what: &str) -> Result<
 
 /// `2 environments, 14 flags, …`: what there is any of.
 fn content(machine: &Machine) -> String {
-    let kinds = ObjectKind::ALL.map(|kind| (machine.count(kind), KindSpec::of(kind)));
+    let kinds = Kind::ALL.map(|kind| (machine.count_of(kind), KindSpec::of(kind)));
     let some = kinds.into_iter().filter(|(count, _)| *count > 0);
     let words: Vec<String> = some
         .map(|(count, spec)| match count {
@@ -252,7 +252,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     // The cluster's own tokens stay as they are. (I12)
     let wanted = machine
         .all_objects()
-        .filter(|(id, _)| !id.kind().is_operational());
+        .filter(|(id, _)| !id.stored_kind().is_operational());
     let wanted = wanted.map(|(id, _)| {
         let mut item = json!(named(id));
         item["value"] = stored::value(machine, id);

@@ -22,7 +22,7 @@ use pennon_cli::output::terminal::{Terminal, counted};
 use pennon_cli::remote::connection::Asking;
 use pennon_cli::signals::Signals;
 use pennon_client::api::{WriteOperation, ops};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_server::net::TcpConnect;
 use pennon_server::releases::{Prometheus, webhooks::Webhooks};
 use pennon_server::server::{Extensions, Node, NodeOptions};
@@ -350,8 +350,8 @@ async fn show(
         authority: None,
         timeout: READY_MAX,
     };
-    let environments = asking.list(ObjectKind::Environment, None).await?;
-    let flags = asking.list(ObjectKind::Flag, None).await?;
+    let environments = asking.list(Kind::Environment, None).await?;
+    let flags = asking.list(Kind::Flag, None).await?;
     let is_new = environments.items.is_empty() && flags.items.is_empty();
     let sampled = is_new && !command.no_sample;
     if sampled {

@@ -449,7 +449,7 @@ impl StoredValue for PendingChange {
         let is_allowed = |write: &PendingWrite| {
             write
                 .object()
-                .is_some_and(|object| !object.kind().is_operational())
+                .is_some_and(|object| !object.stored_kind().is_operational())
         };
         require(
             !self.writes.is_empty() && self.writes.iter().all(is_allowed),

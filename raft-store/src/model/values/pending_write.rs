@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::model::command::{Expected, ObjectId, ObjectKind};
+use crate::model::command::{Expected, Kind, ObjectId};
 use crate::model::request::{Operation, RequestedWrite};
 
 /// One write of a pending change.
@@ -64,7 +64,7 @@ impl PendingWrite {
     /// The form in which a requested write is stored.
     pub fn new(object: &ObjectId, op: PendingOp, value: Value) -> Self {
         Self {
-            kind: object.kind().as_str().into(),
+            kind: object.stored_kind().as_str().into(),
             environment: object.environment().map(ToString::to_string),
             key: object.key().into(),
             op,
@@ -92,7 +92,7 @@ impl PendingWrite {
     /// The object. It is `None` only in a value that the leader did not write.
     pub fn object(&self) -> Option<ObjectId> {
         let environment = self.environment.as_deref().and_then(|key| key.parse().ok());
-        ObjectId::new(self.kind.parse().ok()?, environment, &self.key).ok()
+        ObjectId::of_kind(self.kind.parse().ok()?, environment, &self.key).ok()
     }
 
     /// The segments and prerequisite policies that its value names.
@@ -102,7 +102,7 @@ impl PendingWrite {
             return Vec::new();
         };
         let segment = |key: &str| ObjectId::segment(environment.clone(), key);
-        if self.kind == ObjectKind::Segment.as_str() {
+        if self.kind == Kind::Segment.as_str() {
             let value = Segment::from_json(&self.value).unwrap_or_default();
             return Vec::from_iter(value.segments().map(segment));
         }
@@ -124,12 +124,12 @@ impl PendingWrite {
 
     pub(crate) fn is_of(&self, object: &ObjectId) -> bool {
         self.key == object.key()
-            && self.kind == object.kind().as_str()
+            && self.kind == object.stored_kind().as_str()
             && self.environment.as_deref() == object.environment().map(|key| key.as_str())
     }
 
     pub(crate) fn is_of_policy(&self) -> bool {
-        self.kind == ObjectKind::Policy.as_str()
+        self.kind == Kind::Policy.as_str()
     }
 
     fn policies(&self) -> [Option<Policy>; 2] {

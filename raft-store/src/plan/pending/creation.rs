@@ -7,7 +7,7 @@ use pennon_evaluator::document::{Document, Policy};
 use serde_json::{Value, json};
 
 use super::{Decision, Transition, invalid, members};
-use crate::model::command::{ObjectId, ObjectKind, Refusal};
+use crate::model::command::{Kind, ObjectId, Refusal};
 use crate::model::course;
 use crate::model::level::GUARDS;
 use crate::model::request::Rejection;
@@ -47,8 +47,8 @@ impl Transition<'_> {
             *before = rule_shares::starting_policy(machine, &objects[0], ramp, before);
             self.change.definitions = prepare_rollout(self.draft, ramp, &objects[0], before)?;
         }
-        let named = |object: &ObjectId| match object.kind() {
-            ObjectKind::Environment => Some(object.key().to_owned()),
+        let named = |object: &ObjectId| match object.stored_kind() {
+            Kind::Environment => Some(object.key().to_owned()),
             _ => object.environment().map(ToString::to_string),
         };
         let named = Vec::from_iter(BTreeSet::from_iter(objects.iter().filter_map(named)));

@@ -1,7 +1,7 @@
 //! Reports evicted events and stalled sinks.
 
 use pennon_client::api::ops;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 
 use super::finding::{Checked, Finding, State, checked};
 use crate::remote::connection::Asking;
@@ -15,7 +15,7 @@ pub(super) async fn check(asking: &Asking, environment: Option<&str>) -> Vec<Fin
 
 async fn findings(asking: &Asking, environment: Option<&str>) -> Checked {
     let (mut found, mut retained, mut evicted) = (Vec::new(), 0, 0);
-    let all = asking.list(ObjectKind::Environment, None).await?;
+    let all = asking.list(Kind::Environment, None).await?;
     let keys = all.items.iter().map(|one| one.key.as_str());
     for key in keys.filter(|key| environment.is_none_or(|wanted| wanted == *key)) {
         let status = asking.call(ops::GetEventStatus::new(key)).await?;

@@ -2,7 +2,7 @@
 
 use futures_util::future::try_join_all;
 use pennon_client::api::ops;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 
 use super::finding::{Checked, Finding, State, checked};
 use crate::commands::objects::webhook::problems;
@@ -16,7 +16,7 @@ pub(super) async fn check(asking: &Asking) -> Vec<Finding> {
 }
 
 async fn findings(asking: &Asking) -> Checked {
-    let list = asking.list(ObjectKind::Webhook, None).await?;
+    let list = asking.list(Kind::Webhook, None).await?;
     let all = &list.items;
     let statuses = all
         .iter()

@@ -3,7 +3,7 @@
 use clap::Args;
 use pennon_client::api::ObjectName;
 use pennon_evaluator::document::Flag;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::{ReviewArgs, draft};
@@ -95,7 +95,7 @@ impl EnvironmentFields {
         key: &str,
         review: &ReviewArgs,
     ) -> Result<(), Failure> {
-        let object = ObjectName::new(ObjectKind::Environment.as_str(), None, key);
+        let object = ObjectName::new(Kind::Environment.as_str(), None, key);
         let base = asking.get(&object).await?.value;
         let mut value = base.clone();
         let bound_ms = self

@@ -9,7 +9,7 @@ use pennon_editing::edits::targeting::Edit;
 use pennon_editing::present::diff::has_changes;
 use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag, Prerequisite};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::fields::FlagFields;
@@ -247,7 +247,7 @@ impl Definition {
         summary: &str,
         edit: impl FnOnce(&mut Flag) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let place = ObjectName::new(ObjectKind::Flag.as_str(), None, &self.flag);
+        let place = ObjectName::new(Kind::Flag.as_str(), None, &self.flag);
         let base = asking.get(&place).await?.value;
         let mut flag: Flag = document(&base)?;
         edit(&mut flag)?;
@@ -264,7 +264,7 @@ fn forbidden_segment(failure: &Failure) -> Option<String> {
     }
     let problem: ForbiddenProblem = serde_json::from_value(failure.problem()).ok()?;
     match problem.object {
-        Some(object) => (object.kind == ObjectKind::Segment.as_str()).then_some(object.key),
+        Some(object) => (object.kind == Kind::Segment.as_str()).then_some(object.key),
         None => compat::forbidden_segment(&failure.refusal().detail).map(Into::into),
     }
 }
@@ -279,7 +279,7 @@ impl Between {
         let Some(key) = &forbidden_segment(&failure) else {
             return failure;
         };
-        let segment = ObjectName::new(ObjectKind::Segment.as_str(), Some(to), key);
+        let segment = ObjectName::new(Kind::Segment.as_str(), Some(to), key);
         let remedy = match asking.find(&segment).await {
             Ok(None) => format!("{to} has no segment {key} yet. Ask its editors to copy it:"),
             _ => "Use --segments keep, or ask the segment's editors to copy it:".into(),
@@ -292,7 +292,7 @@ impl Between {
     async fn compare(self, asking: &Asking) -> Result<(), Failure> {
         let Self { flag, from, to } = self;
         asking
-            .get(&ObjectName::new(ObjectKind::Flag.as_str(), None, &flag))
+            .get(&ObjectName::new(Kind::Flag.as_str(), None, &flag))
             .await?;
         let request = build!(DescribeRequest {
             flags: vec![flag.clone()],

@@ -4,7 +4,7 @@ use pennon_client::api::{Change, Environment, ObjectName, Preview};
 use pennon_editing::present::diff;
 use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::merge::merge;
 use pennon_raft_store::values::{PendingChange, PendingWrite};
 use serde_json::{Value, json};
@@ -73,7 +73,7 @@ impl ReviewArgs {
                     .into(),
             ));
         }
-        let name = ObjectName::new(ObjectKind::Environment.as_str(), None, &policy.scope.env);
+        let name = ObjectName::new(Kind::Environment.as_str(), None, &policy.scope.env);
         let environment: Environment = decode(&asking.get(&name).await?.value)?;
         let diff = diff::of(&id_of(&policy.place())?, &base, &value);
         let mut change = Change::new(diff.object.clone(), Some(value), None);

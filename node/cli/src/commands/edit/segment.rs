@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use pennon_client::api::{MembersEdit, Object, ObjectName, PreviewRequest};
 use pennon_editing::stored::segments_named;
 use pennon_evaluator::Code;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::ReviewArgs;
@@ -85,13 +85,10 @@ impl SegmentVerb {
 }
 
 async fn usage(asking: &Asking, environment: &str, segment: &str) -> Result<(), Failure> {
-    let name = ObjectName::new(ObjectKind::Segment.as_str(), Some(environment), segment);
+    let name = ObjectName::new(Kind::Segment.as_str(), Some(environment), segment);
     asking.get(&name).await?;
     let mut listing = Listing::default();
-    for (kind, name) in [
-        (ObjectKind::Policy, "flag"),
-        (ObjectKind::Segment, "segment"),
-    ] {
+    for (kind, name) in [(Kind::Policy, "flag"), (Kind::Segment, "segment")] {
         let visit = |one: Object| {
             let used = segments_named(kind, &one.value.to_string());
             if used.iter().any(|key| key == segment) {

@@ -6,7 +6,7 @@
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches, Subcommand};
 use pennon_editing::kinds::{KINDS, KindSpec};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 
 use super::autopilot::AutopilotVerb;
 use super::experiment::ExperimentVerb;
@@ -60,7 +60,7 @@ Omitted fields and deleted settings use their defaults. A new limit applies only
 #[derive(Debug)]
 pub enum ObjectCommand {
     Generic {
-        kind: ObjectKind,
+        kind: Kind,
         env: Option<String>,
         verb: Verb,
     },
@@ -133,21 +133,19 @@ fn kind_command(spec: &KindSpec) -> Command {
     let empty = || Command::new(spec.command);
     let generic = Verb::augment_subcommands(empty()).mut_subcommands(|verb| specialize(verb, spec));
     let command = match spec.kind {
-        ObjectKind::Flag => {
-            FlagVerb::augment_subcommands(generic.mut_subcommands(with_flag_options))
-        }
-        ObjectKind::Environment => EnvironmentVerb::augment_subcommands(generic),
-        ObjectKind::Policy => generic.mut_subcommand("put", |put| put.after_help(POLICY_HELP)),
-        ObjectKind::Application => generic.after_help(APPLICATION_HELP),
-        ObjectKind::Experiment => ExperimentVerb::augment_subcommands(generic),
-        ObjectKind::Segment => SegmentVerb::augment_subcommands(generic),
-        ObjectKind::Metric => MetricVerb::augment_subcommands(generic),
-        ObjectKind::Autopilot => AutopilotVerb::augment_subcommands(generic),
-        ObjectKind::Webhook => WebhookVerb::augment_subcommands(generic),
-        ObjectKind::Pending => PendingVerb::augment_subcommands(empty()),
-        ObjectKind::Retention => generic.after_help(RETENTION_HELP),
-        ObjectKind::Setting => generic.after_help(SETTING_HELP),
-        ObjectKind::Token => TokenCommand::augment_subcommands(empty()),
+        Kind::Flag => FlagVerb::augment_subcommands(generic.mut_subcommands(with_flag_options)),
+        Kind::Environment => EnvironmentVerb::augment_subcommands(generic),
+        Kind::Policy => generic.mut_subcommand("put", |put| put.after_help(POLICY_HELP)),
+        Kind::Application => generic.after_help(APPLICATION_HELP),
+        Kind::Experiment => ExperimentVerb::augment_subcommands(generic),
+        Kind::Segment => SegmentVerb::augment_subcommands(generic),
+        Kind::Metric => MetricVerb::augment_subcommands(generic),
+        Kind::Autopilot => AutopilotVerb::augment_subcommands(generic),
+        Kind::Webhook => WebhookVerb::augment_subcommands(generic),
+        Kind::Pending => PendingVerb::augment_subcommands(empty()),
+        Kind::Retention => generic.after_help(RETENTION_HELP),
+        Kind::Setting => generic.after_help(SETTING_HELP),
+        Kind::Token => TokenCommand::augment_subcommands(empty()),
         #[allow(unreachable_patterns, reason = "a new kind needs no arm here")]
         _ => generic,
     };
@@ -193,7 +191,7 @@ fn with_flag_options(verb: Command) -> Command {
     }
 }
 
-fn find(command: &str) -> Option<ObjectKind> {
+fn find(command: &str) -> Option<Kind> {
     KINDS
         .iter()
         .find(|spec| spec.command == command)
@@ -229,21 +227,21 @@ impl FromArgMatches for ObjectCommand {
         let (verb, args) = matches.subcommand().ok_or_else(missing)?;
         let kind = find(name).ok_or_else(missing)?;
         let special = match kind {
-            ObjectKind::Flag if verb == "list" => {
+            Kind::Flag if verb == "list" => {
                 Some(ListCommand::from_arg_matches(args).map(Self::ListFlags))
             }
-            ObjectKind::Flag if verb == "delete" && args.get_flag("with_policies") => {
+            Kind::Flag if verb == "delete" && args.get_flag("with_policies") => {
                 Some(DeleteCommand::from_arg_matches(args).map(Self::DeleteWithPolicies))
             }
-            ObjectKind::Flag => own_verb(matches, Self::Flag),
-            ObjectKind::Token => own_verb(matches, Self::Token),
-            ObjectKind::Pending => own_verb(matches, Self::Pending),
-            ObjectKind::Webhook => own_verb(matches, Self::Webhook),
-            ObjectKind::Environment => own_verb(matches, Self::Environment),
-            ObjectKind::Experiment => own_verb(matches, Self::Experiment),
-            ObjectKind::Autopilot => own_verb(matches, Self::Autopilot),
-            ObjectKind::Metric => own_verb(matches, Self::Metric),
-            ObjectKind::Segment => own_verb(matches, Self::Segment),
+            Kind::Flag => own_verb(matches, Self::Flag),
+            Kind::Token => own_verb(matches, Self::Token),
+            Kind::Pending => own_verb(matches, Self::Pending),
+            Kind::Webhook => own_verb(matches, Self::Webhook),
+            Kind::Environment => own_verb(matches, Self::Environment),
+            Kind::Experiment => own_verb(matches, Self::Experiment),
+            Kind::Autopilot => own_verb(matches, Self::Autopilot),
+            Kind::Metric => own_verb(matches, Self::Metric),
+            Kind::Segment => own_verb(matches, Self::Segment),
             _ => None,
         };
         let env = args.try_get_one("env").ok().flatten().cloned();
@@ -266,7 +264,7 @@ mod tests {
         let verbs = "list,get k,put k --value {},delete k,history k,diff k,undo k --to 1";
         for spec in KINDS
             .iter()
-            .filter(|spec| !matches!(spec.kind, ObjectKind::Token | ObjectKind::Pending))
+            .filter(|spec| !matches!(spec.kind, Kind::Token | Kind::Pending))
         {
             for verb in verbs.split(',') {
                 let scoped = spec.kind.is_scoped();
@@ -277,7 +275,7 @@ mod tests {
                 let parsed = ObjectCommand::from_arg_matches(&matches.unwrap()).unwrap();
                 let (kind, env) = match parsed {
                     ObjectCommand::Generic { kind, env, .. } => (kind, env),
-                    ObjectCommand::ListFlags(_) => (ObjectKind::Flag, None),
+                    ObjectCommand::ListFlags(_) => (Kind::Flag, None),
                     _ => panic!("{line}: {parsed:?}"),
                 };
                 assert_eq!(kind, spec.kind, "{line}");

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use pennon_client::api::{Expected, ObjectName};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::AutopilotConfig;
 use serde_json::json;
 
@@ -45,7 +45,7 @@ impl AutopilotVerb {
             remove_after,
             why,
         } = self;
-        let place = ObjectName::new(ObjectKind::Autopilot.as_str(), None, AutopilotConfig::KEY);
+        let place = ObjectName::new(Kind::Autopilot.as_str(), None, AutopilotConfig::KEY);
         let mut retries = 0..RETRIES_MAX;
         loop {
             let (mut value, precondition) = match asking.find(&place).await? {

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use pennon_client::api::{
     ExperimentShip, ExperimentStart, ObjectName, Weight, WriteOperation, Written, ops,
 };
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
@@ -146,7 +146,7 @@ fn percentage(text: &str) -> Result<f64, &'static str> {
 
 impl Target {
     fn place(&self) -> ObjectName {
-        let kind = ObjectKind::Experiment.as_str();
+        let kind = Kind::Experiment.as_str();
         ObjectName::new(kind, Some(&self.env.env), &self.key)
     }
 

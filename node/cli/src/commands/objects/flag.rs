@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 
 use pennon_client::api::ObjectName;
 use pennon_evaluator::document::{Document, Flag};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde_json::{Map, Value, json};
 
 use crate::commands::edit::PolicyArgs;
@@ -88,7 +88,7 @@ impl FlagVerb {
             Self::Edit(verb) => verb.run(asking).await,
             Self::Cleanup(command) => command.run(asking).await,
             Self::Create(command) => {
-                let place = ObjectName::new(ObjectKind::Flag.as_str(), None, &command.key);
+                let place = ObjectName::new(Kind::Flag.as_str(), None, &command.key);
                 write::create(asking, &place, &command.value()?, &command.why).await
             }
             Self::Enable(args) | Self::Disable(args) => {

@@ -9,7 +9,7 @@ use pennon_client::api::{
 use pennon_editing::edits::list;
 use pennon_editing::present::diff;
 use pennon_evaluator::Setting;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::ExperimentConfig;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -126,29 +126,25 @@ pub(crate) fn row(
 }
 
 /// Lists a kind. One without its own columns shows its values.
-pub(crate) async fn run(
-    asking: &Asking,
-    kind: ObjectKind,
-    env: Option<&str>,
-) -> Result<(), Failure> {
+pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Result<(), Failure> {
     let own: &[Column<'_>] = match kind {
-        ObjectKind::Environment => &[
+        Kind::Environment => &[
             ("NAME", Stored(|item| text(value::<Environment>(item).name))),
             ("PROTECTED", Stored(protected)),
             VERSION,
             UPDATED,
         ],
-        ObjectKind::Application => &[("TAGS", Stored(tags)), VERSION, UPDATED, DESCRIPTION],
+        Kind::Application => &[("TAGS", Stored(tags)), VERSION, UPDATED, DESCRIPTION],
         // Without the secret.
-        ObjectKind::Webhook => &[("URL", Stored(|item| label(item, "url"))), UPDATED],
-        ObjectKind::Experiment => &[
+        Kind::Webhook => &[("URL", Stored(|item| label(item, "url"))), UPDATED],
+        Kind::Experiment => &[
             ("STATE", Stored(experiment_state)),
             ("PHASE", Stored(phase)),
             ("FLAG", Stored(|item| label(item, "flag"))),
             ("METRICS", Stored(metrics)),
             DESCRIPTION,
         ],
-        ObjectKind::Token => &[
+        Kind::Token => &[
             ("NAME", Stored(|item| text(holder(item)))),
             ("KIND", Stored(|item| label(item, "kind"))),
             ("ENVIRONMENTS", Stored(token_environments)),
@@ -157,7 +153,7 @@ pub(crate) async fn run(
             ("BY", Stored(|item| text(item.updated_by.as_deref()))),
             DESCRIPTION,
         ],
-        ObjectKind::Segment => &[
+        Kind::Segment => &[
             PROJECT,
             ("INCLUDED", Stored(|item| count(item, "included"))),
             ("EXCLUDED", Stored(|item| count(item, "excluded"))),
@@ -165,10 +161,10 @@ pub(crate) async fn run(
             VERSION,
             UPDATED,
         ],
-        ObjectKind::Policy => &[STATE, VERSION, UPDATED, SERVES, ACTIVITY],
+        Kind::Policy => &[STATE, VERSION, UPDATED, SERVES, ACTIVITY],
         _ => &[VERSION, UPDATED, ("VALUE", Stored(stored_value))],
     };
-    let described_in = env.filter(|_| kind == ObjectKind::Policy && asking.terminal.is_table());
+    let described_in = env.filter(|_| kind == Kind::Policy && asking.terminal.is_table());
     let heading = described_in.map_or(kind.as_str().to_uppercase(), |_| FLAG.0.into());
     let columns = [&[(heading.as_str(), FLAG.1)], own].concat();
     let mut listing = Listing::default();
@@ -181,7 +177,7 @@ pub(crate) async fn run(
     }
     // Settings that are not stored are listed too.
     for name in Setting::ALL.map(Setting::as_str) {
-        if kind == ObjectKind::Setting && listing.rows.iter().all(|row| row[0].text != name) {
+        if kind == Kind::Setting && listing.rows.iter().all(|row| row[0].text != name) {
             let see = format!("defaults; see pennon setting get {name}");
             let dim = ["-", "-", &see].map(|text| Cell::painted(text, Paint::Dim));
             listing.rows.push([&[name.into()], &dim[..]].concat());

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use pennon_client::api::ObjectName;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use crate::commands::write::{self, WriteArgs};
@@ -68,7 +68,7 @@ impl MetricVerb {
         let Self::Create(options) = self;
         let mut value = json!({});
         set_given(&mut value, &json!(options));
-        let metric = ObjectName::new(ObjectKind::Metric.as_str(), None, &options.key);
+        let metric = ObjectName::new(Kind::Metric.as_str(), None, &options.key);
         write::create(asking, &metric, &value, &options.why).await
     }
 }

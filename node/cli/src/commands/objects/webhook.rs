@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use pennon_client::api::{
     Expected, ObjectName, Operation, WebhookQueueChanged, WebhookStatus, WebhookTest, ops,
 };
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::Webhook;
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -204,7 +204,7 @@ impl WebhookVerb {
 }
 
 fn name(key: &str) -> ObjectName {
-    ObjectName::new(ObjectKind::Webhook.as_str(), None, key)
+    ObjectName::new(Kind::Webhook.as_str(), None, key)
 }
 
 async fn put_with_new_secret(

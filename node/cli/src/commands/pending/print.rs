@@ -3,7 +3,7 @@
 use pennon_client::Version;
 use pennon_client::api::{GuardStatuses, Object, ObjectName, PendingWritten, ops};
 use pennon_editing::releases::wording;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{Obstacle, PendingChange, PendingState};
 use serde_json::{Value, json};
 
@@ -124,7 +124,7 @@ pub(super) fn list(asking: &Asking, found: &[(Object, PendingChange)]) -> Result
 /// Shows one change, and returns the version that was shown.
 pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> {
     let terminal = &asking.terminal;
-    let name = ObjectName::new(ObjectKind::Pending.as_str(), None, id);
+    let name = ObjectName::new(Kind::Pending.as_str(), None, id);
     let object = asking.call(ops::GetObject::new(&name)).await;
     let object = object.map_err(|failure| match failure.exit() {
         Exit::NotFound => failure.hint("To find its ID: pennon pending list"),

@@ -12,7 +12,7 @@ use pennon_editing::managed::Owner;
 use pennon_editing::present::named;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Version};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::level::{EXPERIMENTS, Features};
 use pennon_raft_store::values::Ramp;
 use serde_json::{Map, Value};
@@ -69,7 +69,7 @@ impl Cluster {
             cluster.add(asking, files, spec.kind, None).await?;
         }
         let environments = cluster.objects.keys();
-        let environments = environments.filter(|object| object.kind() == ObjectKind::Environment);
+        let environments = environments.filter(|object| object.stored_kind() == Kind::Environment);
         // They came from a node, which has no other ones.
         let environments = environments.filter_map(|one| EnvironmentKey::try_from(one.key()).ok());
         for within in environments.collect::<Vec<_>>() {
@@ -94,10 +94,10 @@ impl Cluster {
         &mut self,
         asking: &Asking,
         files: &Files,
-        kind: ObjectKind,
+        kind: Kind,
         environment: Option<&EnvironmentKey>,
     ) -> Result<(), Failure> {
-        let is_recent = Features::THIS.of_kind(kind) >= EXPERIMENTS;
+        let is_recent = Features::THIS.level_of(kind) >= EXPERIMENTS;
         let visit = |one: Object| {
             let Some(object) = object_of(kind, environment, &one.key) else {
                 return;

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 
 use pennon_editing::kinds::{KINDS, KindSpec};
 use pennon_evaluator::EnvironmentKey;
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -56,7 +56,7 @@ pub(crate) struct Files {
     pub(crate) objects: BTreeMap<ObjectId, File>,
     pub(crate) exported: Option<Exported>,
     /// The folders with something in them.
-    folders: BTreeSet<(ObjectKind, Option<EnvironmentKey>)>,
+    folders: BTreeSet<(Kind, Option<EnvironmentKey>)>,
 }
 
 #[derive(Debug)]
@@ -118,7 +118,7 @@ impl Files {
             exported: Exported::read(root)?,
             ..Files::default()
         };
-        for spec in exported_kinds(false).filter(|spec| spec.kind != ObjectKind::Environment) {
+        for spec in exported_kinds(false).filter(|spec| spec.kind != Kind::Environment) {
             files.read_folder(root, Path::new(spec.plural), spec.kind, None)?;
         }
         for name in names(root, Path::new(ENVIRONMENTS))? {
@@ -156,7 +156,7 @@ impl Files {
 
     /// Whether an object without a file would have one, had it not been removed.
     pub(crate) fn miss(&self, object: &ObjectId) -> bool {
-        let folder = (object.kind(), object.environment().cloned());
+        let folder = (object.stored_kind(), object.environment().cloned());
         self.folders.contains(&folder) && !self.objects.contains_key(object)
     }
 
@@ -189,7 +189,7 @@ impl Files {
         &mut self,
         root: &Path,
         within: &Path,
-        kind: ObjectKind,
+        kind: Kind,
         environment: Option<&EnvironmentKey>,
     ) -> Result<(), Failure> {
         for name in names(root, within)? {
@@ -306,14 +306,15 @@ pub(super) fn edit(
 struct Names(BTreeMap<Name, usize>);
 
 /// A key as file systems see it that take capitals for small letters.
-type Name = (ObjectKind, Option<EnvironmentKey>, String);
+type Name = (Kind, Option<EnvironmentKey>, String);
 
 impl Names {
     fn of<'a>(files: &'a Files, more: impl Iterator<Item = &'a ObjectId> + Clone) -> Names {
         let new = more.filter(|object| !files.objects.contains_key(object));
         let objects = files.objects.keys().chain(new);
-        let name =
-            |object: &ObjectId| Names::plain(object.kind(), object.environment(), object.key());
+        let name = |object: &ObjectId| {
+            Names::plain(object.stored_kind(), object.environment(), object.key())
+        };
         // Of two keys that differ by capitals alone, one has capitals.
         let capitalized = objects
             .clone()
@@ -325,30 +326,29 @@ impl Names {
         Names(times)
     }
 
-    fn plain(kind: ObjectKind, environment: Option<&EnvironmentKey>, key: &str) -> Name {
+    fn plain(kind: Kind, environment: Option<&EnvironmentKey>, key: &str) -> Name {
         (kind, environment.cloned(), key.to_ascii_lowercase())
     }
 
     /// Whether no other key, of the object or of its environment, differs by capitals alone.
     fn is_alone(&self, object: &ObjectId) -> bool {
         let environment = object.environment();
-        self.is_unique(object.kind(), environment, object.key())
-            && environment
-                .is_none_or(|of| self.is_unique(ObjectKind::Environment, None, of.as_str()))
+        self.is_unique(object.stored_kind(), environment, object.key())
+            && environment.is_none_or(|of| self.is_unique(Kind::Environment, None, of.as_str()))
     }
 
-    fn is_unique(&self, kind: ObjectKind, environment: Option<&EnvironmentKey>, key: &str) -> bool {
+    fn is_unique(&self, kind: Kind, environment: Option<&EnvironmentKey>, key: &str) -> bool {
         let times = self.0.get(&Names::plain(kind, environment, key));
         times.is_none_or(|times| *times < 2)
     }
 
     fn path(&self, object: &ObjectId) -> PathBuf {
-        let name = self.name(object.kind(), object.environment(), object.key());
-        let folder = KindSpec::of(object.kind()).plural;
+        let name = self.name(object.stored_kind(), object.environment(), object.key());
+        let folder = KindSpec::of(object.stored_kind()).plural;
         let file = fitted(&name, NAME_LEN_MAX - ASIDE.len() - ".json".len()) + ".json";
         match object.environment() {
             Some(environment) => {
-                let environment = self.name(ObjectKind::Environment, None, environment.as_str());
+                let environment = self.name(Kind::Environment, None, environment.as_str());
                 [
                     ENVIRONMENTS,
                     &fitted(&environment, NAME_LEN_MAX),
@@ -358,14 +358,14 @@ impl Names {
                 .iter()
                 .collect()
             }
-            None if object.kind() != ObjectKind::Environment => [folder, &file].iter().collect(),
+            None if object.stored_kind() != Kind::Environment => [folder, &file].iter().collect(),
             None => [ENVIRONMENTS, &fitted(&name, NAME_LEN_MAX), ENVIRONMENT]
                 .iter()
                 .collect(),
         }
     }
 
-    fn name(&self, kind: ObjectKind, environment: Option<&EnvironmentKey>, key: &str) -> String {
+    fn name(&self, kind: Kind, environment: Option<&EnvironmentKey>, key: &str) -> String {
         let alone = self.is_unique(kind, environment, key);
         let mut name = String::with_capacity(key.len());
         for (n, byte) in key.bytes().enumerate() {
@@ -421,7 +421,7 @@ pub(super) fn exported_kinds(scoped: bool) -> impl Iterator<Item = &'static Kind
 /// Names an object without validating its key, unlike `ObjectId::new`. That is left to the node,
 /// which may be newer than this CLI and know more settings.
 pub(crate) fn object_of(
-    kind: ObjectKind,
+    kind: Kind,
     environment: Option<&EnvironmentKey>,
     key: &str,
 ) -> Option<ObjectId> {

@@ -15,7 +15,7 @@ use pennon_editing::edits::import::{
 };
 use pennon_editing::present::named;
 use pennon_import::{ReadError, Sdk, Vendor};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::level::{FEATURE_LEVEL, RELEASES};
 use serde_json::{Value, json};
 
@@ -204,7 +204,7 @@ impl ImportCommand {
                 versions
                     .get(object.key())
                     .copied()
-                    .filter(|_| object.kind() == ObjectKind::Policy)
+                    .filter(|_| object.stored_kind() == Kind::Policy)
             });
             report.version = Some(written.version);
             report.delivery = written.delivery;
@@ -261,7 +261,7 @@ async fn in_cluster(asking: &Asking, import: &Import) -> Result<Existing, Failur
     let environment = import.environment();
     let settings = ObjectId::environment_object(environment.shared());
     if cluster.objects.contains_key(&settings) {
-        let experiments = cluster.add(asking, &no_files, ObjectKind::Experiment, Some(environment));
+        let experiments = cluster.add(asking, &no_files, Kind::Experiment, Some(environment));
         experiments.await?;
     }
     let mut existing = Existing {
@@ -274,7 +274,7 @@ async fn in_cluster(asking: &Asking, import: &Import) -> Result<Existing, Failur
             BTreeMap::from_iter(open.into_iter().map(|(one, change)| (one.key, change)));
     }
     for (object, held) in cluster.objects {
-        if object.kind() == ObjectKind::Policy
+        if object.stored_kind() == Kind::Policy
             && object.environment() == Some(import.environment())
             && let Some(rollout) = rollout_of(asking, &object, &held.value).await?
         {

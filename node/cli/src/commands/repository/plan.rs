@@ -18,7 +18,7 @@ use pennon_editing::present::named;
 use pennon_editing::stored::used_by;
 use pennon_evaluator::document::IMPORTED;
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use serde_json::{Map, Value, json};
 
 use super::cluster::{Cluster, Held, Past, deleted_by_hand, rollout_of, who};
@@ -173,12 +173,7 @@ impl Plan {
         cluster.objects.clear();
         for within in BTreeSet::from_iter(with_rule.filter_map(|one| one.object.environment())) {
             cluster
-                .add(
-                    asking,
-                    &Files::default(),
-                    ObjectKind::Experiment,
-                    Some(within),
-                )
+                .add(asking, &Files::default(), Kind::Experiment, Some(within))
                 .await?;
         }
         self.after.0.extend(cluster.configuration().0);
@@ -293,7 +288,7 @@ impl Plan {
     pub(super) fn explained(&self, mut failure: Failure) -> Failure {
         let missing = failure.problem()["missing"].clone();
         let needs_it = |object: &ObjectId| match missing["kind"].as_str() {
-            Some("flag") => object.kind() == ObjectKind::Policy && missing["key"] == object.key(),
+            Some("flag") => object.stored_kind() == Kind::Policy && missing["key"] == object.key(),
             Some("environment") => {
                 object.environment().map(|key| key.as_str()) == missing["key"].as_str()
             }

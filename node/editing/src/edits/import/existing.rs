@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::document::{Document, Flag, Policy, Segment, Serve};
 use pennon_evaluator::{EnvironmentKey, Limits, Setting};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::level::IMPORT_RECORDS;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::PendingChange;
@@ -51,11 +51,8 @@ impl Existing {
         };
         for (object, found) in view.all_objects() {
             let is_here = object.environment() == Some(environment);
-            let is_needed = match object.kind() {
-                ObjectKind::Flag
-                | ObjectKind::Policy
-                | ObjectKind::Environment
-                | ObjectKind::Setting => true,
+            let is_needed = match object.stored_kind() {
+                Kind::Flag | Kind::Policy | Kind::Environment | Kind::Setting => true,
                 _ => is_here,
             };
             if is_needed {
@@ -99,7 +96,7 @@ impl Existing {
     ) -> impl Iterator<Item = &'a ObjectId> {
         self.objects.keys().filter(move |object| {
             object.environment() == Some(environment)
-                && matches!(object.kind(), ObjectKind::Policy | ObjectKind::Segment)
+                && matches!(object.stored_kind(), Kind::Policy | Kind::Segment)
         })
     }
 
@@ -142,7 +139,7 @@ impl Existing {
         let policies = self
             .objects
             .keys()
-            .filter(|object| object.kind() == ObjectKind::Policy);
+            .filter(|object| object.stored_kind() == Kind::Policy);
         for object in policies {
             let Some(environment) = object.environment().filter(|one| *one != except) else {
                 continue;
@@ -206,7 +203,7 @@ pub(super) fn uses(object: &ObjectId, value: &Value) -> Vec<ObjectId> {
         return Vec::new();
     };
     let segment = |key: &str| ObjectId::segment(environment.clone(), key);
-    if object.kind() == ObjectKind::Segment {
+    if object.stored_kind() == Kind::Segment {
         let parsed = Segment::from_json(value);
         return parsed.unwrap_or_default().segments().map(segment).collect();
     }

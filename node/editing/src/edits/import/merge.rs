@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::{Extended, FlagConfig};
 use pennon_import::{Translated, Vendor};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::level::IMPORT_RECORDS;
 use serde_json::{Value, json};
 
@@ -109,7 +109,7 @@ impl Planner<'_> {
             };
             match definitions
                 .get(object.key())
-                .filter(|_| object.kind() == ObjectKind::Policy)
+                .filter(|_| object.stored_kind() == Kind::Policy)
             {
                 Some(definition) => {
                     self.merge_flag(&object, one, definition, &definitions, &mut verdict)
@@ -122,7 +122,7 @@ impl Planner<'_> {
 
     pub(super) fn refused(&self, object: &ObjectId, why: &str) -> Verdict {
         let mut verdict = Verdict::new(Status::Refused, why);
-        if object.kind() == ObjectKind::Policy && self.is_imported(object) {
+        if object.stored_kind() == Kind::Policy && self.is_imported(object) {
             verdict.differs = true;
             verdict.details.push(
                 match self
@@ -223,9 +223,9 @@ impl Planner<'_> {
 
     /// Why an existing object is not this project's to write.
     fn conflict(&self, object: &ObjectId, one: &Translated) -> Option<String> {
-        let origin = match (self.origin(object), object.kind()) {
+        let origin = match (self.origin(object), object.stored_kind()) {
             (Origin::OtherSource(source), _) => Origin::OtherSource(source),
-            (origin, ObjectKind::Segment) => origin,
+            (origin, Kind::Segment) => origin,
             (origin, _) => match self.origin(&ObjectId::flag(object.key())) {
                 // An edit can remove the definition's record and tag, and leave the policy's.
                 Origin::Local if matches!(origin, Origin::ThisSource) => origin,

@@ -23,7 +23,7 @@ use clap::ValueEnum;
 use pennon_evaluator::document::{Flag, IMPORTED};
 use pennon_evaluator::{EnvironmentKey, FlagKey, KeyError, ProjectError, check_project_name};
 use pennon_import::{ReadError, Sdk, Translation, Vendor};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::plan::RuleShare;
 use serde_json::{Value, json};
 
@@ -214,8 +214,8 @@ impl Import {
     /// The flag for which the importer generated this flag or segment.
     fn parent<'a>(&self, object: &'a ObjectId) -> Option<&'a str> {
         let key = Some(object.key()).filter(|_| self.options.vendor == Vendor::Unleash)?;
-        match object.kind() {
-            ObjectKind::Segment => Some(key.rsplit_once("/rollout-")?.0),
+        match object.stored_kind() {
+            Kind::Segment => Some(key.rsplit_once("/rollout-")?.0),
             _ => key.strip_suffix("/variant"),
         }
     }
@@ -257,7 +257,7 @@ impl Planner<'_> {
     }
 
     fn put(&mut self, object: ObjectId, mut value: Value, record: &record::Record) {
-        if matches!(object.kind(), ObjectKind::Flag | ObjectKind::Segment)
+        if matches!(object.stored_kind(), Kind::Flag | Kind::Segment)
             && self.existing.value(&object).is_none()
             && let Some(project) = self.project_of_new(object.key())
         {

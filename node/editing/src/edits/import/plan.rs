@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api;
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use serde_json::Value;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -137,12 +137,12 @@ impl Plan {
         let written = self
             .writes
             .iter()
-            .map(|write| (write.object.kind(), write.object.key()));
+            .map(|write| (write.object.stored_kind(), write.object.key()));
         let written = BTreeSet::from_iter(written);
         for (object, verdict) in &mut self.verdicts {
-            let is_defined = object.kind() == ObjectKind::Policy
-                && written.contains(&(ObjectKind::Flag, object.key()));
-            if is_defined || written.contains(&(object.kind(), object.key())) {
+            let is_defined = object.stored_kind() == Kind::Policy
+                && written.contains(&(Kind::Flag, object.key()));
+            if is_defined || written.contains(&(object.stored_kind(), object.key())) {
                 verdict.differs = true;
                 verdict
                     .details
@@ -190,11 +190,11 @@ impl Plan {
 
     /// Updates the verdicts in a report.
     pub fn judge(&self, report: &mut api::ImportReport) {
-        let objects = |kind: ObjectKind| {
+        let objects = |kind: Kind| {
             let verdicts = self
                 .verdicts
                 .iter()
-                .filter(|(object, _)| object.kind() == kind);
+                .filter(|(object, _)| object.stored_kind() == kind);
             Vec::from_iter(verdicts.map(|(object, verdict)| {
                 build!(api::ImportedObject {
                     key: object.key().into(),
@@ -204,8 +204,8 @@ impl Plan {
                 })
             }))
         };
-        report.flags = objects(ObjectKind::Policy);
-        report.segments = objects(ObjectKind::Segment);
+        report.flags = objects(Kind::Policy);
+        report.segments = objects(Kind::Segment);
         report.in_sync = self.verdicts.values().all(|verdict| !verdict.differs);
     }
 
@@ -248,8 +248,8 @@ impl Plan {
 
 /// `flag f` or `segment s`.
 pub(super) fn short_name(object: &ObjectId) -> String {
-    match object.kind() {
-        ObjectKind::Segment => format!("segment {}", object.key()),
+    match object.stored_kind() {
+        Kind::Segment => format!("segment {}", object.key()),
         _ => format!("flag {}", object.key()),
     }
 }

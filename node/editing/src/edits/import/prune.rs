@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::document::{Document, Flag, Policy, Segment};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use serde_json::json;
 
 use super::Planner;
@@ -26,7 +26,7 @@ impl Planner<'_> {
             let is_archived = self
                 .value(&ObjectId::flag(object.key()))
                 .is_some_and(|flag| flag["archived"] == true);
-            verdict.differs = object.kind() == ObjectKind::Policy && !is_archived;
+            verdict.differs = object.stored_kind() == Kind::Policy && !is_archived;
             if self.import.options.prune {
                 match self.obstacle(&object) {
                     Some(why) => verdict.details.push(format!("not pruned: {why}")),
@@ -58,7 +58,7 @@ impl Planner<'_> {
         let mut dropped = Vec::new();
         for object in missing {
             let key = self.import.parent(&object).unwrap_or(object.key());
-            let is_segment = object.kind() == ObjectKind::Segment && key == object.key();
+            let is_segment = object.stored_kind() == Kind::Segment && key == object.key();
             let parent = self
                 .verdicts
                 .get(&self.import.policy(key))
@@ -87,8 +87,8 @@ impl Planner<'_> {
         if value["enabled"] == false && !record.has("enabled", &json!(false)) {
             return Some("it was disabled in Pennon (kill switch)".into());
         }
-        let (fields, current) = match object.kind() {
-            ObjectKind::Policy => (&POLICY_FIELDS[..], Policy::from_json(value).ok()?.to_json()),
+        let (fields, current) = match object.stored_kind() {
+            Kind::Policy => (&POLICY_FIELDS[..], Policy::from_json(value).ok()?.to_json()),
             _ => (
                 &SEGMENT_FIELDS[..],
                 Segment::from_json(value).ok()?.to_json(),
@@ -125,11 +125,11 @@ impl Planner<'_> {
         let definition = ObjectId::flag(object.key());
         let written = self.value(&definition).cloned().unwrap_or_default();
         let what = match (
-            object.kind(),
+            object.stored_kind(),
             self.elsewhere.get(object.key()),
             Flag::from_json(&written),
         ) {
-            (ObjectKind::Policy, None, Ok(mut flag)) => {
+            (Kind::Policy, None, Ok(mut flag)) => {
                 let mut record = self.base(&definition);
                 if !flag.archived {
                     record.set("archived", &json!(true));
@@ -138,7 +138,7 @@ impl Planner<'_> {
                 self.put(definition, flag.to_json_like(&written), &record);
                 "archived".into()
             }
-            (ObjectKind::Policy, Some(uses), _) => {
+            (Kind::Policy, Some(uses), _) => {
                 let environments = Vec::from_iter(uses.environments.iter().cloned()).join(", ");
                 format!(
                     "removed from this environment; not archived, since it is still in {environments}"
@@ -157,7 +157,7 @@ impl Planner<'_> {
         for object in self
             .uses()
             .into_keys()
-            .filter(|object| object.kind() == ObjectKind::Policy)
+            .filter(|object| object.stored_kind() == Kind::Policy)
         {
             let Some(Ok(policy)) = self.value(&object).map(Policy::from_json) else {
                 continue;
@@ -260,7 +260,7 @@ impl Planner<'_> {
     /// A named project cannot tell which of the flags without a record were its own.
     fn note_unrecorded(&mut self) {
         let is_unclaimed = |object: &&ObjectId| {
-            object.kind() == ObjectKind::Policy
+            object.stored_kind() == Kind::Policy
                 && !self.verdicts.contains_key(*object)
                 && matches!(self.origin(object), Origin::Unrecorded)
         };

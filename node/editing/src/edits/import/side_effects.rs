@@ -1,7 +1,7 @@
 //! Finds the flags that would differ from the vendor's through something other than their own merge.
 
 use pennon_evaluator::document::{Document, Flag};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::values::PendingState;
 use serde_json::json;
 
@@ -59,7 +59,7 @@ impl Planner<'_> {
             let is_here = |name: &String| name == import.environment().as_str();
             for write in &change.writes {
                 let object = match write.object() {
-                    Some(object) if object.kind() != ObjectKind::Flag => object,
+                    Some(object) if object.stored_kind() != Kind::Flag => object,
                     Some(_) if change.environments.iter().any(is_here) => import.policy(&write.key),
                     _ => continue,
                 };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy, Segment};
 use pennon_import::Vendor;
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use serde_json::{Value, json};
 
 use super::merge::{POLICY_FIELDS, SEGMENT_FIELDS};
@@ -40,7 +40,7 @@ impl Import {
         let mut objects = Vec::new();
         for object in existing.within(self.environment()) {
             let definition = ObjectId::flag(object.key());
-            if object.kind() == ObjectKind::Segment {
+            if object.stored_kind() == Kind::Segment {
                 let is_generated =
                     self.parent(object).is_some() || object.key().starts_with("unleash-");
                 if is_generated || self.translation.segments.contains_key(object.key()) {
@@ -87,18 +87,16 @@ impl Planner<'_> {
         let Some(value) = existing.value(object) else {
             return Origin::Absent;
         };
-        match (self.record(object), object.kind()) {
+        match (self.record(object), object.stored_kind()) {
             (Some(record), _) if record.source == self.import.source => Origin::ThisSource,
             (Some(record), _) => Origin::OtherSource(record.source),
-            (None, ObjectKind::Policy) => match self.origin(&ObjectId::flag(object.key())) {
+            (None, Kind::Policy) => match self.origin(&ObjectId::flag(object.key())) {
                 Origin::Absent => Origin::Local,
                 of_definition => of_definition,
             },
             // A copy of an imported flag has its tag, and a record that is not its own.
             (None, _) if value.get(IMPORTED).is_some() => Origin::Local,
-            (None, ObjectKind::Flag) if self.import.is_tagged(existing, object) => {
-                Origin::Unrecorded
-            }
+            (None, Kind::Flag) if self.import.is_tagged(existing, object) => Origin::Unrecorded,
             (None, _) if existing.last_imported.contains_key(object) => Origin::Unrecorded,
             (None, _) => Origin::Local,
         }
@@ -129,7 +127,7 @@ impl Planner<'_> {
     /// Whether some flags without a record are not this project's, so that others may not be either.
     pub(super) fn has_unrecorded_project(&self) -> bool {
         let is_unclaimed = |object: &ObjectId| {
-            object.kind() == ObjectKind::Policy
+            object.stored_kind() == Kind::Policy
                 && !self.is_in_file(object)
                 && matches!(self.origin(object), Origin::Unrecorded)
         };
@@ -138,8 +136,8 @@ impl Planner<'_> {
     }
 
     pub(super) fn is_in_file(&self, object: &ObjectId) -> bool {
-        match object.kind() {
-            ObjectKind::Segment => self.import.translation.segments.contains_key(object.key()),
+        match object.stored_kind() {
+            Kind::Segment => self.import.translation.segments.contains_key(object.key()),
             _ => self.import.translation.flags.contains_key(object.key()),
         }
     }
@@ -243,7 +241,7 @@ impl Planner<'_> {
     fn little_in_common(&self) -> Option<String> {
         let translation = Some(&self.import.translation).filter(|one| !one.is_partial)?;
         let is_vendors = |object: &ObjectId| {
-            object.kind() == ObjectKind::Policy && self.import.parent(object).is_none()
+            object.stored_kind() == Kind::Policy && self.import.parent(object).is_none()
         };
         let mut missing = self.missing();
         missing.retain(|object| is_vendors(object) && !translation.removed.contains(object.key()));

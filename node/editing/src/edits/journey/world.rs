@@ -10,7 +10,7 @@ use pennon_evaluator::{EnvironmentKey, Op, Snapshot, Subject};
 use pennon_import::{Translation, Vendor};
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{
-    Batch, Change, ClusterId, Command, Expected, ObjectId, ObjectKind, Origin, Outcome,
+    Batch, Change, ClusterId, Command, Expected, Kind, ObjectId, Origin, Outcome,
 };
 use pennon_raft_store::level::{FEATURE_LEVEL, Features, Planted};
 use pennon_raft_store::log::LogId;
@@ -169,7 +169,7 @@ impl World {
 
     /// All pending changes, also the finished ones.
     pub(super) fn changes(&self) -> BTreeMap<String, PendingChange> {
-        let all = self.machine.objects(ObjectKind::Pending, None, None);
+        let all = self.machine.objects_of(Kind::Pending, None, None);
         all.map(|(id, found)| (id.key().into(), serde_json::from_str(&found.value).unwrap()))
             .collect()
     }
@@ -464,7 +464,8 @@ impl World {
         let writes = review.changes.iter().map(|change| {
             let name = api::ObjectName::deserialize(change).unwrap();
             let environment = name.environment.map(|key| key.parse().unwrap());
-            let object = ObjectId::new(name.kind.parse().unwrap(), environment, &name.key).unwrap();
+            let object =
+                ObjectId::of_kind(name.kind.parse().unwrap(), environment, &name.key).unwrap();
             match &change["value"] {
                 Value::Null => write(object, Operation::Delete),
                 value => put(object, value),

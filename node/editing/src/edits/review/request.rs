@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pennon_client::api;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, Object};
 use pennon_raft_store::plan::{Operation, Rejection, Request, WRITES_MAX};
 use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
@@ -28,12 +28,12 @@ impl Editor {
             return Ok(preview);
         };
         // The planner chooses the key of a new pending change.
-        let is_pending = |object: &&ObjectId| object.kind() == ObjectKind::Pending;
+        let is_pending = |object: &&ObjectId| object.stored_kind() == Kind::Pending;
         let mut written = run.writes.iter().map(|write| &write.object);
         let pending = asked.iter().find(is_pending).and(written.find(is_pending));
         let pending = pending.cloned();
         let is_consequence = |object: &ObjectId| {
-            matches!(object.kind(), ObjectKind::Pending | ObjectKind::Experiment)
+            matches!(object.stored_kind(), Kind::Pending | Kind::Experiment)
                 && !asked.contains(object)
                 && pending.as_ref() != Some(object)
         };

@@ -15,7 +15,7 @@ use std::time::Duration;
 use http::header::AUTHORIZATION;
 use pennon_client::api;
 use pennon_evaluator::{Token, TokenId, TokenKind, TokenRole};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::View;
 
 use super::budget::USUAL_LEN_MAX;
@@ -164,7 +164,7 @@ fn allows(caller: &Caller, route: &Route, environment: Option<&str>) -> bool {
     };
     let within = || environment.is_some_and(|environment| token.covers(environment));
     let edits = |environment| token.best_role(environment) >= Some(TokenRole::Editor);
-    let is_on_flags = route.kind.is_some_and(|spec| spec.kind == ObjectKind::Flag);
+    let is_on_flags = route.kind.is_some_and(|spec| spec.kind == Kind::Flag);
     let disables = route.action().1 == Some("disable");
     match (token.kind, route.permission) {
         (TokenKind::Admin, _) | (_, Permission::Public) => true,
@@ -236,9 +236,9 @@ fn refused(call: &Call, caller: &Caller) -> Problem {
 
 /// Says that a write of a change set is not theirs to make.
 pub(crate) fn refused_write(caller: &Caller, at: usize, object: &ObjectId) -> Problem {
-    let needs = match (object.kind(), object.environment()) {
+    let needs = match (object.stored_kind(), object.environment()) {
         (_, Some(environment)) => format!(", which needs the editor role in {environment}"),
-        (ObjectKind::Flag, None) => {
+        (Kind::Flag, None) => {
             ", which needs the editor role in all environments (\"*\") or for its project"
                 .to_owned()
         }

@@ -12,7 +12,7 @@ use pennon_client::api;
 use pennon_editing::present::diff;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
-use pennon_raft_store::command::{Change, ObjectId, ObjectKind};
+use pennon_raft_store::command::{Change, Kind, ObjectId};
 
 use super::history::{CHUNK, Shown, Values, origin, upper};
 use super::objects;
@@ -27,12 +27,12 @@ use crate::http::framework::read::{self, Consistency};
 /// Changes that one request looks at, and the rest of the last version among them.
 pub(crate) const SCAN_MAX: usize = 10_000;
 
-/// The words for kinds, in the order of [`ObjectKind::ALL`].
-pub(crate) const KINDS: [&str; ObjectKind::ALL.len()] = {
-    let mut words = [""; ObjectKind::ALL.len()];
+/// The words for kinds, in the order of [`Kind::ALL`].
+pub(crate) const KINDS: [&str; Kind::ALL.len()] = {
+    let mut words = [""; Kind::ALL.len()];
     let mut at = 0;
     while at < words.len() {
-        words[at] = ObjectKind::ALL[at].as_str();
+        words[at] = Kind::ALL[at].as_str();
         at += 1;
     }
     words
@@ -42,7 +42,7 @@ pub(crate) const KINDS: [&str; ObjectKind::ALL.len()] = {
 #[derive(Debug)]
 struct Filter {
     actor: Option<String>,
-    kind: Option<ObjectKind>,
+    kind: Option<Kind>,
     environment: Option<EnvironmentKey>,
     key: Option<String>,
     /// In lower case.
@@ -93,7 +93,7 @@ impl Filter {
             call.param(name).map(read).transpose()
         };
         let kind = call.param("kind").and_then(|word| {
-            let mut kinds = ObjectKind::ALL.into_iter();
+            let mut kinds = Kind::ALL.into_iter();
             kinds.find(|kind| kind.as_str() == word)
         });
         let environment = match call.param("environment") {
@@ -134,8 +134,8 @@ impl Filter {
 
     fn takes(&self, change: &Change) -> bool {
         let object = &change.object;
-        let environment = match object.kind() {
-            ObjectKind::Environment => Some(object.key()),
+        let environment = match object.stored_kind() {
+            Kind::Environment => Some(object.key()),
             _ => object.environment().map(EnvironmentKey::as_str),
         };
         let within = |wanted: &EnvironmentKey| environment == Some(wanted.as_str());
@@ -156,7 +156,7 @@ impl Filter {
         };
         self.caller.may_see_value(object, change.value.as_deref()) // I12
             && self.actor.as_ref().is_none_or(by)
-            && self.kind.is_none_or(|kind| kind == object.kind())
+            && self.kind.is_none_or(|kind| kind == object.stored_kind())
             && self.environment.as_ref().is_none_or(within)
             && self.key.as_ref().is_none_or(|key| key == object.key())
             && self.to_ms.is_none_or(|to| change.time_ms < to)

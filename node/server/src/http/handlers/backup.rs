@@ -22,7 +22,7 @@ use pennon_editing::releases::consequences;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Digest, Fault, Version, document, json_kind};
 use pennon_raft_store::backup::{Difference, differences};
-use pennon_raft_store::command::{ObjectId, ObjectKind, Outcome, RequestId, WriteResult};
+use pennon_raft_store::command::{Kind, ObjectId, Outcome, RequestId, WriteResult};
 use pennon_raft_store::exposures::{Loss, LossCause};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::Request;
@@ -103,7 +103,7 @@ impl io::Write for Pieces {
 /// Makes the ground state exactly what is in the body, or says what that would change.
 pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
     let mut wanted = changes::read_body(&call, objects).await?;
-    wanted.retain(|object, _| !object.kind().is_operational()); // They stay as they are now. (I12)
+    wanted.retain(|object, _| !object.stored_kind().is_operational()); // They stay as they are now. (I12)
     let wanted = Arc::new(wanted);
     let onto = match call.param("onto").map(str::parse::<Digest>) {
         None => None,
@@ -166,7 +166,7 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
 /// Whether a kill switch may have passed the restore, which must not undo it by comparing again.
 fn is_disabled_after(difference: &Difference, began: Version) -> bool {
     let mut now = difference.now.iter();
-    difference.object.kind() == ObjectKind::Policy
+    difference.object.stored_kind() == Kind::Policy
         && now.any(|(version, policy)| {
             *version > began && document::is_enabled(policy) == Some(false)
         })
@@ -179,7 +179,7 @@ pub(super) fn note_missing_events(core: &Core, results: &[WriteResult]) {
     };
     let created = results
         .iter()
-        .filter(|one| one.object.kind() == ObjectKind::Experiment && one.previous.is_none());
+        .filter(|one| one.object.stored_kind() == Kind::Experiment && one.previous.is_none());
     for (environment, key) in
         created.filter_map(|one| Some((one.object.environment()?.as_str(), one.object.key())))
     {
@@ -213,7 +213,7 @@ fn done_before(view: &View, request: &RequestId) -> Option<Vec<WriteResult>> {
 fn made(results: &[WriteResult], wanted: &BTreeMap<ObjectId, Arc<str>>) -> Vec<Difference> {
     let made = results
         .iter()
-        .filter(|result| !result.object.kind().is_operational())
+        .filter(|result| !result.object.stored_kind().is_operational())
         .map(|result| Difference {
             object: result.object.clone(),
             now: result.previous.map(|version| (version, "".into())),
@@ -251,7 +251,7 @@ fn answer(
         changed,
         deleted,
         unchanged: wanted.len() - created - changed,
-        tokens_kept: found.count(ObjectKind::Token),
+        tokens_kept: found.count_of(Kind::Token),
         objects: shown.collect(),
         delivery,
         warnings

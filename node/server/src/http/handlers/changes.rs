@@ -12,7 +12,7 @@ use pennon_editing::projects;
 use pennon_editing::releases::consequences;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Fault, Version};
-use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Refusal, WriteResult};
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal, WriteResult};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -342,7 +342,7 @@ impl<'a> Item<'a> {
             .map(|text| serde_json::from_str(text.get()).unwrap_or_default());
         let is_policy = object
             .as_ref()
-            .is_some_and(|one| one.kind() == ObjectKind::Policy);
+            .is_some_and(|one| one.stored_kind() == Kind::Policy);
         let is_edit = is_policy && matches!(operation, Some(Operation::Put(_)));
         if base
             .as_ref()
@@ -382,9 +382,9 @@ impl<'a> Item<'a> {
 
     fn object(&mut self) -> Option<ObjectId> {
         let kind = self.string("kind").and_then(|word| {
-            let kind = word.parse::<ObjectKind>().ok();
+            let kind = word.parse::<Kind>().ok();
             if kind.is_none() {
-                let known = ObjectKind::ALL.map(ObjectKind::as_str).join(", ");
+                let known = Kind::ALL.map(Kind::as_str).join(", ");
                 self.fault("kind", format!("unknown kind {word:?}; allowed: {known}"));
             }
             kind

@@ -12,7 +12,7 @@ use pennon_editing::lifecycle::Edit;
 use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, FlagKey};
-use pennon_raft_store::command::{Expected, ObjectId, ObjectKind};
+use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::level::ANALYSIS;
 use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
@@ -48,8 +48,8 @@ fn invalid(message: String) -> Problem {
 impl Request {
     async fn new(call: Call) -> Result<Self, Problem> {
         let read = read::environment(&call, Consistency::Linearizable, None).await?;
-        let object = ObjectId::new(
-            ObjectKind::Experiment,
+        let object = ObjectId::of_kind(
+            Kind::Experiment,
             Some(read.key.clone()),
             call.segment("experiment").unwrap_or_default(),
         );

@@ -13,7 +13,7 @@ use pennon_editing::cleanup::FlagFilter;
 use pennon_editing::kinds::KindSpec;
 use pennon_editing::stored::document;
 use pennon_evaluator::EnvironmentKey;
-use pennon_raft_store::command::{Change, Expected, ObjectId, ObjectKind};
+use pennon_raft_store::command::{Change, Expected, Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, Object, View};
 use pennon_raft_store::plan::Operation;
 use serde_json::Value;
@@ -27,7 +27,7 @@ use crate::http::framework::read::{self, Consistency};
 /// Names an object by what somebody wrote, or says what is wrong with the key. `None` when the
 /// kind needs an environment and there is none.
 pub(crate) fn id_of(
-    kind: ObjectKind,
+    kind: Kind,
     environment: Option<EnvironmentKey>,
     key: String,
 ) -> Option<Result<ObjectId, String>> {
@@ -35,7 +35,7 @@ pub(crate) fn id_of(
         true => Some(environment?),
         false => None,
     };
-    Some(ObjectId::new(kind, environment, &key).map_err(|why| why.to_string()))
+    Some(ObjectId::of_kind(kind, environment, &key).map_err(|why| why.to_string()))
 }
 
 fn kind_of(call: &Call) -> Result<&'static KindSpec, Problem> {
@@ -51,7 +51,7 @@ pub(crate) async fn requested(call: &Call) -> Result<ObjectId, Problem> {
     let key = call.segment(spec.key_parameter).unwrap_or_default();
     let object = id_of(spec.kind, environment.transpose()?, key.to_owned())
         .ok_or_else(|| Problem::internal("the route has no environment"))?;
-    if spec.kind == ObjectKind::Pending
+    if spec.kind == Kind::Pending
         && let Ok(object) = &object
         && !call.caller.may_see(object)
     {
@@ -64,7 +64,7 @@ pub(crate) async fn requested(call: &Call) -> Result<ObjectId, Problem> {
     }
     object.map_err(|why| match spec.kind {
         // Settings have fixed names.
-        ObjectKind::Setting => Problem::new(Slug::NotFound, why),
+        Kind::Setting => Problem::new(Slug::NotFound, why),
         _ => Problem::parameter(spec.key_parameter, why),
     })
 }
@@ -101,10 +101,10 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let after = call.param("after").map(str::to_owned);
     let (core, caller) = (call.core()?, call.caller.clone());
     let filter = flag_filter(&call);
-    let trims_rollouts = kind == ObjectKind::Pending && compat::is_release_0_2(&call);
+    let trims_rollouts = kind == Kind::Pending && compat::is_release_0_2(&call);
     let text = core
         .compute(move || {
-            let objects = view.objects(kind, environment.as_ref(), after.as_deref());
+            let objects = view.objects_of(kind, environment.as_ref(), after.as_deref());
             let objects = objects.filter(|(id, _)| {
                 !filter.is_set() || document(&view, id).is_some_and(|flag| filter.matches(&flag))
             });
@@ -170,7 +170,7 @@ fn page<'a>(
 /// Reads one object. For scoped kinds the environment is in the path.
 pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
     let object = requested(&call).await?;
-    let (view, decided) = match object.kind().is_scoped() {
+    let (view, decided) = match object.stored_kind().is_scoped() {
         true => {
             let read = read::environment(&call, Consistency::Linearizable, None).await?;
             (read.view, read.decided)

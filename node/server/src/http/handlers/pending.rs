@@ -12,7 +12,7 @@ use pennon_editing::releases::review::Review;
 use pennon_editing::stored;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, TokenRole, Version};
-use pennon_raft_store::command::{Expected, ObjectId, ObjectKind, Refusal};
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal};
 use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
@@ -85,7 +85,9 @@ pub(super) async fn defer(
     in_list: bool,
 ) -> Result<Answer, Problem> {
     // These are refused without an index.
-    let has_operational = writes.iter().any(|one| one.object.kind().is_operational());
+    let has_operational = writes
+        .iter()
+        .any(|one| one.object.stored_kind().is_operational());
     let in_list = in_list && !has_operational;
     let writes = deferred(call, writes, bases)?;
     respond(call, writes, in_list, Vec::new(), StatusCode::ACCEPTED).await
@@ -259,7 +261,7 @@ async fn commit(
     let object = results
         .into_iter()
         .map(|result| result.object)
-        .find(|object| object.kind() == ObjectKind::Pending);
+        .find(|object| object.stored_kind() == Kind::Pending);
     let object = object.ok_or_else(|| Problem::internal("an action has no result"))?;
     let (mut views, now_ms) = (core.views(), core.replica.clock.unix_ms());
     let is_due = |view: &View| {

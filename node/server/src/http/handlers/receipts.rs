@@ -242,7 +242,7 @@ async fn last_change(
             .max_by_key(|change| change.version);
     }
     Ok(newest.map(|change| api::LastChange {
-        kind: change.object.kind().as_str().into(),
+        kind: change.object.stored_kind().as_str().into(),
         version: change.version,
         updated_at: time(change.time_ms),
         updated_by: change.origin.actor.to_string(),

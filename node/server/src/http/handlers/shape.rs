@@ -4,7 +4,7 @@ use std::fmt;
 
 use pennon_evaluator::document::{Document, Policy, Segment};
 use pennon_evaluator::{FAULTS_MAX, Fault, json_kind};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde::Deserializer;
 use serde::de::{SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -16,11 +16,11 @@ use super::changes::{fields, outline};
 pub(super) const SMALL_LEN_MAX: usize = 64 << 10;
 
 /// Finds some of the faults that the leader would find in a compact JSON text, and no others.
-pub(super) fn check(kind: ObjectKind, text: &str) -> Result<(), Vec<Fault>> {
+pub(super) fn check(kind: Kind, text: &str) -> Result<(), Vec<Fault>> {
     expect("an object", "", text).map_err(|fault| vec![fault])?;
     let parse: fn(&Value) -> Result<(), Vec<Fault>> = match kind {
-        ObjectKind::Segment => |value| Segment::from_json(value).map(drop),
-        ObjectKind::Policy => |value| Policy::from_json(value).map(drop),
+        Kind::Segment => |value| Segment::from_json(value).map(drop),
+        Kind::Policy => |value| Policy::from_json(value).map(drop),
         _ => return Ok(()),
     };
     let Some(fields) = fields(text) else {
@@ -125,16 +125,16 @@ mod tests {
         let targets =
             json!([{"variant": "on", "subjects": []}, {"variant": "on", "subjects": mixed}]);
         for (kind, value) in [
-            (ObjectKind::Segment, json!(ids())),
-            (ObjectKind::Segment, json!({"excluded": mixed})),
-            (ObjectKind::Segment, json!({"includes": ids()})),
-            (ObjectKind::Segment, json!({"included": {"a": ids()}})),
-            (ObjectKind::Segment, json!({"rules": ids()})),
-            (ObjectKind::Policy, policy("targets", targets)),
-            (ObjectKind::Policy, policy("prerequisites", json!(ids()))),
+            (Kind::Segment, json!(ids())),
+            (Kind::Segment, json!({"excluded": mixed})),
+            (Kind::Segment, json!({"includes": ids()})),
+            (Kind::Segment, json!({"included": {"a": ids()}})),
+            (Kind::Segment, json!({"rules": ids()})),
+            (Kind::Policy, policy("targets", targets)),
+            (Kind::Policy, policy("prerequisites", json!(ids()))),
         ] {
             let expected = match kind {
-                ObjectKind::Segment => Segment::from_json(&value).unwrap_err(),
+                Kind::Segment => Segment::from_json(&value).unwrap_err(),
                 _ => Policy::from_json(&value).unwrap_err(),
             };
             assert_eq!(check(kind, &value.to_string()).unwrap_err()[0], expected[0]);
@@ -149,12 +149,9 @@ mod tests {
         let rollout = json!({"rollout": {"weights": Vec::from_iter(weights)}});
         let targets = json!([{"variant": "on", "subjects": ids()}]);
         for (kind, value) in [
-            (
-                ObjectKind::Segment,
-                json!({"included": ids(), "excluded": null}),
-            ),
-            (ObjectKind::Policy, policy("targets", targets)),
-            (ObjectKind::Policy, policy("default", rollout)),
+            (Kind::Segment, json!({"included": ids(), "excluded": null})),
+            (Kind::Policy, policy("targets", targets)),
+            (Kind::Policy, policy("default", rollout)),
         ] {
             assert_eq!(check(kind, &value.to_string()), Ok(()));
         }

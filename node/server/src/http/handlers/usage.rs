@@ -10,7 +10,7 @@ use pennon_editing::cleanup::Survey;
 use pennon_editing::stored::document;
 use pennon_evaluator::document::{Flag, Policy};
 use pennon_evaluator::{EnvironmentKey, StateKey, Version};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
 use super::objects::{creation, flag_filter, time};
@@ -68,7 +68,7 @@ pub(crate) async fn cleanup(call: Call) -> Result<Answer, Problem> {
     };
     let visible = Vec::from_iter(view.environments().filter(is_visible).cloned());
     let mut unknown_because = Vec::new();
-    if visible.len() < view.count(ObjectKind::Environment) {
+    if visible.len() < view.count_of(Kind::Environment) {
         unknown_because.push("the token does not cover all environments".to_owned());
     }
     let gathered = join_all(visible.iter().map(|key| gather(core, key, from))).await;
@@ -156,7 +156,7 @@ fn items(
         }
     }
     let items = view
-        .objects(ObjectKind::Flag, None, None)
+        .objects_of(Kind::Flag, None, None)
         .filter_map(|(id, object)| {
             let flag = document::<Flag>(view, id).filter(|flag| !flag.archived)?;
             let (policy, last) = (

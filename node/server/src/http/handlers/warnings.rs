@@ -11,7 +11,7 @@ use pennon_editing::lint;
 use pennon_editing::managed::{self, Owner};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Version, document};
-use pennon_raft_store::command::{ObjectId, ObjectKind, WriteResult};
+use pennon_raft_store::command::{Kind, ObjectId, WriteResult};
 use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
@@ -26,7 +26,7 @@ const INLINE_BYTES_MAX: usize = 4096;
 
 /// Warns if this is an environment with events, which its deletion takes along. Call before the write.
 pub(super) fn deleted_events(core: &Core, deleted: &ObjectId) -> Option<Warning> {
-    if deleted.kind() != ObjectKind::Environment || core.view().level() < GUARDS {
+    if deleted.stored_kind() != Kind::Environment || core.view().level() < GUARDS {
         return None;
     }
     let environment = deleted.key();
@@ -74,7 +74,7 @@ struct Put {
 impl Put {
     /// Whether its warnings can depend on other objects or on the previous value.
     fn needs_context(&self) -> bool {
-        if self.object.kind() == ObjectKind::Flag {
+        if self.object.stored_kind() == Kind::Flag {
             let mut texts = self
                 .replaced
                 .iter()
@@ -82,7 +82,7 @@ impl Put {
                 .chain([&self.value]);
             return texts.any(|text| text.contains("server_only") || text.contains("\\u"));
         }
-        self.object.kind().is_scoped()
+        self.object.stored_kind().is_scoped()
             && self.replaced.as_ref().is_none_or(|old| {
                 document::may_split_or_depend(&old.value)
                     || document::may_split_or_depend(&self.value)
@@ -90,7 +90,7 @@ impl Put {
     }
 
     async fn previous(&self, core: &Core, version: Option<Version>) -> Option<Arc<str>> {
-        let is_compared = matches!(self.object.kind(), ObjectKind::Policy | ObjectKind::Flag);
+        let is_compared = matches!(self.object.stored_kind(), Kind::Policy | Kind::Flag);
         let version = version.filter(|_| is_compared && self.needs_context())?;
         if let Some(replaced) = self.replaced.as_ref().filter(|one| one.version == version) {
             return Some(replaced.value.clone());

@@ -16,7 +16,7 @@ use pennon_editing::releases::consequences;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Digest, Token, TokenRole, Version};
 use pennon_raft_store::command::{
-    Expected, ObjectId, ObjectKind, Origin, Outcome, Refusal, RequestId, WriteResult,
+    Expected, Kind, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
 use pennon_raft_store::level::RELEASES;
 use pennon_raft_store::machine::Machine;
@@ -214,7 +214,7 @@ pub(crate) async fn submit_noting(
     warnings.extend(other_projects(core, &before, &puts, caller, decided.version, &results).await);
     let implied = results.iter().map(|result| &result.object);
     let implied =
-        implied.filter(|object| object.kind() == ObjectKind::Pending && !written.contains(object));
+        implied.filter(|object| object.stored_kind() == Kind::Pending && !written.contains(object));
     let implied = Vec::from_iter(implied.cloned());
     warnings.extend(pending::interference(call, decided.version, implied, breaking).await);
     Ok(Submitted::Done(Box::new(Done {
@@ -281,7 +281,7 @@ async fn check_shapes(
         if let Operation::Put(text) = &write.operation
             && text.len() > shape::SMALL_LEN_MAX
         {
-            let (kind, text) = (write.object.kind(), text.clone());
+            let (kind, text) = (write.object.stored_kind(), text.clone());
             let checked = call.core()?.compute(move || shape::check(kind, &text));
             if let Err(faults) = checked.await.map_err(|why| Problem::internal(&why))? {
                 let write = u32::try_from(index).unwrap_or(u32::MAX);
@@ -312,7 +312,7 @@ pub(super) async fn authorize(call: &Call, objects: &[ObjectId]) -> Result<(), P
     }
     let shared: Vec<&ObjectId> = objects
         .iter()
-        .filter(|object| matches!(object.kind(), ObjectKind::Flag | ObjectKind::Application))
+        .filter(|object| matches!(object.stored_kind(), Kind::Flag | Kind::Application))
         .collect();
     // For limited roles the leader checks this, with the project.
     let has_roles = caller.token().is_some_and(Token::has_roles) && !caller.has_limited_roles();
@@ -342,7 +342,7 @@ async fn check_limits(call: &Call, writes: &[RequestedWrite]) -> Result<(), Prob
     let has_roles = call.caller.token().is_some_and(Token::has_roles);
     for write in writes
         .iter()
-        .filter(|write| has_roles && write.object.kind() == ObjectKind::Setting)
+        .filter(|write| has_roles && write.object.stored_kind() == Kind::Setting)
     {
         let view = call
             .core()?
@@ -370,7 +370,7 @@ async fn check_limits(call: &Call, writes: &[RequestedWrite]) -> Result<(), Prob
 fn check_webhooks(call: &Call, writes: &[RequestedWrite]) -> Result<(), Problem> {
     for write in writes
         .iter()
-        .filter(|write| write.object.kind() == ObjectKind::Webhook)
+        .filter(|write| write.object.stored_kind() == Kind::Webhook)
     {
         if let Operation::Put(text) = &write.operation
             && let Ok(webhook) = Webhook::parse(text)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use pennon_client::api;
 use pennon_editing::kinds::KINDS;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use serde_json::{Map, Value, json};
 
 use crate::http::framework::problem::Slug;
@@ -32,7 +32,7 @@ pub(super) fn all() -> Value {
     all["OpenApi"] = json!({ "type": "object", "additionalProperties": true });
     all["OpenApi"]["required"] = json!(["openapi", "info", "paths", "components"]);
 
-    all["Kind"]["enum"] = json!(ObjectKind::ALL.map(ObjectKind::as_str));
+    all["Kind"]["enum"] = json!(Kind::ALL.map(Kind::as_str));
     for spec in &KINDS {
         let [object, list] = ["Object", "List"].map(|suffix| spec.title() + suffix);
         all[&object] = all["Object"].clone();

@@ -6,7 +6,7 @@ use crate::http::framework::route::{Body, Conditions, Handler, Permission, Route
 use crate::http::handlers::{history, objects};
 use pennon_client::api::{Operation, Spec, ops};
 use pennon_editing::kinds::{Access, KindSpec};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 
 /// The path template of a generic operation for one kind.
 pub(super) fn path(kind: &KindSpec, operation: &Spec) -> String {
@@ -45,7 +45,7 @@ pub(super) fn routes(spec: &'static KindSpec) -> Vec<Route> {
     };
     let list = Route {
         query: match spec.kind {
-            ObjectKind::Flag => &[PAGE, FLAG_FILTER, READ],
+            Kind::Flag => &[PAGE, FLAG_FILTER, READ],
             _ => &[PAGE, READ],
         },
         gives: json(format!("{title}List").leak()),

@@ -2,7 +2,7 @@
 
 use pennon_client::api::{Operation, Spec, ops};
 use pennon_editing::kinds::KindSpec;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 
 use super::params::{ACTION, APPROVAL_OVERRIDE, DRY_RUN};
 use super::rows::{derived, node, switch};
@@ -31,7 +31,7 @@ fn sign_in_step(spec: Spec, summary: &'static str, handler: Handler) -> Route {
 }
 
 pub(super) fn routes() -> [Route; 12] {
-    let kind = Some(KindSpec::of(ObjectKind::Pending));
+    let kind = Some(KindSpec::of(Kind::Pending));
     let action = |spec, summary| Route {
         permission: Permission::WriteEach,
         tag: "pending-changes",

@@ -2,7 +2,7 @@
 
 use pennon_client::api::{Operation, ops};
 use pennon_editing::kinds::KindSpec;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 
 use super::params::{DRY_RUN, TIMEOUT};
 use super::rows::derived;
@@ -22,7 +22,7 @@ pub(super) fn routes() -> [Route; 6] {
         tag: "webhooks",
         conditions: Conditions::Nothing,
 
-        kind: Some(KindSpec::of(ObjectKind::Webhook)),
+        kind: Some(KindSpec::of(Kind::Webhook)),
         ..derived(spec, summary, handler)
     };
     let command = |spec, summary| Route {

@@ -4,7 +4,7 @@
 //! describe the rest is withheld.
 
 use pennon_evaluator::{Token, TokenId};
-use pennon_raft_store::command::{Change, ObjectId, ObjectKind};
+use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::values::{PendingChange, PendingScope, StoredValue, Webhook};
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ pub(super) fn of(lines: &[Entry], webhook: &Webhook) -> Vec<(usize, Event)> {
     let mut sets: Vec<Vec<&Entry>> = Vec::new();
     for line in lines
         .iter()
-        .filter(|line| !line.change.object.kind().is_operational())
+        .filter(|line| !line.change.object.stored_kind().is_operational())
     {
         match sets
             .iter_mut()
@@ -44,14 +44,14 @@ pub(super) fn of(lines: &[Entry], webhook: &Webhook) -> Vec<(usize, Event)> {
     let of_kind = |kind| {
         lines
             .iter()
-            .filter(move |line| line.change.object.kind() == kind)
+            .filter(move |line| line.change.object.stored_kind() == kind)
     };
     let overrides = sets.iter().filter(|set| is_direct_override(set, lines));
     sets.iter()
         .map(|set| applied(set, webhook))
-        .chain(of_kind(ObjectKind::Pending).flat_map(|line| transitions(&line.change, webhook)))
+        .chain(of_kind(Kind::Pending).flat_map(|line| transitions(&line.change, webhook)))
         .chain(overrides.map(|set| overridden(set, webhook)))
-        .chain(of_kind(ObjectKind::Token).map(|line| token_changed(line, webhook)))
+        .chain(of_kind(Kind::Token).map(|line| token_changed(line, webhook)))
         .enumerate()
         .filter_map(|(n, event)| Some((n, event?)))
         .filter(|(_, event)| wants(webhook, event.kind.split('.').next().unwrap_or_default()))
@@ -60,9 +60,9 @@ pub(super) fn of(lines: &[Entry], webhook: &Webhook) -> Vec<(usize, Event)> {
 
 /// Whether a change of an object could have been an event for a webhook.
 pub(super) fn may_concern(object: &ObjectId, webhook: &Webhook) -> bool {
-    match object.kind() {
-        ObjectKind::Token => wants(webhook, "token"),
-        ObjectKind::Pending => ["approval", "rollout", "pending"]
+    match object.stored_kind() {
+        Kind::Token => wants(webhook, "token"),
+        Kind::Pending => ["approval", "rollout", "pending"]
             .iter()
             .any(|group| wants(webhook, group)),
         kind if kind.is_operational() => false,
@@ -83,8 +83,8 @@ pub(super) fn sees(webhook: &Webhook, environment: &str) -> bool {
 
 /// The environment that an object is in or is about.
 fn environment_of(object: &ObjectId) -> Option<&str> {
-    match object.kind() {
-        ObjectKind::Environment | ObjectKind::Retention => Some(object.key()),
+    match object.stored_kind() {
+        Kind::Environment | Kind::Retention => Some(object.key()),
         _ => object.environment().map(|key| key.as_str()),
     }
 }
@@ -108,7 +108,7 @@ fn is_direct_override(set: &[&Entry], lines: &[Entry]) -> bool {
             .change
             .value
             .as_deref()
-            .filter(|_| line.change.object.kind() == ObjectKind::Pending);
+            .filter(|_| line.change.object.stored_kind() == Kind::Pending);
         let change = change.and_then(|text| PendingChange::parse(text).ok());
         let last = change.as_ref().and_then(|change| change.timeline.last());
         line.change.origin == *origin
@@ -166,8 +166,8 @@ fn applied(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
     } = &set.first()?.change;
     let describe = |line: &&Entry| {
         let Change { object, value, .. } = &line.change;
-        let mut shown = json!({"kind": object.kind().as_str(), "environment": object.environment().map(|key| key.as_str()), "key": object.key(), "op": operation(line)});
-        if let (ObjectKind::Policy, Some(value)) = (object.kind(), value) {
+        let mut shown = json!({"kind": object.stored_kind().as_str(), "environment": object.environment().map(|key| key.as_str()), "key": object.key(), "op": operation(line)});
+        if let (Kind::Policy, Some(value)) = (object.stored_kind(), value) {
             shown["enabled"] = pennon_evaluator::document::is_enabled(value).into();
         }
         shown

@@ -5,7 +5,7 @@ use std::io;
 
 use pennon_evaluator::Version;
 use pennon_raft_store::changes::Changes;
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::values::Webhook;
 
 use super::events::{self, Entry};
@@ -67,13 +67,13 @@ pub(super) fn read(changes: &Changes, after: u64, until: u64) -> io::Result<Vec<
         (a.change.version, &a.change.object).cmp(&(b.change.version, &b.change.object))
     });
     let entries = lines.into_iter().map(|line| {
-        let kind = line.change.object.kind();
+        let kind = line.change.object.stored_kind();
         let is_deleted = line.change.value.is_none() && !line.omits_value;
         let mut change = match kind {
-            ObjectKind::Pending | ObjectKind::Token => changes.resolve(line)?,
+            Kind::Pending | Kind::Token => changes.resolve(line)?,
             _ => line.change,
         };
-        if is_deleted && kind == ObjectKind::Token {
+        if is_deleted && kind == Kind::Token {
             change.value = changes.replaced_by(&change)?.and_then(|last| last.value);
         }
         Ok(Entry { change, is_deleted })

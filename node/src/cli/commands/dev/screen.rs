@@ -11,7 +11,7 @@ use pennon_cli::failure::Failure;
 use pennon_cli::output::terminal::{Cell, Paint, counted, cut, shown};
 use pennon_cli::remote::connection::{Asking, URL_DEFAULT};
 use pennon_client::api::Object;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 
 /// Flags in the table at most; `pennon flag list` shows them all.
 const FLAGS_MAX: usize = 20;
@@ -43,7 +43,7 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
     let members = cluster.members.len();
     let dim = |text: &str| terminal.paint(text, Paint::Dim);
     let id = shown(&cluster.cluster_id);
-    let list = asking.list(ObjectKind::Flag, None).await?;
+    let list = asking.list(Kind::Flag, None).await?;
     let flags = &list.items;
     let mut lines = vec![
         String::new(),
@@ -68,7 +68,7 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
         format!("  data     {}, kept between runs", data.display()),
         String::new(),
     ]);
-    let environments = asking.list(ObjectKind::Environment, None).await?;
+    let environments = asking.list(Kind::Environment, None).await?;
     let environments = Vec::from_iter(environments.items.iter().map(|one| one.key.as_str()));
     if flags.is_empty() {
         lines.push("  No flags yet.".into());

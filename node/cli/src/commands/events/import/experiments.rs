@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api::{Event, ObjectName};
 use pennon_evaluator::document::{Document, Policy};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::ExperimentConfig;
 
 use super::report::{Report, quoted};
@@ -47,9 +47,7 @@ impl Exposed {
         report: &Report,
     ) -> Result<(), Failure> {
         let mut by_flag: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        let experiments = asking
-            .list(ObjectKind::Experiment, Some(environment))
-            .await?;
+        let experiments = asking.list(Kind::Experiment, Some(environment)).await?;
         for object in experiments.into_inner().items {
             let config: ExperimentConfig = decode(&object.value)?;
             by_flag.entry(config.flag).or_default().insert(object.key);

@@ -2,7 +2,7 @@
 
 use pennon_client::api::ImportReport;
 use pennon_editing::edits::import::{Plan, Status};
-use pennon_raft_store::command::{ObjectId, ObjectKind};
+use pennon_raft_store::command::{Kind, ObjectId};
 
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{
@@ -13,8 +13,8 @@ use crate::output::terminal::{
 const NAMED_MAX: usize = 10;
 
 fn name(object: &ObjectId) -> String {
-    match object.kind() {
-        ObjectKind::Policy => object.key().to_owned(),
+    match object.stored_kind() {
+        Kind::Policy => object.key().to_owned(),
         _ => format!("segment {}", object.key()),
     }
 }
@@ -23,7 +23,7 @@ pub(super) fn show(terminal: &Terminal, plan: &Plan, report: &ImportReport) -> R
     let (flags, segments): (Vec<_>, Vec<_>) = plan
         .verdicts
         .iter()
-        .partition(|(object, _)| object.kind() == ObjectKind::Policy);
+        .partition(|(object, _)| object.stored_kind() == Kind::Policy);
     let notable = segments
         .iter()
         .filter(|(_, verdict)| !matches!(verdict.status, Status::Exact | Status::Approximated));

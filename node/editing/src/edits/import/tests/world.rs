@@ -7,7 +7,7 @@ use pennon_evaluator::{Snapshot, Subject};
 use pennon_import::Vendor;
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{
-    Batch, ClusterId, Command, Expected, ObjectId, ObjectKind, Origin, Outcome,
+    Batch, ClusterId, Command, Expected, Kind, ObjectId, Origin, Outcome,
 };
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::log::LogId;
@@ -187,7 +187,7 @@ impl World {
     /// Leaves everything as release 0.2.0 would have imported it.
     pub(super) fn remove_records(&mut self) {
         for (object, mut value) in std::mem::take(&mut self.last_imported) {
-            if object.kind() != ObjectKind::Environment {
+            if object.stored_kind() != Kind::Environment {
                 value.as_object_mut().unwrap().shift_remove(IMPORTED);
                 self.put(object.clone(), value.clone());
                 self.last_imported.insert(object, value);

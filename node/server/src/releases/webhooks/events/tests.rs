@@ -90,8 +90,8 @@ fn a_shared_object_does_not_reveal_the_rest_of_its_change_set() {
 
 #[test]
 fn another_environment_and_its_retention_are_not_shared_objects() {
-    for kind in [ObjectKind::Environment, ObjectKind::Retention] {
-        let object = ObjectId::new(kind, None, "production").unwrap();
+    for kind in [Kind::Environment, Kind::Retention] {
+        let object = ObjectId::of_kind(kind, None, "production").unwrap();
         assert!(in_staging(&[line(object, json!({}))]).is_empty());
     }
 }
