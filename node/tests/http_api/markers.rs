@@ -24,3 +24,18 @@ async fn a_value_that_starts_with_a_marker_is_invalid() {
     assert_eq!(stored["value"], json!({"included": ["alice"]}));
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn the_membership_record_is_readable_but_not_listed_as_an_autopilot() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    let record = json!({"change": "added n2", "id": 2, "voters": ["n1"], "learners": ["n2"]});
+    let path = "/v1/autopilots/members";
+    api.create(path, record.clone()).await;
+    assert_eq!(api.get(path).await.ok().json["value"], record);
+    assert_eq!(
+        api.get("/v1/autopilots").await.ok().json["items"],
+        json!([])
+    );
+    node.shutdown().await;
+}

@@ -11,11 +11,11 @@ use pennon_evaluator::{Digest, MemberEdit};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::command::{Expected, ObjectId, Origin, Refusal};
+use super::command::{Expected, Kind, ObjectId, Origin, Refusal};
 use super::level::{GUARDS, TAILS};
 use super::origin::Approval;
 use super::request::{Operation, Rejection, Request, RequestedWrite};
-use super::values::{PendingAction, PendingWrite};
+use super::values::{MemberRecord, PendingAction, PendingWrite};
 use crate::storage::tail;
 
 // These start the text of an `Ask::Put`. No JSON does, so an older release rejects it as invalid.
@@ -62,6 +62,17 @@ impl Origin {
             reason,
             ..self.clone()
         })
+    }
+}
+
+// Release 0.3.0 made this name part of the API, in `audit --kind autopilot` and `/v1/autopilots/members/history`.
+impl MemberRecord {
+    /// Its key, among the objects of autopilot.
+    pub const KEY: &str = "members";
+
+    /// The object that it is stored as.
+    pub fn object() -> ObjectId {
+        ObjectId::unchecked(Kind::Autopilot, None, Self::KEY)
     }
 }
 

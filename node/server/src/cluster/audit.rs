@@ -1,6 +1,6 @@
 //! Puts changes of the members into the audit log, which knows only writes of objects.
 
-use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
+use pennon_raft_store::command::{Expected, Origin};
 use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::{MemberChange, Raft};
@@ -38,7 +38,7 @@ pub(crate) fn request(
         format!("{}: {why}", record.change)
     });
     let origin = Origin::new(&origin.actor, Some(&reason));
-    let object = ObjectId::of_kind(Kind::Autopilot, None, MemberRecord::KEY).ok()?;
+    let object = MemberRecord::object();
     let operation = Operation::Put(serde_json::json!(record).to_string().into());
     Some(Request::new(
         vec![RequestedWrite::new(object, operation, Expected::Any)],

@@ -55,11 +55,6 @@ pub struct MemberRecord {
     pub learners: Vec<String>,
 }
 
-impl MemberRecord {
-    /// Its key, among the objects of autopilot.
-    pub const KEY: &str = "members";
-}
-
 impl StoredValue for MemberRecord {
     fn check(&self) -> Result<(), Fault> {
         Ok(())

@@ -16,6 +16,7 @@ use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Change, Expected, Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, Object, View};
 use pennon_raft_store::plan::Operation;
+use pennon_raft_store::values::MemberRecord;
 use serde_json::Value;
 
 use super::{compat, write};
@@ -108,6 +109,9 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
             let objects = objects.filter(|(id, _)| {
                 !filter.is_set() || document(&view, id).is_some_and(|flag| filter.matches(&flag))
             });
+            // Its value is no `AutopilotConfig`, which is what that list holds.
+            let members = MemberRecord::object();
+            let objects = objects.filter(|(id, _)| **id != members);
             // Of all environments, say.
             page(
                 &view,
