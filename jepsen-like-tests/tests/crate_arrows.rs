@@ -42,7 +42,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "pennon-node",
-        "evaluator raft-store client client-core import editing analysis server cli",
+        "evaluator raft-store client editing analysis server cli",
     ),
     ("jepsen-like-tests", "evaluator raft-store client"),
     (
@@ -50,7 +50,7 @@ const ARROWS: &[(&str, &str)] = &[
         "evaluator raft-store client server jepsen-like-tests",
     ),
     ("pennon-between", ""),
-    ("pennon-shared-build", ""),
+    ("pennon-shared-build", "client node"),
     ("pennon-bench", "evaluator client jepsen-like-tests"),
 ];
 
@@ -285,6 +285,32 @@ fn crates_depend_on_each_other_only_along_the_arrows() {
         "pennon-node -> jepsen-like-tests",
     ];
     assert_eq!(wrong_arrows(&planted), expected);
+}
+
+#[test]
+fn the_pure_crates_of_the_node_do_no_io() {
+    let named = named();
+    for name in ["import", "editing", "analysis"] {
+        for library in &named[&format!("pennon-{name}")] {
+            let is_io = ["tokio", "http", "hyper", "rustix"]
+                .iter()
+                .any(|io| library.starts_with(io));
+            assert!(!is_io, "{name} depends on {library}");
+        }
+        let mut sources = Vec::new();
+        files(&root().join("node").join(name).join("src"), &mut sources);
+        for path in sources {
+            let text = std::fs::read_to_string(&path).unwrap();
+            for module in [
+                "std::fs",
+                "std::net::Tcp",
+                "std::process",
+                "pennon_client::admin",
+            ] {
+                assert!(!text.contains(module), "{} uses {module}", path.display());
+            }
+        }
+    }
 }
 
 #[test]

@@ -228,11 +228,11 @@ fn limits_are_back_after_a_snapshot() {
     assert_eq!(loaded.limits().rules_max, 2);
     assert_eq!(loaded.digest(), cluster.machine.digest());
     let listed: Vec<ObjectId> = loaded
-        .objects(setting("x").kind(), None, None)
+        .objects_of(setting("x").stored_kind(), None, None)
         .map(|(id, _)| id.clone())
         .collect();
     assert_eq!(listed, [setting("limits")]);
     // A policy is no setting.
     cluster.written(vec![put(policy("f"), POLICY)]);
-    assert_eq!(cluster.machine.count(setting("x").kind()), 1);
+    assert_eq!(cluster.machine.count_of(setting("x").stored_kind()), 1);
 }

@@ -50,7 +50,7 @@ pub(crate) fn run(vendor: Vendor, input: &[u8]) -> Vec<&'static str> {
     let mut translation = match read {
         Ok(translation) => translation,
         Err(ReadError::Syntax(_)) => return vec!["syntax"],
-        Err(ReadError::Form(_)) => return vec!["form"],
+        Err(ReadError::Form(_) | ReadError::WrongVendor(_)) => return vec!["form"],
         Err(why @ ReadError::Environment { .. }) => {
             panic!("an offered environment is refused: {why}")
         }

@@ -93,7 +93,7 @@ impl<'a> ChangeSets<'a> {
         Self { writes, sets }
     }
 
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.sets.len()
     }
 

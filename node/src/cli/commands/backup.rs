@@ -282,10 +282,10 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     let sets = ChangeSets::new(writes.collect());
     sets.announce(&asking);
     if command.why.is_dry_run() || objects.is_empty() {
-        return report(&asking, &preview, true, sets.len());
+        return report(&asking, &preview, true, sets.count());
     }
     if !command.yes {
-        report(&asking, &preview, true, sets.len())?;
+        report(&asking, &preview, true, sets.count())?;
         agree("Restore?", "use --yes to restore or --dry-run to preview")?;
     }
     let restored = if sets.is_atomic() {
@@ -298,7 +298,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         restored.warnings = last.warnings;
         restored
     };
-    report(&asking, &restored, false, sets.len())?;
+    report(&asking, &restored, false, sets.count())?;
     if asking.terminal.is_table() {
         warnings::report(&asking.terminal, &restored.warnings);
     }
