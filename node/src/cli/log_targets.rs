@@ -1,4 +1,6 @@
-//! Aliases that keep `--log` filters written for earlier releases working.
+//! Aliases that keep `--log` filters and log collectors written for earlier releases working.
+
+use std::io::{self, Write};
 
 /// The crate, the released module path, and the current one.
 const ALIASES: &[(&str, &str, &str)] = &[
@@ -36,9 +38,36 @@ pub(crate) fn resolve(directive: &str) -> String {
     }
 }
 
+/// Writes JSON log lines with the released `target` of the server's modules. It gets one whole line per write.
+pub(crate) struct ReleasedTargets<W>(pub(crate) W);
+
+impl<W: Write> Write for ReleasedTargets<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        // Quotes inside a message are escaped, so this matches only the field.
+        let released = String::from_utf8_lossy(line)
+            .replace(r#""target":"pennon_server::"#, r#""target":"pennon_node::"#);
+        self.0.write_all(released.as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::resolve;
+    use super::*;
+
+    #[test]
+    fn a_json_line_keeps_its_released_target() {
+        let message = r#""target":"pennon_server::x"#;
+        let line = |target| serde_json::json!({"message": message, "target": target}).to_string();
+        let mut log = ReleasedTargets(Vec::new());
+        log.write_all(line("pennon_server::net").as_bytes())
+            .unwrap();
+        assert_eq!(log.0, line("pennon_node::net").as_bytes());
+    }
 
     #[test]
     fn a_filter_for_the_node_selects_the_server() {

@@ -454,7 +454,11 @@ pub(crate) fn start_logging(log: &str, format: LogFormat) -> Result<(), Failure>
         .with_writer(io::stderr);
     let set = match format {
         LogFormat::Text => logging.with_ansi(colour).with_target(false).try_init(),
-        LogFormat::Json => logging.json().flatten_event(true).try_init(),
+        LogFormat::Json => logging
+            .with_writer(|| log_targets::ReleasedTargets(io::stderr()))
+            .json()
+            .flatten_event(true)
+            .try_init(),
     };
     set.map_err(|why| Failure::other(format!("cannot initialize logging: {why}")))
 }
