@@ -1,8 +1,9 @@
-// The outside services of a recording, on loopback: an OpenID provider that signs alice in without asking, and a
-// webhook receiver. Prints its URL.
+// The outside services of a recording, on loopback: an OpenID provider that signs alice in without asking, webhook
+// receivers, an empty Prometheus, and ClickHouse servers with canned responses. Prints its URL.
 
 import { generateKeyPairSync, sign } from 'node:crypto';
 import { once } from 'node:events';
+import { existsSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { text } from 'node:stream/consumers';
 
@@ -36,16 +37,35 @@ const routes = {
   }),
   '/keys': () => ({ keys: [publicKey.export({ format: 'jwk' })] }),
   '/token': (form) => ({ access_token: 'unused', token_type: 'Bearer', id_token: idToken(form.get('code')) }),
+  '/api/v1/query': () => ({ status: 'success', data: { resultType: 'vector', result: [] } }),
   '/webhook': () => ({}),
 };
 
+/**
+ * The server at /clickhouse/NAME reads NAME.json, which maps the start of a statement to its response.
+ *
+ * @param {string} name
+ * @param {string} statement
+ * @returns {string | undefined}
+ */
+function cannedResponse(name, statement) {
+  const responses = existsSync(`${name}.json`) ? JSON.parse(readFileSync(`${name}.json`, 'utf8')) : {};
+  return Object.entries(responses).find(([start]) => statement.startsWith(start))?.[1];
+}
+
 server.on('request', async (request, response) => {
   const { pathname, searchParams: query } = new URL(request.url, issuer);
-  const form = new URLSearchParams(await text(request));
+  const body = await text(request);
+  const form = new URLSearchParams(body);
   if (pathname === '/authorize') {
     // The code is the nonce, so the provider needs no state.
     const location = `${query.get('redirect_uri')}?state=${query.get('state')}&code=${query.get('nonce')}`;
     response.writeHead(302, { location }).end();
+  } else if (pathname.startsWith('/status/')) {
+    response.writeHead(Number(pathname.split('/')[2])).end();
+  } else if (pathname.startsWith('/clickhouse/')) {
+    const rows = cannedResponse(pathname.split('/')[2], body);
+    response.writeHead(rows === undefined ? 503 : 200).end(rows);
   } else if (pathname in routes) {
     response.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify(routes[pathname](form)));
   } else {

@@ -1,4 +1,4 @@
-# The flags and segments that record-bebf037 stores, with every operator and option of 0.2.0, and their test subjects.
+# The flags and segments that recording.sh stores, with every operator and option of 0.2.0, and their test subjects.
 
 def put($kind; $key; $value): {op: "put", kind: $kind, environment: "compat", key: $key, value: $value};
 def flag($key; $definition; $policy):
@@ -77,3 +77,13 @@ def events($flag; $experiment; $batch; $converted): {events: [
     | {id: $subject, subject_key: $subject, flag: $flag, variant: $variant, experiment: $experiment},
       (select($n < $converted[$variant]) | {id: ($subject + "-outcome"), subject_key: $subject, metric: "purchase"})
 ]};
+
+# The same with a unit and attributes, which need 0.3.0. Two subjects share a unit.
+def with_context: .events |= map(
+    if .flag then ((.id / "-")[-1] | tonumber) as $n
+        | . + {unit: "org \(.variant) \($n / 2 | floor)", attributes: {plan: (if $n < 30 then "free" else "pro \"✓\"" end)}}
+    else . end
+);
+
+# With keys this long, about 2,500 events fill the smallest budget.
+def outcomes($metric; $batch; $count): {events: [range($count) | {id: "\($batch)-\(.)", subject_key: ("x" * 1024), metric: $metric}]};

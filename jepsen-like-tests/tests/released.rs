@@ -2,9 +2,12 @@
 //!
 //! `PENNON_RELEASED` names a folder of other archives; `scripts/compat` records new ones there.
 
+mod common;
+mod mock;
 mod transcript;
 mod v0_1;
 mod v0_2;
+mod v0_3;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,12 +18,14 @@ use jepsen_like_tests::http1::{Answer, Call};
 use jepsen_like_tests::shim::{Control, Library};
 use jepsen_like_tests::{binary, until};
 use pennon_client::Client;
+use serde_json::Value;
 use tempfile::TempDir;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// An unpacked archive, and a node of this tree that runs in it.
 struct Released {
+    commit: &'static str,
     dir: TempDir,
     node: Option<Child>,
     address: String,
@@ -37,7 +42,7 @@ impl Drop for Released {
 }
 
 impl Released {
-    fn unpack(commit: &str) -> Released {
+    fn unpack(commit: &'static str) -> Released {
         let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat");
         let folder = std::env::var_os("PENNON_RELEASED").map_or(frozen, PathBuf::from);
         let dir = TempDir::new().unwrap();
@@ -48,6 +53,7 @@ impl Released {
             .status();
         assert!(tar.unwrap().success());
         Released {
+            commit,
             dir,
             node: None,
             address: "127.0.0.1:1".into(),
@@ -98,6 +104,7 @@ impl Released {
         assert!(output.status.success(), "{line}: {output:?}");
     }
 
+    /// `data` is the data directory, and any further options.
     async fn serve(&mut self, data: &str) {
         let line = format!("serve --data {data} --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0");
         let log = fs::File::create(self.path("log")).unwrap();
@@ -119,6 +126,13 @@ impl Released {
     async fn send(&self, token: &str, call: Call) -> Answer {
         let call = call.header("authorization", &format!("Bearer {}", self.text(token)));
         call.to(&self.address, WITHIN).await.unwrap()
+    }
+
+    /// The body of a successful GET by the admin.
+    async fn get(&self, path: &str) -> Value {
+        let answer = self.send("token", Call::get(path)).await;
+        assert!(answer.status.is_success(), "{path}: {}", answer.shown());
+        answer.json()
     }
 
     /// A client of this tree. Without a node, it has only what is in the cache file.

@@ -1,34 +1,43 @@
-"""The caches that the clients of 0.2.0 wrote serve the same variants today."""
+"""The caches that released clients wrote serve the same variants today."""
 
 import json
 import tarfile
 from collections.abc import Callable
+from itertools import product
 from pathlib import Path
 from typing import Any
 
 import pytest
 from rig.processes import ROOT, free_addresses
 
+COMMITS = {"0.2.0": "bebf037", "0.3.0": "0b47d679"}
+# Today's client, the release, and its client that wrote the cache. Each pair of languages shares a format.
+CASES = [
+    *product(["python", "node"], COMMITS, ["python", "js"]),
+    *product(["golang", "java"], ["0.3.0"], ["go", "java"]),
+]
 
-def recorded(name: str) -> bytes:
-    with tarfile.open(ROOT / "jepsen-like-tests/compat/bebf037.tar.gz") as archive:
+
+def recorded(release: str, name: str) -> bytes:
+    path = ROOT / f"jepsen-like-tests/compat/{COMMITS[release]}.tar.gz"
+    with tarfile.open(path) as archive:
         file = archive.extractfile(name)
         assert file, name
         return file.read()
 
 
-@pytest.mark.parametrize("connect", ["python", "node"], indirect=True)
-@pytest.mark.parametrize("writer", ["python", "js"])
+@pytest.mark.parametrize(("connect", "release", "writer"), CASES, indirect=["connect"])
 def test_a_released_cache_serves_without_a_node(
-    connect: Callable[..., Any], tmp_path: Path, writer: str
+    connect: Callable[..., Any], tmp_path: Path, release: str, writer: str
 ) -> None:
     cache = tmp_path / "flags.cache"
-    cache.write_bytes(recorded(f"caches/{writer}"))
+    cache.write_bytes(recorded(release, f"caches/{writer}"))
     client = connect(
         [f"http://{free_addresses(1)[0]}"], "compat", cache_file=str(cache)
     )
 
-    exchanges = map(json.loads, recorded("transcripts/assignments.jsonl").splitlines())
+    transcript = recorded(release, "transcripts/assignments.jsonl")
+    exchanges = map(json.loads, transcript.splitlines())
     evaluations = [exchange for exchange in exchanges if exchange["body"]]
     assert evaluations
     for exchange in evaluations:

@@ -5,7 +5,7 @@ use jepsen_like_tests::until;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Released, WITHIN};
+use super::{Released, WITHIN, v0_2};
 
 /// One line of `transcripts/NAME.jsonl`.
 #[derive(Deserialize)]
@@ -13,7 +13,7 @@ pub(super) struct Exchange {
     /// The file with the caller's token.
     token: String,
     method: String,
-    path: String,
+    pub(super) path: String,
     pub(super) body: Option<Value>,
     /// The part of the response that was recorded.
     pointer: String,
@@ -25,9 +25,14 @@ impl Released {
         let text = self.text(&format!("transcripts/{name}.jsonl"));
         assert!(!text.is_empty(), "the transcript {name} is empty");
         let lines = text.lines();
-        lines
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect()
+        let mut exchanges = Vec::from_iter(lines.map(|line| serde_json::from_str(line).unwrap()));
+        for exchange in &mut exchanges {
+            if self.commit == v0_2::COMMIT {
+                v0_2::adapt(exchange);
+            }
+            remove_guard_reports(&mut exchange.response);
+        }
+        exchanges
     }
 
     /// Repeats each GET until it matches, because the leader applies steps in the background.
@@ -56,16 +61,20 @@ impl Released {
 
     async fn repeat(&self, exchange: &Exchange) -> Result<(), String> {
         let method = exchange.method.parse().unwrap();
-        let mut call = Call::new(method, &exchange.path).header("pennon-state-format", "2");
+        let format = match self.commit {
+            v0_2::COMMIT => "2",
+            _ => "3",
+        };
+        let mut call = Call::new(method, &exchange.path).header("pennon-state-format", format);
         if let Some(body) = &exchange.body {
-            call = call.json(&with_more_subjects(body));
+            call = call.json(body);
         }
         let answer = self.send(&exchange.token, call).await;
         if !answer.status.is_success() {
             return Err(answer.shown());
         }
         let mut body = answer.json();
-        remove_guard_reports(&exchange.response, &mut body);
+        remove_guard_reports(&mut body);
         // After the last change come only versions without any, which depend on the release that starts the node.
         if let Some(delivered) = body.get_mut("delivered_version")
             && delivered.as_u64() >= Some(self.last_change())
@@ -73,91 +82,39 @@ impl Released {
             *delivered = exchange.response["delivered_version"].clone();
         }
         let served = body.pointer(&exchange.pointer).unwrap_or(&Value::Null);
-        compare("", &without_open_windows(exchange), served)
+        compare("", &exchange.response, served)
     }
 }
 
-/// The experiment that was running has a metric whose windows may be open. 0.2.0 judged those, and made them final at a stop.
-fn without_open_windows(exchange: &Exchange) -> Value {
-    let mut recorded = exchange.response.clone();
-    let forget = |results: &mut Value| {
-        let comparisons = results["comparisons"].as_array_mut().into_iter().flatten();
-        for comparison in comparisons.filter(|one| one["metric"] == "purchase") {
-            *comparison = serde_json::json!({"metric": "purchase"});
-        }
-    };
-    if exchange.path.ends_with("/experiments/experiment/results") {
-        forget(&mut recorded);
-        recorded["daily"]
-            .as_array_mut()
-            .into_iter()
-            .flatten()
-            .for_each(forget);
-        let fields = recorded.as_object_mut().unwrap();
-        fields.retain(|name, _| name != "verdict" && name != "backend");
-    }
-    recorded
+fn is_by_scheduler(audit_line: &Value) -> bool {
+    audit_line["kind"] == "pending" && audit_line["updated_by"] == "scheduler"
 }
 
-/// A guard needs more evidence for a step than it did in 0.2.0. So events are repeated for other subjects, up to a full batch.
-fn with_more_subjects(body: &Value) -> Value {
-    let events = body["events"].as_array().into_iter().flatten();
-    let is_of_guard = |event: &Value| {
-        event["id"]
-            .as_str()
-            .is_some_and(|id| id.starts_with("guarded-"))
-    };
-    let events = Vec::from_iter(events.filter(|event| is_of_guard(event)));
-    if events.is_empty() {
-        return body.clone();
-    }
-    let copies = (0..1_000 / events.len()).flat_map(|copy| {
-        events.iter().map(move |event| {
-            let mut event = Value::clone(event);
-            for name in ["id", "subject_key"] {
-                event[name] = format!("{}-{copy}", event[name].as_str().unwrap()).into();
-            }
-            event
-        })
-    });
-    serde_json::json!({"events": Value::from_iter(copies)})
-}
-
-/// The leader rewrites why a rollout is held, and records that its guard is blind. Takes that back in a list of pending
-/// changes, and in the audit log.
-fn remove_guard_reports(recorded: &Value, served: &mut Value) {
-    let (Some(recorded), Some(served)) = (
-        recorded["items"].as_array(),
-        served.get_mut("items").and_then(Value::as_array_mut),
-    ) else {
+/// After a start, the leader rewrites why a rollout is held, and records that its guard is blind. When it does so varies,
+/// so this removes those reports from a list of pending changes, and from the newest lines of the audit log.
+fn remove_guard_reports(response: &mut Value) {
+    let Some(items) = response.get_mut("items").and_then(Value::as_array_mut) else {
         return;
     };
-    let newest = recorded
+    let reports = items
         .iter()
-        .filter_map(|item| item["version"].as_u64())
-        .max();
-    served.retain(|line| {
-        line["kind"] != "pending"
-            || line["updated_by"] != "scheduler"
-            || line["version"].as_u64() <= newest
-    });
-    for (old, new) in recorded
-        .iter()
-        .zip(served)
-        .filter(|(old, _)| old["value"]["held"].is_string() && old["kind"].is_null())
-    {
-        for name in ["version", "updated_at", "updated_by"] {
-            new[name] = old[name].clone();
+        .take_while(|line| is_by_scheduler(line))
+        .count();
+    items.drain(..reports);
+    for item in items {
+        if item["value"]["state"] != "active" || item["value"]["rollout"].is_null() {
+            continue;
         }
-        let change = new["value"].as_object_mut().unwrap();
+        for name in ["version", "updated_at", "updated_by"] {
+            item[name] = Value::Null;
+        }
+        let change = item["value"].as_object_mut().unwrap();
         change.remove("blind");
         if let Some(held) = change.get_mut("held") {
-            *held = old["value"]["held"].clone();
+            *held = Value::Null;
         }
-        change["timeline"]
-            .as_array_mut()
-            .unwrap()
-            .retain(|event| event["event"] != "blind");
+        let timeline = change["timeline"].as_array_mut().unwrap();
+        timeline.retain(|event| event["event"] != "blind");
     }
 }
 

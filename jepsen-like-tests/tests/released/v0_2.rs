@@ -1,182 +1,61 @@
-//! The data of 0.2.0 reads as it did in that release, and its unfinished work goes on as it did there.
+//! The data of 0.2.0, and the two ways in which later releases respond differently on purpose.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::time::Duration;
+use serde_json::Value;
 
-use jepsen_like_tests::http1::Call;
-use jepsen_like_tests::until;
-use pennon_client::Subject;
-use serde_json::{Map, Value};
+use super::transcript::Exchange;
 
-use super::{Released, WITHIN};
+pub(super) const COMMIT: &str = "bebf037";
 
-/// The recording's schedule, its next timed step and the expiry of a token all come before this.
-const LATER: Duration = Duration::from_secs(31 * 60);
+super::common::tests!(COMMIT);
 
-fn unpack() -> Released {
-    let mut released = Released::unpack("bebf037");
-    released.set_clock(Duration::ZERO);
-    released
+/// Turns a recorded exchange into the one that is expected today.
+pub(super) fn adapt(exchange: &mut Exchange) {
+    exchange.body = exchange.body.as_ref().map(with_more_subjects);
+    exchange.response = without_open_windows(exchange);
 }
 
-async fn open() -> Released {
-    let mut released = unpack();
-    released.serve("data").await;
-    released
-}
-
-async fn status(released: &Released, token: &str, path: &str) -> u16 {
-    released.send(token, Call::get(path)).await.status.as_u16()
-}
-
-/// A client with this cache file evaluates every flag for every recorded subject as 0.2.0 did.
-async fn assert_assignments(released: &Released, cache: &str) {
-    let client = released.client(cache).await;
-    let mut compared = 0;
-    for exchange in released.transcript("assignments") {
-        let Some(body) = &exchange.body else { continue };
-        let key = body["subject_key"].as_str().unwrap();
-        let attributes: &Map<String, Value> = body["attributes"].as_object().unwrap();
-        let subject = Subject::from_json(key, attributes).unwrap();
-        for recorded in exchange.response["items"].as_array().unwrap() {
-            let flag = recorded["flag"].as_str().unwrap();
-            let evaluation = client.evaluate(flag, &subject);
-            let at = format!("{cache}: {flag} for {key}");
-            // This flag has `"on_stale": "default"`, and a cache alone is stale.
-            if flag == "number" && released.node.is_none() {
-                assert_eq!(evaluation.reason().as_str(), "STALE", "{at}");
-                continue;
-            }
-            assert_eq!(evaluation.variant(), recorded["variant"].as_str(), "{at}");
-            assert_eq!(evaluation.reason().as_str(), recorded["reason"], "{at}");
-            let bucket = evaluation.bucket().map(u64::from);
-            assert_eq!(bucket, recorded["bucket"].as_u64(), "{at}");
-            compared += 1;
+/// The experiment that was running has a metric whose windows may be open. 0.2.0 judged those, and made them final at a stop.
+fn without_open_windows(exchange: &Exchange) -> Value {
+    let mut recorded = exchange.response.clone();
+    let forget = |results: &mut Value| {
+        let comparisons = results["comparisons"].as_array_mut().into_iter().flatten();
+        for comparison in comparisons.filter(|one| one["metric"] == "purchase") {
+            *comparison = serde_json::json!({"metric": "purchase"});
         }
-    }
-    assert!(compared > 1_000, "only {compared} evaluations");
-}
-
-#[tokio::test]
-async fn its_data_directory_opens_with_every_object_digest_and_event() {
-    let released = open().await;
-    released.replay("objects").await;
-    released.replay("events").await;
-    released.replay("assignments").await;
-    released.run("diff --prune -f export");
-    assert_assignments(&released, "new-cache").await;
-}
-
-#[tokio::test]
-async fn its_backup_compiles_to_the_same_states_and_recovers_a_cluster() {
-    let mut released = unpack();
-    released.run("backup verify backup");
-    released.run("recover --backup backup --data recovered");
-    released.serve("recovered").await;
-    released.replay("objects").await;
-}
-
-#[tokio::test]
-async fn its_backup_and_its_export_fill_an_empty_cluster() {
-    for command in ["restore backup --yes", "apply -f export --yes"] {
-        let mut released = unpack();
-        released.serve("empty").await;
-        released.run(command);
-        released.run("diff -f export");
-        released.replay("assignments").await;
-    }
-}
-
-#[tokio::test]
-async fn the_caches_of_its_three_clients_serve_without_a_node() {
-    let released = Released::unpack("bebf037");
-    for cache in ["caches/rust", "caches/python", "caches/js"] {
-        assert_assignments(&released, cache).await;
-    }
-}
-
-#[tokio::test]
-async fn its_guarded_rollout_continues_and_can_be_aborted() {
-    open().await.replay("guarded-rollout").await;
-}
-
-#[tokio::test]
-async fn its_paused_and_held_rollouts_can_be_aborted() {
-    open().await.replay("aborted-rollouts").await;
-}
-
-#[tokio::test]
-async fn its_request_can_be_approved() {
-    open().await.replay("approval").await;
-}
-
-#[tokio::test]
-async fn its_running_experiment_can_be_shipped() {
-    open().await.replay("experiment").await;
-}
-
-#[tokio::test]
-async fn its_schedule_and_its_timed_rollout_are_applied_when_due() {
-    let mut released = open().await;
-    let policy = async |released: &Released, flag: &str| {
-        let call = Call::get(format!("/v1/environments/compat/policies/{flag}"));
-        released.send("token", call).await.json()["value"].take()
     };
-    assert_eq!(policy(&released, "scheduled").await["enabled"], false);
-    assert_eq!(
-        policy(&released, "timed").await["default"]["variant"],
-        "off"
-    );
+    if exchange.path.ends_with("/experiments/experiment/results") {
+        forget(&mut recorded);
+        recorded["daily"]
+            .as_array_mut()
+            .into_iter()
+            .flatten()
+            .for_each(forget);
+        let fields = recorded.as_object_mut().unwrap();
+        fields.retain(|name, _| name != "verdict" && name != "backend");
+    }
+    recorded
+}
 
-    released.set_clock(LATER);
-    let applied = until("both changes", WITHIN, async || {
-        let scheduled = policy(&released, "scheduled").await;
-        let timed = policy(&released, "timed").await;
-        let is_done = scheduled["enabled"] == true && timed["default"]["variant"] == "on";
-        is_done.then_some(()).ok_or(format!("{scheduled} {timed}"))
+/// A guard needs more evidence for a step than it did in 0.2.0. So events are repeated for other subjects, up to a full batch.
+fn with_more_subjects(body: &Value) -> Value {
+    let events = body["events"].as_array().into_iter().flatten();
+    let is_of_guard = |event: &Value| {
+        event["id"]
+            .as_str()
+            .is_some_and(|id| id.starts_with("guarded-"))
+    };
+    let events = Vec::from_iter(events.filter(|event| is_of_guard(event)));
+    if events.is_empty() {
+        return body.clone();
+    }
+    let copies = (0..1_000 / events.len()).flat_map(|copy| {
+        events.iter().map(move |event| {
+            let mut event = Value::clone(event);
+            for name in ["id", "subject_key"] {
+                event[name] = format!("{}-{copy}", event[name].as_str().unwrap()).into();
+            }
+            event
+        })
     });
-    applied.await.unwrap();
-    for flag in ["suspended", "lapsed", "cancelled"] {
-        assert_eq!(policy(&released, flag).await["enabled"], false, "{flag}");
-    }
-}
-
-#[tokio::test]
-async fn its_tokens_keep_their_limits() {
-    let mut released = open().await;
-    let snapshot = "/v1/environments/compat/snapshot";
-    for (token, path, expected) in [
-        ("tokens/server", snapshot, 200),
-        ("tokens/server", "/v1/environments/production/snapshot", 403),
-        ("tokens/browser", snapshot, 403),
-        ("tokens/revoked", snapshot, 401),
-        ("tokens/expiring", snapshot, 200),
-    ] {
-        assert_eq!(status(&released, token, path).await, expected, "{token}");
-    }
-    released.set_clock(LATER);
-    assert_eq!(status(&released, "tokens/expiring", snapshot).await, 401);
-}
-
-#[tokio::test]
-async fn the_cli_uses_its_stored_sign_in() {
-    let released = open().await;
-    // Sign-ins are stored by URL, and this node has another port than the recorded one.
-    let file = "config/pennon/credentials.json";
-    let stored = released.text(file);
-    let sign_ins: BTreeMap<String, String> = serde_json::from_str(&stored).unwrap();
-    let url = sign_ins.keys().next().unwrap();
-    fs::write(released.path(file), stored.replace(url, &released.url())).unwrap();
-
-    let output = released
-        .command("whoami -o json")
-        .env_remove("PENNON_TOKEN_FILE")
-        .env("XDG_CONFIG_HOME", released.path("config"))
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{output:?}");
-    let session: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(session["name"], "alice@example.com");
-    assert_eq!(session["roles"]["production"], "approver");
+    serde_json::json!({"events": Value::from_iter(copies)})
 }
