@@ -4,17 +4,19 @@
 //! when it is ready and clients went on for a while. What must hold: the newer release starts on that
 //! data and talks with the older one; what was acknowledged is there (I9) and everything is linearizable
 //! throughout (I1, I2); the feature level of the cluster does not rise before the last node knows it, and
-//! then does; at the end all nodes have one digest (I4).
+//! then does; at the end all nodes have one digest (I4), and every approval and event as it was written.
 //!
 //! Nodes get no option that an older release may not know.
 //!
 //! Left out: going back, faults beside the upgrade, and so many writes that there are snapshots.
 
+mod approvals;
+mod events;
 mod old_clients;
 mod rollout;
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -29,6 +31,8 @@ use jepsen_like_tests::workloads::registers::{self, Plan};
 use jepsen_like_tests::{Failure, Result, binary, tool, until};
 use serde_json::{Value, json};
 
+use approvals::Approvals;
+use events::Events;
 use old_clients::OldClients;
 use rollout::Rollout;
 
@@ -47,7 +51,7 @@ const WRITES_MIN: usize = 20;
     after_help = "Exits with 0 when everything held, 1 when it did not, 2 when that cannot be said."
 )]
 struct Settings {
-    /// The `pennon` of the older release
+    /// The `pennon` of the older release, 0.3.0 or later
     old: PathBuf,
     /// That of the newer one [default: that of this workspace]
     new: Option<PathBuf>,
@@ -60,9 +64,6 @@ struct Settings {
     /// A compat/released_client program of any release; it streams and polls throughout. May be repeated
     #[arg(long, value_name = "PROGRAM")]
     old_client: Vec<PathBuf>,
-    /// Start a rollout before the upgrade, and continue it after each node. Needs 0.2.0 or later
-    #[arg(long)]
-    rollout: bool,
 }
 
 fn main() -> ExitCode {
@@ -148,15 +149,19 @@ async fn upgrade(
     work(recorder, between).await?;
     let before = level(cluster, 0).await?;
     let assignments = old.follow(cluster, 0, "").await?;
-    let rollout = match settings.rollout {
-        true => Some(Rollout::start(cluster).await?),
-        false => None,
-    };
+    let rollout = Rollout::start(cluster).await?;
+    let mut approvals = Approvals::start(cluster).await?;
+    let mut events = Events::start(cluster).await?;
+    approvals.write_through_all(cluster).await?;
+    events.write_through_all(cluster).await?;
     tool::print(format!("three nodes of the older release, {before}"))?;
     for at in 0..NODES {
         let began = Instant::now();
         cluster.process(at).terminate()?;
         cluster.process(at).ended(STEP_MAX).await?;
+        // The upgraded node must catch up on these.
+        approvals.write(cluster, (at + 1) % NODES).await?;
+        events.write(cluster, (at + 1) % NODES).await?;
         cluster.process(at).run_with(new);
         cluster.restart(at).await?;
         let away = began.elapsed();
@@ -168,27 +173,78 @@ async fn upgrade(
         tool::print(format!("n{} was away for {away:?}, then {now}", at + 1))?;
         old.kill_switch(cluster, at).await?;
         old.follow(cluster, at, &assignments).await?;
-        if let Some(rollout) = &rollout {
-            rollout.advance(cluster, at).await?;
-        }
+        rollout.advance(cluster, at).await?;
+        approvals.write_through_all(cluster).await?;
+        events.write_through_all(cluster).await?;
+        approvals.check(cluster).await?;
+        events.check(cluster).await?;
         if !last && now.cluster != before.cluster {
             return Err(Failure::new("the feature level rose before the last node"));
         }
     }
     let at = NODES - 1;
-    let cluster = &*cluster;
-    let risen = || async move {
-        let now = level(cluster, at).await.map_err(|why| why.to_string())?;
-        let done = now.cluster.is_some() && now.cluster == now.node;
-        done.then_some(now).ok_or_else(|| now.to_string())
-    };
-    let risen = until("the feature level of the newer release", STEP_MAX, risen).await?;
-    tool::print(format!("all are of the newer release, {risen}"))?;
+    let risen = supported_level(new)?;
+    await_level(cluster, risen).await?;
+    tool::print(format!("all nodes are upgraded, at feature level {risen}"))?;
     // From feature level 3 on, they also agree about a missing bucketing key.
     old.follow(cluster, at, &format!("off {assignments}"))
         .await?;
     old.kill_switch(cluster, at).await?;
-    work(recorder, between).await
+    approvals.write_through_all(cluster).await?;
+    events.write_through_all(cluster).await?;
+    work(recorder, between).await?;
+    approvals.check(cluster).await?;
+    events.check(cluster).await
+}
+
+/// The feature level that a binary prints with `--version`.
+fn supported_level(binary: &Path) -> Result<u64> {
+    let output = Command::new(binary).arg("--version").output()?;
+    let version = String::from_utf8_lossy(&output.stdout);
+    let level = version
+        .split_once("feature level ")
+        .and_then(|(_, rest)| rest.trim_end().strip_suffix(')')?.parse().ok());
+    level.ok_or_else(|| Failure::during("no feature level in --version", version))
+}
+
+/// Waits until every node reports that the cluster is at this feature level.
+async fn await_level(cluster: &Cluster, expected: u64) -> Result<()> {
+    for at in 0..NODES {
+        let what = format!("feature level {expected} on n{}", at + 1);
+        until(&what, STEP_MAX, async || match level(cluster, at).await {
+            Ok(now) if now.cluster == Some(expected) => Ok(()),
+            Ok(now) => Err(now.to_string()),
+            Err(why) => Err(why.to_string()),
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Waits until every node lists exactly the expected items, in any order. Items may have more fields.
+async fn await_items(cluster: &Cluster, path: &str, expected: &[Value]) -> Result<()> {
+    for at in 0..NODES {
+        until(&format!("{path} on n{}", at + 1), STEP_MAX, async || {
+            let page = send(cluster, at, Call::get(path)).await;
+            let page = page.map_err(|why| why.to_string())?;
+            let items = page["items"].as_array().ok_or("no items")?;
+            let is_listed = |one: &Value| items.iter().any(|item| has_fields(item, one));
+            if let Some(missing) = expected.iter().find(|one| !is_listed(one)) {
+                return Err(format!("{missing} is missing from {page}"));
+            }
+            if items.len() != expected.len() {
+                return Err(format!("expected {} items in {page}", expected.len()));
+            }
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+fn has_fields(item: &Value, fields: &Value) -> bool {
+    let fields = fields.as_object();
+    fields.is_some_and(|fields| fields.iter().all(|(name, value)| item[name] == *value))
 }
 
 /// Sends a request to one node, and returns the body of a successful response.
