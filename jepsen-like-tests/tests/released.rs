@@ -122,10 +122,17 @@ impl Released {
         .unwrap();
     }
 
-    /// Sends a request with the token in this file.
+    /// Sends a request with the token in this file. Waits for the event store, which opens after the node is ready.
     async fn send(&self, token: &str, call: Call) -> Answer {
         let call = call.header("authorization", &format!("Bearer {}", self.text(token)));
-        call.to(&self.address, WITHIN).await.unwrap()
+        let answer = until("an open event store", WITHIN, async || {
+            let answer = call.to(&self.address, WITHIN).await.unwrap();
+            match answer.slug().as_str() {
+                "not-ready" => Err(answer.shown()),
+                _ => Ok(answer),
+            }
+        });
+        answer.await.unwrap()
     }
 
     /// The body of a successful GET by the admin.
