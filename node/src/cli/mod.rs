@@ -180,9 +180,9 @@ fn warn_of_client_options_of_dev(matches: &ArgMatches, cli: &Cli) {
         let id = option.get_id().as_str();
         if id != "output" && dev.value_source(id) == Some(ValueSource::CommandLine) {
             let name = option.get_long().unwrap_or(id);
-            cli.connection.terminal().note(format!(
-"warning: pennon dev ignores --{name}, which applies to commands that connect to a cluster"
-));
+            let why = "it applies to commands that connect to a cluster";
+            let text = format!("warning: pennon dev ignores --{name}: {why}");
+            cli.connection.terminal().note(text);
         }
     }
 }

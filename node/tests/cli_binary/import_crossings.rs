@@ -62,10 +62,9 @@ fn an_earlier_import_that_still_waits_is_named() {
 #[test]
 fn repeating_an_import_that_still_waits_succeeds() {
     let node = node();
-    for (environment, file) in [
-        ("prod", flagd("ENABLED", "y")),
-        ("dev", flagd("DISABLED", "x")),
-    ] {
+    let mut retargeted = flagd("ENABLED", "x");
+    retargeted["flags"]["f"]["defaultVariant"] = json!("b");
+    for (environment, file) in [("prod", retargeted), ("dev", flagd("DISABLED", "x"))] {
         let now = format!("--from flagd -e {environment} --prefix {environment}.");
         let later = format!("{now} {LATER}");
         import(&node, &now, &flagd("ENABLED", "x")).exits(0);

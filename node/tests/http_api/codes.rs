@@ -122,7 +122,7 @@ async fn a_promotion_over_a_shared_segment_keeps_its_words() {
     api.create(test, json!({})).await;
     api.create(
         &format!("{test}/segments/beta"),
-        json!({"description": "other"}),
+        json!({"included": ["other"]}),
     )
     .await;
     let clause = json!({"op": "in_segment", "values": ["beta"]});

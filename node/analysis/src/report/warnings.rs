@@ -12,10 +12,9 @@ pub(super) fn warnings(report: Report<'_>, results: &ExperimentResults) -> Vec<W
     let incomplete = sums.incomplete.iter().cloned();
     let mut warnings = Vec::from_iter(incomplete.map(|why| Code::IncompleteEvents.warning(why)));
     if sums.multiple_variants > subjects / 99 {
-        warnings.push(
-            Code::MultipleVariants.warning("more than 1% of the subjects saw several variants; check that subject keys are stable"
-                .into()),
-        );
+        let text =
+            "more than 1% of the subjects saw several variants; check that subject keys are stable";
+        warnings.push(Code::MultipleVariants.warning(text.into()));
     }
     if sums.unknown_variant > 0 {
         warnings.push(Code::UnknownVariant.warning(format!(

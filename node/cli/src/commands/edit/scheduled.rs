@@ -69,9 +69,9 @@ impl ReviewArgs {
             return terminal.result(&json!(preview), "nothing to change");
         }
         if !self.subjects.is_empty() {
-            warnings.push(Code::Note.warning("test subjects are not evaluated for an edit that follows other scheduled changes"
-                    .into(),
-            ));
+            let text =
+                "test subjects are not evaluated for an edit that follows other scheduled changes";
+            warnings.push(Code::Note.warning(text.into()));
         }
         let name = ObjectName::new(Kind::Environment.as_str(), None, &policy.scope.env);
         let environment: Environment = decode(&asking.get(&name).await?.value)?;
