@@ -102,16 +102,17 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let after = call.param("after").map(str::to_owned);
     let (core, caller) = (call.core()?, call.caller.clone());
     let filter = flag_filter(&call);
-    let trims_rollouts = kind == Kind::Pending && compat::is_release_0_2(&call);
+    let is_release_0_2 = compat::is_release_0_2(&call);
+    let trims_rollouts = is_release_0_2 && kind == Kind::Pending;
+    // That release expects only configurations in the list of autopilots.
+    let omitted = is_release_0_2.then(MemberRecord::object);
     let text = core
         .compute(move || {
             let objects = view.objects_of(kind, environment.as_ref(), after.as_deref());
             let objects = objects.filter(|(id, _)| {
                 !filter.is_set() || document(&view, id).is_some_and(|flag| filter.matches(&flag))
             });
-            // Its value is no `AutopilotConfig`, which is what that list holds.
-            let members = MemberRecord::object();
-            let objects = objects.filter(|(id, _)| **id != members);
+            let objects = objects.filter(|(id, _)| Some(*id) != omitted.as_ref());
             // Of all environments, say.
             page(
                 &view,
