@@ -548,7 +548,8 @@ fn write_kept(bytes: &mut Vec<u8>, offset: u64, written: &[u8], kept: Kept) {
     let mut put = |from: usize, piece: &[u8]| {
         let start = to_usize(offset) + from;
         if bytes.len() < start + piece.len() {
-            bytes.resize(start + piece.len(), 0);
+            // In a debug build, `resize` writes byte by byte, which takes a tenth of a simulation's time.
+            bytes.extend_from_slice(&vec![0; start + piece.len() - bytes.len()]);
         }
         bytes[start..start + piece.len()].copy_from_slice(piece);
     };
