@@ -1,7 +1,7 @@
 //! Who may depend on whom, and what lies at the top of the repository.
 //!
 //! What must hold: crates depend on each other only along the arrows of ARCHITECTURE.md; openraft
-//! and sled are named by raft-store alone, axum by node, and an example of the client; what applications link stays small
+//! and sled are named by raft-store alone, axum by the server, `pennon login` and an example of the client; what applications link stays small
 //! and free of all three; the evaluator is pure. Nothing at the top level but what belongs there,
 //! and no file sends anybody to a package registry of its own.
 
@@ -69,7 +69,7 @@ const NODE_CRATES: &[&str] = &[
 const OWNED: [(&str, &[&str]); 3] = [
     ("openraft", &["pennon-raft-store"]),
     ("sled", &["pennon-raft-store"]),
-    ("axum", &["pennon-server", "pennon-client"]),
+    ("axum", &["pennon-server", "pennon-cli", "pennon-client"]),
 ];
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
