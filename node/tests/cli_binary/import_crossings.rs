@@ -60,22 +60,6 @@ fn an_earlier_import_that_still_waits_is_named() {
 }
 
 #[test]
-fn repeating_an_import_that_still_waits_succeeds() {
-    let node = node();
-    let mut retargeted = flagd("ENABLED", "x");
-    retargeted["flags"]["f"]["defaultVariant"] = json!("b");
-    for (environment, file) in [("prod", retargeted), ("dev", flagd("DISABLED", "x"))] {
-        let now = format!("--from flagd -e {environment} --prefix {environment}.");
-        let later = format!("{now} {LATER}");
-        import(&node, &now, &flagd("ENABLED", "x")).exits(0);
-        import(&node, &later, &file).exits(0);
-        import(&node, &later, &file)
-            .exits(0)
-            .prints("an earlier import waits");
-    }
-}
-
-#[test]
 fn a_scheduled_import_keeps_its_values_from_another_environment() {
     let (node, first) = (node(), flagd("ENABLED", "prod"));
     node.run("env create prod").exits(0);

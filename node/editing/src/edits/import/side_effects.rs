@@ -2,7 +2,7 @@
 
 use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::values::{PendingOp, PendingState, PendingWrite};
+use pennon_raft_store::values::PendingState;
 use serde_json::json;
 
 use super::Planner;
@@ -46,21 +46,6 @@ impl Planner<'_> {
         }
     }
 
-    /// Whether this import makes the same write as a pending change.
-    fn repeats(&self, write: &PendingWrite) -> bool {
-        let Some(object) = write.object() else {
-            return false;
-        };
-        let switched = self.switched.get(&object);
-        match (write.op, self.written.get(&object)) {
-            (PendingOp::Put, Some(Some(value))) => *value == write.value,
-            (PendingOp::Put, None) => switched == Some(&write.value),
-            (PendingOp::Disable, _) => switched.is_some(),
-            (PendingOp::Delete, Some(None)) => true,
-            _ => false,
-        }
-    }
-
     /// Names the flags that a pending change will later set to an older file's state, or turn on against the vendor.
     pub(super) fn report_pending(&mut self) {
         let import = self.import;
@@ -78,7 +63,6 @@ impl Planner<'_> {
                     Some(_) if change.environments.iter().any(is_here) => import.policy(&write.key),
                     _ => continue,
                 };
-                let is_repeated = self.repeats(write);
                 let Some(verdict) = self.verdicts.get_mut(&object) else {
                     continue;
                 };
@@ -88,7 +72,7 @@ impl Planner<'_> {
                     ));
                 } else if is_import {
                     let why = format!("an earlier import waits in pending change {key}");
-                    verdict.differs |= !is_repeated;
+                    verdict.differs = true;
                     if !verdict.details.contains(&why) {
                         verdict.details.push(why);
                     }
