@@ -69,12 +69,16 @@ async fn raise(membership: &Membership) {
     )
     .await
     {
-        Ok(Ok(_)) => tracing::info!(before, level, "raised the cluster's feature level"),
+        Ok(Ok(_)) => tracing::info!(
+            before,
+            feature_level = level,
+            "raised the cluster's feature level"
+        ),
         Ok(Err(why)) => {
-            tracing::info!(%why, level, "failed to raise the feature level; will retry")
+            tracing::info!(%why, feature_level = level, "failed to raise the feature level; will retry")
         }
         Err(_) => tracing::info!(
-            level,
+            feature_level = level,
             "timed out raising the feature level; the outcome is unknown"
         ),
     }
