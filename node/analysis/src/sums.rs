@@ -26,7 +26,7 @@ pub struct Summed {
     pub sums: PhaseSums,
     /// Some keys of the subjects.
     pub exposed_keys: Vec<String>,
-    /// By metric, some keys of its unmatched outcomes, if [`has_many_unmatched`].
+    /// By metric, some keys of its unmatched outcomes, if `has_many_unmatched`.
     pub unmatched_keys: BTreeMap<String, Vec<String>>,
     /// Whether events were evicted that the sums need.
     pub lacks_events: bool,
