@@ -1,4 +1,4 @@
-//! How events and side records hold their fields below feature level 11, where they have no [tail](crate::tail).
+//! How events and side records hold their fields below feature level 11, where they have no [tail].
 
 use smol_str::format_smolstr;
 

@@ -17,7 +17,7 @@ const CONTEXT: Field<Context> = Field::new("c");
 /// An exposure or an outcome. The layout is frozen as record format 2. Scans borrow the strings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event<S = SmolStr> {
-    /// Unique among the exposures of the environment, or among the outcomes of one metric. The event's [tail](crate::tail)
+    /// Unique among the exposures of the environment, or among the outcomes of one metric. The event's [tail]
     /// follows it. To show it, use [`Event::sent_id`].
     pub id: S,
     /// The environment.

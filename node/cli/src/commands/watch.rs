@@ -2,7 +2,7 @@
 //!
 //! The stream is that of `pennon-client`, so what is seen here is what an application sees: the
 //! version it holds, how old that can be, and every reconnect. What changed at a version is asked
-//! of the nodes as a delta from the version shown last ([`Seen`], pure); changes that came in one
+//! of the nodes as a delta from the version shown last (`Seen`, pure); changes that came in one
 //! step are shown in the order of their versions.
 //!
 //! What must hold: no change is left out or shown twice, also across reconnects (I8).

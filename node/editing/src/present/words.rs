@@ -1,6 +1,6 @@
 //! The parts of a policy in words.
 //!
-//! [`condition`] and [`exact_serve`] give different text for parts that treat any subject differently, so a diff of the
+//! `condition` and `exact_serve` give different text for parts that treat any subject differently, so a diff of the
 //! text hides nothing.
 
 use std::borrow::Cow;

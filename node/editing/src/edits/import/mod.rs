@@ -1,9 +1,9 @@
 //! Plans an import: merges a vendor's translated flags into what a cluster or a directory has. Pure.
 //!
-//! - Each field is merged three ways, against the [`record`] of the last import. A local edit stays, and is reported.
+//! - Each field is merged three ways, against the `record` of the last import. A local edit stays, and is reported.
 //! - A flag that is off at the vendor is disabled, whatever else happens to it.
-//! - Definitions are shared, so [`definition`] changes nothing that another environment uses.
-//! - Objects of another [`source`] are left alone, and so is what would use them.
+//! - Definitions are shared, so `definition` changes nothing that another environment uses.
+//! - Objects of another `source` are left alone, and so is what would use them.
 
 mod definition;
 mod existing;
