@@ -132,6 +132,8 @@ impl Cluster {
 
     /// Starts nodes on disks that may hold something already.
     async fn on(disks: Vec<MemoryDisk>, raft: RaftOptions) -> Self {
+        // Seeds the election timeouts, so that a rare split vote does not decide a test.
+        pennon_raft_store::dice::load(0);
         let size = disks.len();
         let mut cluster = Self {
             network: MemoryNetwork::new(),

@@ -119,7 +119,11 @@ async fn two_leaders_in_one_term_after(writes: u32) -> (Cluster, usize) {
     kill(&mut cluster, restored).await;
     cluster.disks[restored] = old;
     cluster.start_node(restored).await;
+    // With equal timeouts both could stand at once, and the split vote would skip the first leader's term.
+    cluster.raft.election_min = Duration::from_secs(3);
+    cluster.raft.election_max = Duration::from_secs(4);
     cluster.start_node(lagging).await;
+    cluster.raft = RaftOptions::default();
     let second = cluster.core(cluster.leader().await).await;
     assert_eq!(write_flags(&second, 10..13).await[2].1, last);
     assert_eq!(second.status().term, term);
