@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use tempfile::{NamedTempFile, TempPath};
@@ -17,15 +17,9 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Starts a file with the permissions of `target`, or the default ones if that does not exist.
+    /// Starts a file with the permissions of any new file, whatever those of `target` are.
     pub fn new(target: &Path, temporary: &Path) -> io::Result<Self> {
-        let Ok(old) = fs::metadata(target) else {
-            return Self::with_mode(target, temporary, 0o666);
-        };
-        let new = Self::with_mode(target, temporary, old.permissions().mode())?;
-        // Restores what the umask removed. Some file systems refuse, and the file is then no more open than before.
-        let _ = new.file().set_permissions(old.permissions());
-        Ok(new)
+        Self::with_mode(target, temporary, 0o666)
     }
 
     /// Starts a file with this mode, less the umask.
@@ -58,6 +52,7 @@ impl Replacement {
 #[cfg(test)]
 mod tests {
     use std::io::Write;
+    use std::os::unix::fs::PermissionsExt;
 
     use tempfile::TempDir;
 
@@ -78,16 +73,16 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_file_keeps_its_permissions() {
-        for mode in [0o600, 0o666] {
-            let directory = TempDir::new().unwrap();
-            let [target, temporary] = files(&directory, mode);
-            let new = Replacement::new(&target, &temporary).unwrap();
-            new.file().write_all(b"new").unwrap();
-            new.commit().unwrap();
-            assert_eq!(fs::read(&target).unwrap(), b"new");
-            assert_eq!(mode_of(&target), mode);
-        }
+    fn a_replaced_file_has_the_permissions_of_a_new_one() {
+        let directory = TempDir::new().unwrap();
+        let plain = directory.path().join("plain");
+        fs::write(&plain, "").unwrap();
+        let [target, temporary] = files(&directory, 0o700);
+        let new = Replacement::new(&target, &temporary).unwrap();
+        new.file().write_all(b"new").unwrap();
+        new.commit().unwrap();
+        assert_eq!(fs::read(&target).unwrap(), b"new");
+        assert_eq!(mode_of(&target), mode_of(&plain));
     }
 
     #[test]
