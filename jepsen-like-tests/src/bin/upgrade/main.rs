@@ -64,6 +64,9 @@ struct Settings {
     /// A compat/released_client program of any release; it streams and polls throughout. May be repeated
     #[arg(long, value_name = "PROGRAM")]
     old_client: Vec<PathBuf>,
+    /// Has no effect: a rollout is always in progress
+    #[arg(long = "rollout", hide = true)]
+    _rollout: bool,
 }
 
 fn main() -> ExitCode {
