@@ -102,7 +102,11 @@ fn remove_guard_reports(response: &mut Value) {
         .count();
     items.drain(..reports);
     for item in items {
-        if item["value"]["state"] != "active" || item["value"]["rollout"].is_null() {
+        let rollout = &item["value"]["rollout"];
+        let is_guarded = ["guards", "metric", "query"]
+            .iter()
+            .any(|name| !rollout[name].is_null());
+        if item["value"]["state"] != "active" || !is_guarded {
             continue;
         }
         for name in ["version", "updated_at", "updated_by"] {
