@@ -30,8 +30,7 @@ use crate::exposures::{ExposureOptions, Exposures, Loss, LossCause};
 use crate::history::{History, HistoryOptions, Keep, MemoryHistory};
 use crate::machine::Machine;
 use crate::model::command::{ClusterId, Expected, ObjectId};
-use crate::model::level::Features;
-use crate::model::level::TAILS;
+use crate::model::level::{Features, TAILS, TooOld};
 use crate::model::values::Webhook;
 use crate::plan::{AskedWrite, Operation, RequestedWrite};
 use crate::storage::codec::BODY_LEN_MAX;
@@ -78,6 +77,16 @@ fn of_file(why: &SnapshotError) -> String {
     text.strip_prefix("snapshot ").unwrap_or(&text).to_owned()
 }
 
+fn unloadable(why: io::Error) -> BackupError {
+    BackupError::Content(match why.downcast() {
+        Ok(TooOld { found, known }) => format!(
+            "the backup has feature level {found}, but this release supports up to {known}; \
+             use the pennon binary of the cluster's release"
+        ),
+        Err(why) => why.to_string(),
+    })
+}
+
 impl Backup {
     /// Opens a file and checks all of it: every crc, and the digest over the state.
     ///
@@ -85,9 +94,8 @@ impl Backup {
     /// See [`BackupError`].
     pub fn open(disk: &dyn Disk, path: &str) -> Result<Self, BackupError> {
         let reader = SnapshotReader::open(disk, path)?;
-        let content = |why: io::Error| BackupError::Content(why.to_string());
-        let head = head_of(&reader).map_err(content)?;
-        let machine = load_machine(&head, &reader, Features::THIS).map_err(content)?;
+        let head = head_of(&reader).map_err(unloadable)?;
+        let machine = load_machine(&head, &reader, Features::THIS).map_err(unloadable)?;
         Ok(Self { reader, machine })
     }
 

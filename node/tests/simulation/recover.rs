@@ -6,6 +6,7 @@ use pennon_client::{Client, StalePolicy, Subject};
 use pennon_raft_store::backup::{Backup, FirstNode, Recovered, Source, VERSIONS_SKIPPED, recover};
 use pennon_raft_store::command::{Change, ClusterId};
 use pennon_raft_store::disk::{Disk, Open};
+use pennon_raft_store::level::{FEATURE_LEVEL, Features};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::raft::Member;
 
@@ -43,12 +44,17 @@ fn objects(view: &View) -> BTreeMap<ObjectId, (Version, Arc<str>)> {
 
 /// A backup of what a node has now.
 pub(crate) async fn backup_of(core: &Core) -> Backup {
+    Backup::open(&backup_file(core).await, "b").unwrap()
+}
+
+/// A disk with that backup in the file `b`.
+async fn backup_file(core: &Core) -> MemoryDisk {
     let (bytes, info) = core.backup(core.view(), Vec::new()).await.unwrap();
     assert_eq!(info.bytes, bytes.len() as u64);
     let disk = MemoryDisk::new();
     let file = disk.open("b", Open::CreateNew).unwrap();
     file.write_at(&bytes, 0).unwrap();
-    Backup::open(&disk, "b").unwrap()
+    disk
 }
 
 async fn history_of(core: &Core) -> Vec<Change> {
@@ -217,4 +223,26 @@ fn nothing_is_written_where_something_was() {
     let to: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
     let refused = recover(&Source::Node(&empty), &to, &first()).unwrap_err();
     assert!(refused.to_string().contains("no node data"), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_backup_of_a_later_release_asks_for_its_cli() {
+    let mut cluster = Cluster::on(Vec::new(), RaftOptions::default()).await;
+    cluster.disks.push(MemoryDisk::new());
+    cluster.nodes.push(None);
+    let options = NodeOptions {
+        features: Features::simulated(FEATURE_LEVEL + 1, &[]),
+        ..NodeOptions::single("n0")
+    };
+    cluster.start_with(0, options).await;
+    let core = cluster.core(0).await;
+    pause(5).await;
+    let why = Backup::open(&backup_file(&core).await, "b").unwrap_err();
+    let expected = format!(
+        "the backup has feature level {}, but this release supports up to {FEATURE_LEVEL}; \
+         use the pennon binary of the cluster's release",
+        FEATURE_LEVEL + 1
+    );
+    assert_eq!(why.to_string(), expected);
+    cluster.stop().await;
 }
