@@ -17,15 +17,19 @@ pub(super) fn is_release_0_2(call: &Call) -> bool {
     )
 }
 
-/// A pending change without the later fields of its rollout; `None` if it has no rollout.
+/// Removes the later fields from the rollout of a pending change; that CLI refuses a whole response for one of them.
 ///
-/// That CLI refuses a whole list for one unknown field, and needs the list to pause or abort any rollout. Use this only in
-/// lists: an approver reads the single change, and must not be shown a part of it.
+/// This is for lists and the results of actions. An approver reads the single change, and must not be shown a part of it.
+pub(super) fn trim_rollout(change: &mut Value) {
+    if let Some(Value::Object(rollout)) = change.get_mut("rollout") {
+        rollout.retain(|name, _| ROLLOUT_FIELDS.split(' ').any(|known| known == name));
+    }
+}
+
+/// A pending change as that CLI can list it; `None` if it cannot be parsed, and is listed as it is stored.
 pub(super) fn listed_rollout(change: &Object) -> Option<Object> {
-    // A value that cannot be parsed is listed as it is stored.
     let mut value: Value = serde_json::from_str(&change.value).ok()?;
-    let rollout = value.get_mut("rollout")?.as_object_mut()?;
-    rollout.retain(|name, _| ROLLOUT_FIELDS.split(' ').any(|known| known == name));
+    trim_rollout(&mut value);
     Some(Object {
         value: value.to_string().into(),
         ..change.clone()

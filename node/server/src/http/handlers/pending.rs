@@ -22,7 +22,7 @@ use pennon_raft_store::values::{
 use serde_json::Value;
 
 use super::warnings::events_deleted_by;
-use super::{objects, preview, write};
+use super::{compat, objects, preview, write};
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -279,8 +279,11 @@ async fn commit(
     )
     .await;
     let view = core.view();
-    let change = Some(stored::value(&view, &object))
-        .filter(|value| view.version() >= decided.version && !value.is_null());
+    let mut value = stored::value(&view, &object);
+    if compat::is_release_0_2(call) {
+        compat::trim_rollout(&mut value);
+    }
+    let change = Some(value).filter(|value| view.version() >= decided.version && !value.is_null());
     let caller = call.caller.clone();
     let id = object.clone();
     let node = core.clone();
