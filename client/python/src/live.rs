@@ -96,6 +96,8 @@ impl Live {
         if !task.is_inherited() {
             let is_settled = || !task.is_settling.load(Ordering::Acquire);
             py.detach(|| wait_until(is_settled, self.fork_timeout));
+            // The callback thread ends the wait too, but on a busy machine so late that the next call would wait again.
+            task.is_settling.store(false, Ordering::Release);
         }
         None
     }
