@@ -24,8 +24,11 @@ use super::{HistoryOptions, HistoryRecord, Keep, entry_bytes, record_bytes};
 /// Records refilled at a time.
 const CHUNK_LEN_MAX: usize = 512;
 const CHUNK_BYTES_MAX: usize = 1 << 20;
-/// Written since the last flush; bounds what sled keeps in memory.
-const FLUSH_BYTES: usize = 4 << 20;
+/// Written since the last flush. Bounds sled's memory, and makes it rare that seven of its buffers wait for the disk.
+/// It can deadlock then: each of its seven threads waits for a lock whose holder waits for an eighth job.
+const FLUSH_BYTES: usize = 256 << 10;
+/// Written between two measurements of the directory.
+const MEASURE_BYTES: usize = 4 << 20;
 /// What the keys of a record and its object's count take, about.
 const RECORD_OVERHEAD: usize = 200;
 
@@ -55,6 +58,8 @@ pub(super) struct Writer {
     synced_blobs: BTreeSet<PathBuf>,
     /// Bytes written since sled was last flushed.
     unflushed: usize,
+    /// Bytes flushed since the directory was last measured.
+    unmeasured: usize,
     /// What it takes of the disk is only looked at beyond this. Doubled with each look, which reads
     /// everything.
     disk_min: u64,
@@ -97,6 +102,7 @@ impl Writer {
             span,
             synced_blobs: BTreeSet::new(),
             unflushed: 0,
+            unmeasured: 0,
             disk_min: options.rebuild_min_bytes,
             outgrown: false,
         };
@@ -285,7 +291,10 @@ impl Writer {
             // sled takes batches faster than it writes them, and keeps the rest in memory without
             // bound. Waiting here is what fills the queue and slows the caller.
             self.store.db()?.flush().map_err(trouble)?;
-            self.unflushed = 0;
+            self.unmeasured += std::mem::take(&mut self.unflushed);
+        }
+        if self.unmeasured >= MEASURE_BYTES {
+            self.unmeasured = 0;
             self.measure()?;
         }
         Ok(())
