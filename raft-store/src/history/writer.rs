@@ -24,9 +24,11 @@ use super::{HistoryOptions, HistoryRecord, Keep, entry_bytes, record_bytes};
 /// Records refilled at a time.
 const CHUNK_LEN_MAX: usize = 512;
 const CHUNK_BYTES_MAX: usize = 1 << 20;
-/// Written since the last flush. Bounds sled's memory, and makes it rare that seven of its buffers wait for the disk.
-/// It can deadlock then: each of its seven threads waits for a lock whose holder waits for an eighth job.
+/// Written since the last flush. It bounds sled's memory.
 const FLUSH_BYTES: usize = 256 << 10;
+/// Each batch seals a buffer. With seven waiting for the disk, sled can deadlock: each of its seven threads waits for a
+/// lock whose holder waits for an eighth job.
+const FLUSH_BATCHES: usize = 4;
 /// Written between two measurements of the directory.
 const MEASURE_BYTES: usize = 4 << 20;
 /// What the keys of a record and its object's count take, about.
@@ -58,6 +60,8 @@ pub(super) struct Writer {
     synced_blobs: BTreeSet<PathBuf>,
     /// Bytes written since sled was last flushed.
     unflushed: usize,
+    /// Batches written since then.
+    unflushed_batches: usize,
     /// Bytes flushed since the directory was last measured.
     unmeasured: usize,
     /// What it takes of the disk is only looked at beyond this. Doubled with each look, which reads
@@ -102,6 +106,7 @@ impl Writer {
             span,
             synced_blobs: BTreeSet::new(),
             unflushed: 0,
+            unflushed_batches: 0,
             unmeasured: 0,
             disk_min: options.rebuild_min_bytes,
             outgrown: false,
@@ -287,10 +292,12 @@ impl Writer {
         removed.iter().for_each(|id| index.remove(&id.1, id.0));
         drop(index);
         self.unflushed += bytes;
-        if self.unflushed >= FLUSH_BYTES {
+        self.unflushed_batches += 1;
+        if self.unflushed >= FLUSH_BYTES || self.unflushed_batches >= FLUSH_BATCHES {
             // sled takes batches faster than it writes them, and keeps the rest in memory without
             // bound. Waiting here is what fills the queue and slows the caller.
             self.store.db()?.flush().map_err(trouble)?;
+            self.unflushed_batches = 0;
             self.unmeasured += std::mem::take(&mut self.unflushed);
         }
         if self.unmeasured >= MEASURE_BYTES {
