@@ -35,11 +35,12 @@ use crate::consensus::rpc::{
     Envelope, Network, SnapshotChunk, SnapshotReply, decode, encode, wire,
 };
 use crate::consensus::state_machine::{
-    Shared, SnapshotFile, StateMachine, header_of, read_meta, write_records,
+    Shared, SnapshotFile, StateMachine, header_of, read_meta, write_records_with,
 };
 use crate::consensus::types::{Payload, RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
 use crate::history::History;
 use crate::machine::{Answer, View};
+use crate::model::line::Line;
 use crate::model::command::ClusterId;
 use crate::model::level::Features;
 use crate::storage::disk::Space;
@@ -405,6 +406,20 @@ impl Raft {
         view: View,
         out: W,
     ) -> io::Result<(W, SnapshotInfo)> {
+        self.backup_at_level(view, None, out).await
+    }
+
+    /// As [`Self::backup`]. With a feature level, it leaves out what a release of that level cannot read.
+    ///
+    /// # Errors
+    /// As there.
+    #[doc(hidden)]
+    pub async fn backup_at_level<W: io::Write + Send + 'static>(
+        &self,
+        view: View,
+        level: Option<u32>,
+        out: W,
+    ) -> io::Result<(W, SnapshotInfo)> {
         let membership = self
             .inner
             .metrics()
@@ -413,9 +428,14 @@ impl Raft {
             .clone();
         let history = self.shared.history.clone();
         let work = move || {
+            let level = level.filter(|level| *level < view.level());
+            let view = level.map_or(view.clone(), |level| view.at_level(level).into());
             let header = header_of(&view, &membership)?;
             let mut out = SnapshotEncoder::new(out, view.version().get(), &header)?;
-            write_records(&view, history.as_ref(), &mut out)?;
+            write_records_with(&view, history.as_ref(), &mut out, |body| match level {
+                Some(level) => Line::at_level(body, level).map_err(io::Error::other),
+                None => Ok(Some(body)),
+            })?;
             out.finish()
         };
         self.shared.blocking.run(work).await?

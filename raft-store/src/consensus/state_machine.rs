@@ -492,6 +492,16 @@ pub(crate) fn write_records<W: io::Write>(
     history: &dyn History,
     out: &mut SnapshotEncoder<W>,
 ) -> io::Result<()> {
+    write_records_with(machine, history, out, |body| Ok(Some(body)))
+}
+
+/// As [`write_records`]. `convert` replaces or drops each line of the history.
+pub(crate) fn write_records_with<W: io::Write>(
+    machine: &Machine,
+    history: &dyn History,
+    out: &mut SnapshotEncoder<W>,
+    convert: impl Fn(Bytes) -> io::Result<Option<Bytes>>,
+) -> io::Result<()> {
     // First: when the history waits for space, all of this is done again.
     history.drain()?;
     for record in machine.records() {
@@ -511,7 +521,10 @@ pub(crate) fn write_records<W: io::Write>(
         out.push(&[CREATION_TAG, &body].concat())?;
     }
     history.for_each_up_to(machine.version().get(), &mut |line: HistoryRecord| {
-        let line = SnapshotRecord::History(line.object, line.version, line.body);
+        let Some(body) = convert(line.body)? else {
+            return Ok(());
+        };
+        let line = SnapshotRecord::History(line.object, line.version, body);
         out.push(&record_bytes(&line)?)
     })
 }

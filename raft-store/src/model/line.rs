@@ -62,6 +62,22 @@ impl Line {
         )
     }
 
+    /// An encoded line for a release of a lower feature level; `None` if that lacks the kind.
+    pub(crate) fn at_level(body: Bytes, level: u32) -> Result<Option<Bytes>, Unreadable> {
+        let mut line = Self::decode(&body)?;
+        if line.change.object.stored_kind().spec().level > level {
+            return Ok(None);
+        }
+        let Some(origin) = line.change.origin.downgraded(level) else {
+            return Ok(Some(body));
+        };
+        line.change.origin = origin;
+        match body.first() {
+            Some(&PATCHED_FORMAT) => codec::encode(PATCHED_FORMAT, &line).map(Some),
+            _ => codec::encode(CHANGE_FORMAT, &line.change).map(Some),
+        }
+    }
+
     pub(crate) fn decode(body: &[u8]) -> Result<Self, Unreadable> {
         match body.first() {
             Some(&PATCHED_FORMAT) => codec::decode(PATCHED_FORMAT, body),

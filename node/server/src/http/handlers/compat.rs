@@ -1,7 +1,8 @@
-//! Responses for the CLI of release 0.2.0.
+//! Responses for the CLIs of earlier releases.
 
 use http::header::USER_AGENT;
-use pennon_raft_store::machine::Object;
+use pennon_raft_store::level::PROJECTS;
+use pennon_raft_store::machine::{Machine, Object};
 use serde_json::Value;
 
 use crate::http::framework::call::Call;
@@ -15,6 +16,18 @@ pub(super) fn is_release_0_2(call: &Call) -> bool {
         call.header(USER_AGENT.as_str()),
         Ok(Some("pennon-client/0.1.0"))
     )
+}
+
+/// The feature level of a backup, if not the cluster's. The CLI of release 0.3.0 keeps only a file that it can load.
+pub(super) fn backup_level(call: &Call, view: &Machine) -> Option<u32> {
+    let agent = call.header(USER_AGENT.as_str()).ok()??;
+    if agent != "pennon-client/0.3.0" || view.level() <= PROJECTS {
+        return None;
+    }
+    tracing::warn!(
+        "a backup for the CLI of 0.3.0 lacks the data of later releases; upgrade that CLI"
+    );
+    Some(PROJECTS)
 }
 
 /// Removes the later fields from the rollout of a pending change; that CLI refuses a whole response for one of them.
