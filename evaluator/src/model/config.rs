@@ -237,12 +237,13 @@ pub struct Environment {
 }
 
 impl Environment {
-    const FIELDS: [&'static str; 6] = [
+    const FIELDS: [&'static str; 7] = [
         "key",
         "name",
         "description",
         "protected",
         "require_approval",
+        "hold_disables",
         "staleness_bound_ms",
     ];
     /// The staleness bound of an environment that does not name one.
@@ -275,8 +276,9 @@ impl Environment {
             let at = fields.at.key("staleness_bound_ms");
             fault::integer(value, &at, Self::STALENESS_BOUND_MS_RANGE, faults)
         });
-        // Only the store reads it.
+        // Only the store reads these.
         fields.boolean_or("require_approval", false, faults);
+        fields.boolean_or("hold_disables", false, faults);
         Some(Environment {
             name: fields.string("name", faults),
             description: fields.string("description", faults).unwrap_or_default(),

@@ -40,9 +40,9 @@ use crate::consensus::state_machine::{
 use crate::consensus::types::{Payload, RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
 use crate::history::History;
 use crate::machine::{Answer, View};
-use crate::model::line::Line;
 use crate::model::command::ClusterId;
 use crate::model::level::Features;
+use crate::model::line::Line;
 use crate::storage::disk::Space;
 use crate::storage::log::{LogId, LogStore};
 use crate::storage::snapshot_file::{

@@ -134,6 +134,13 @@ impl Machine {
         Some(self)
     }
 
+    /// A machine without objects, at the same version and feature level.
+    pub(crate) fn emptied(&self) -> Self {
+        let mut empty = Self::from_head(&self.head());
+        empty.raise(self.level);
+        empty
+    }
+
     /// What a release of a lower feature level can load of this state. It lacks later kinds, and the remembered requests
     /// that may name them.
     pub(crate) fn at_level(&self, level: u32) -> Self {

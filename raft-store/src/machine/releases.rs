@@ -8,7 +8,9 @@ use serde_json::Value;
 
 use super::Machine;
 use crate::model::command::{Kind, ObjectId};
-use crate::model::values::{Obstacle, PendingChange, PendingState, StoredValue};
+use crate::model::values::{KillSwitch, Obstacle, PendingChange, PendingState, StoredValue};
+
+type Users = OrdMap<ObjectId, OrdSet<(ObjectId, Arc<str>)>>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Releases {
@@ -19,7 +21,9 @@ pub(super) struct Releases {
     lapsed: OrdMap<Arc<str>, Arc<PendingChange>>,
     by_object: OrdSet<(ObjectId, Arc<str>)>,
     /// By segment or prerequisite policy, the objects that will use it, each with its pending change.
-    future_users: OrdMap<ObjectId, OrdSet<(ObjectId, Arc<str>)>>,
+    future_users: Users,
+    /// The same for what a change has shown that its policies use.
+    bound: Users,
     /// The length of their values.
     bytes: usize,
 }
@@ -38,14 +42,8 @@ impl Releases {
             for object in was.objects() {
                 self.by_object.remove(&(object, id.key_arc()));
             }
-            for (used, user) in dependencies(&was) {
-                if let Some(users) = self.future_users.get_mut(&used) {
-                    users.remove(&(user, id.key_arc()));
-                    if users.is_empty() {
-                        self.future_users.remove(&used);
-                    }
-                }
-            }
+            remove_users(&mut self.future_users, id, dependencies(&was));
+            remove_users(&mut self.bound, id, bindings(&was));
         }
         self.lapsed.remove(id.key());
         let Some(change) = now.and_then(|text| PendingChange::parse(text).ok()) else {
@@ -57,13 +55,46 @@ impl Releases {
             self.bytes += now.map_or(0, str::len);
             self.by_object
                 .extend(change.objects().map(|object| (object, id.key_arc())));
-            for (used, user) in dependencies(&change) {
-                let users = self.future_users.entry(used).or_default();
-                users.insert((user, id.key_arc()));
-            }
+            add_users(&mut self.future_users, id, dependencies(&change));
+            add_users(&mut self.bound, id, bindings(&change));
             self.unfinished.insert(id.key_arc(), Arc::new(change));
         }
     }
+}
+
+fn add_users(all: &mut Users, change: &ObjectId, uses: impl Iterator<Item = (ObjectId, ObjectId)>) {
+    for (used, user) in uses {
+        all.entry(used)
+            .or_default()
+            .insert((user, change.key_arc()));
+    }
+}
+
+fn remove_users(
+    all: &mut Users,
+    change: &ObjectId,
+    uses: impl Iterator<Item = (ObjectId, ObjectId)>,
+) {
+    for (used, user) in uses {
+        if let Some(users) = all.get_mut(&used) {
+            users.remove(&(user, change.key_arc()));
+            if users.is_empty() {
+                all.remove(&used);
+            }
+        }
+    }
+}
+
+/// What the policies of a change were shown to use, each with the policy.
+fn bindings(change: &PendingChange) -> impl Iterator<Item = (ObjectId, ObjectId)> {
+    let shown = change
+        .writes
+        .iter()
+        .filter_map(|write| Some((write.shown.as_ref()?, write.object()?)));
+    shown.flat_map(|(shown, policy)| {
+        let used = shown.used(&policy).into_keys();
+        used.map(move |used| (used, policy.clone()))
+    })
 }
 
 /// What the writes of an open change use, each with the written object.
@@ -79,6 +110,35 @@ impl Machine {
     /// Whether changes in an environment need an approval.
     pub fn requires_approval(&self, environment: &str) -> bool {
         self.releases.gated.contains(environment)
+    }
+
+    /// The record of a disabled policy. It is `None` for one that a file turned off, or before feature level 12.
+    pub fn kill_switch(&self, policy: &ObjectId) -> Option<KillSwitch> {
+        policy.environment()?;
+        let found = self.object(&policy.sibling(Kind::KillSwitch))?;
+        // Only the leader writes it. An unreadable one must still protect its flag.
+        Some(
+            KillSwitch::parse(&found.value).unwrap_or_else(|_| KillSwitch {
+                by: found.updated_by.to_string(),
+                at_ms: found.updated_ms,
+                version: found.version.get(),
+                ..KillSwitch::default()
+            }),
+        )
+    }
+
+    pub(crate) fn has_kill_switches(&self) -> bool {
+        let first = ObjectId::unchecked(Kind::KillSwitch, None, "");
+        let next = self.objects.range(first..).next();
+        next.is_some_and(|(id, _)| id.stored_kind() == Kind::KillSwitch)
+    }
+
+    /// The policies of open pending changes that are bound to an object which they use, each with that change's key.
+    pub(crate) fn bound_to(
+        &self,
+        used: &ObjectId,
+    ) -> impl Iterator<Item = &(ObjectId, Arc<str>)> + use<'_> {
+        self.releases.bound.get(used).into_iter().flatten()
     }
 
     pub(crate) fn has_approvals(&self) -> bool {

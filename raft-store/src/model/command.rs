@@ -167,6 +167,13 @@ impl ObjectId {
         Self::unchecked(Kind::Pending, None, key)
     }
 
+    /// The object of another kind with the same key, in the same environment if that kind has one.
+    pub fn sibling(&self, kind: Kind) -> Self {
+        let environment = self.environment.clone().filter(|_| kind.is_scoped());
+        debug_assert_eq!(environment.is_some(), kind.is_scoped());
+        Self::unchecked(kind, environment, self.key.clone())
+    }
+
     /// The kind.
     pub fn stored_kind(&self) -> Kind {
         self.kind

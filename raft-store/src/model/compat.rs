@@ -26,6 +26,9 @@ const STOP: char = '\u{2}';
 /// The code of [`Rejection::Forbidden`].
 const FORBIDDEN: &str = "\0forbidden";
 
+/// The code of [`Rejection::KillSwitch`]. Older nodes report it as a wrong state.
+const KILL_SWITCH: &str = "\0kill-switch";
+
 /// Separates a reason from the approval after it. Nodes accept no control characters in a reason.
 pub(super) const APPROVAL: char = '\u{3}';
 
@@ -199,6 +202,7 @@ impl From<Rejection> for Refusal {
             Rejection::ApprovalRequired(object, why) => (Self::APPROVAL_REQUIRED, object, why),
             Rejection::WrongState(object, why) => (Self::WRONG_STATE, object, why),
             Rejection::Forbidden(object, why) => (FORBIDDEN, object, why),
+            Rejection::KillSwitch(object, why) => (KILL_SWITCH, object, why),
             Rejection::Other(refusal) => return refusal,
         };
         let users = vec![code.into(), why];
@@ -214,6 +218,9 @@ impl From<&Refusal> for Rejection {
             }
             (Refusal::InUse { object, .. }, Some((FORBIDDEN, why))) => {
                 Self::Forbidden(object.clone(), why.into())
+            }
+            (Refusal::InUse { object, .. }, Some((KILL_SWITCH, why))) => {
+                Self::KillSwitch(object.clone(), why.into())
             }
             (Refusal::InUse { object, .. }, Some((_, why))) => {
                 Self::WrongState(object.clone(), why.into())

@@ -12,10 +12,10 @@ use pennon_evaluator::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::level::{AUTOPILOT, EXPERIMENTS, RELEASES};
+use super::level::{AUTOPILOT, EXPERIMENTS, KILL_SWITCHES, RELEASES};
 use super::values::{
-    AutopilotConfig, EventRetention, ExperimentConfig, MemberRecord, Metric, PendingChange,
-    StoredValue, Webhook,
+    AutopilotConfig, EventRetention, ExperimentConfig, KillSwitch, MemberRecord, Metric,
+    PendingChange, StoredValue, Webhook,
 };
 
 /// One row of the table.
@@ -161,6 +161,14 @@ object_kinds! {
         check_key: check_key::<FlagKey>,
         check_value: |_, json| Webhook::parse(json).map(drop),
     },
+    /// The record of a disable, beside the policy with the same key.
+    KillSwitch => KindSpec {
+        name: "kill-switch",
+        scoped: true,
+        level: KILL_SWITCHES,
+        check_key: check_key::<FlagKey>,
+        check_value: |_, json| KillSwitch::parse(json).map(drop),
+    },
 }
 
 impl Kind {
@@ -173,7 +181,7 @@ impl Kind {
     pub const fn is_operational(self) -> bool {
         matches!(
             self,
-            Self::Token | Self::Autopilot | Self::Pending | Self::Webhook
+            Self::Token | Self::Autopilot | Self::Pending | Self::Webhook | Self::KillSwitch
         )
     }
 

@@ -26,6 +26,7 @@
 //! | 9 | units and attributes of exposures; derived metrics; CUPED; breakdowns and states of format 3; sums that become final later; a webhook's previous secret and token events; server-only flags; import records and the off variant of a policy |
 //! | 10 | projects and limited roles; the owner, removal date and creation of a flag |
 //! | 11 | tails of tagged fields on origins, events, side records and peer messages |
+//! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -91,6 +92,9 @@ pub const PROJECTS: u32 = 10;
 
 /// The level from which records and messages may have a [tail](crate::tail).
 pub const TAILS: u32 = 11;
+
+/// The level from which a disable leaves a record, and a pending enable binds what its policy uses.
+pub const KILL_SWITCHES: u32 = 12;
 
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{

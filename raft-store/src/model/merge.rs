@@ -18,13 +18,35 @@ pub fn merge(base: &Value, edited: &Value, current: &Value) -> Option<Value> {
                 .filter(|name| base.get(name).is_none()),
         ) {
             let [base, edited, current] = [base, edited, current].map(|one| &one[name]);
-            match one_sided(base, edited, current).or_else(|| merge_lists(base, edited, current))? {
+            match merge_field(name, base, edited, current)? {
                 Value::Null => merged.shift_remove(name),
                 value => merged.insert(name.clone(), value),
             };
         }
         Some(merged.into())
     })
+}
+
+/// As [`merge`], for one field of an object. Null is an absent field.
+pub fn merge_field(name: &str, base: &Value, edited: &Value, current: &Value) -> Option<Value> {
+    if let Some(merged) = one_sided(base, edited, current) {
+        return Some(merged);
+    }
+    if name != "variants" || !current.is_object() {
+        return merge_lists(base, edited, current);
+    }
+    // A variant's value is one part, and can be null.
+    let [base, edited] = [base.as_object()?, edited.as_object()?];
+    let mut merged = current.as_object()?.clone();
+    for key in base.keys().chain(edited.keys()) {
+        match edited.get(key) {
+            wanted if wanted == base.get(key) || wanted == merged.get(key) => {}
+            _ if base.get(key) != merged.get(key) => return None,
+            Some(value) => drop(merged.insert(key.clone(), value.clone())),
+            None => drop(merged.shift_remove(key)),
+        }
+    }
+    Some(merged.into())
 }
 
 /// The base of a policy whose author saw none: the disabled policy from which editing starts.

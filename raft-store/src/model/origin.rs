@@ -9,6 +9,10 @@ use crate::storage::tail::{Field, SEPARATOR};
 
 const APPROVAL: Field<Approval> = Field::new("approval");
 const FROM_FILES: Field<bool> = Field::new("files");
+const AGREED: Field<Vec<u32>> = Field::new("agreed");
+const HOLD: Field<bool> = Field::new("hold");
+const BASE: Field<u64> = Field::new("base");
+const RESTORE: Field<bool> = Field::new("restore");
 
 /// The characters that end a stated reason.
 const REASON_ENDS: [char; 2] = [SEPARATOR, compat::APPROVAL];
@@ -71,5 +75,45 @@ impl Origin {
         {
             self.set(&FROM_FILES, &from_files);
         }
+    }
+
+    /// Hashes of the parts in which the applied files have adopted a manual change.
+    pub fn agreed(&self) -> Option<Vec<u32>> {
+        AGREED.read(self.reason.as_deref()?)
+    }
+
+    /// See [`Self::agreed`].
+    pub fn set_agreed(&mut self, parts: Vec<u32>) {
+        self.set(&AGREED, &parts);
+    }
+
+    /// Whether its disables are holds.
+    pub fn holds(&self) -> bool {
+        self.reason.as_deref().and_then(|text| HOLD.read(text)) == Some(true)
+    }
+
+    /// Makes its disables holds.
+    pub fn set_hold(&mut self) {
+        self.set(&HOLD, &true);
+    }
+
+    /// The version up to which its author knows the kill switches. The change may lift no later one.
+    pub fn base(&self) -> Option<u64> {
+        BASE.read(self.reason.as_deref()?)
+    }
+
+    /// See [`Self::base`].
+    pub fn set_base(&mut self, version: u64) {
+        self.set(&BASE, &version);
+    }
+
+    /// Of a restore: whether this change set is its last.
+    pub fn ends_restore(&self) -> Option<bool> {
+        RESTORE.read(self.reason.as_deref()?)
+    }
+
+    /// See [`Self::ends_restore`].
+    pub fn set_ends_restore(&mut self, is_last: bool) {
+        self.set(&RESTORE, &is_last);
     }
 }

@@ -109,6 +109,8 @@ pub enum Rejection {
     WrongState(ObjectId, String),
     /// The token lacks a role for the project that this object names, and a sentence that says which. Never stored.
     Forbidden(ObjectId, String),
+    /// It would lift the kill switch of this policy, and a sentence that quotes the record.
+    KillSwitch(ObjectId, String),
     /// A case that has its own variant in [`Refusal`].
     Other(Refusal),
 }

@@ -3,6 +3,7 @@
 mod autopilot;
 mod experiment;
 mod guard;
+mod kill_switch;
 mod metric;
 mod pending;
 mod pending_write;
@@ -16,8 +17,8 @@ use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 
 pub use self::{
-    autopilot::*, experiment::*, guard::*, metric::*, pending::*, pending_write::*, ramp::*,
-    retention::*, sums::*, webhook::*,
+    autopilot::*, experiment::*, guard::*, kill_switch::*, metric::*, pending::*, pending_write::*,
+    ramp::*, retention::*, sums::*, webhook::*,
 };
 
 /// The value of an object kind.

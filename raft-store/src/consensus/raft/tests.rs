@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::consensus::state_machine::apply_to;
+use crate::consensus::state_machine::write_records;
 use crate::consensus::types::{StoredMembership, raft_log_id};
 use crate::history::{HistoryOptions, MemoryHistory};
 use crate::machine::Machine;

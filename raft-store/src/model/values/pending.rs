@@ -40,6 +40,9 @@ pub struct PendingChange {
     /// The steps, if it is a rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Ramp>,
+    /// What it does to a running rollout, if it advances or ends one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortcut: Option<Shortcut>,
     /// The metrics of its guards, as they were defined when it was requested.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub definitions: BTreeMap<String, Metric>,
@@ -61,6 +64,12 @@ pub struct PendingChange {
     /// Why the guard holds a step that is due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<String>,
+    /// Whether it is held because no subject gets the flag. Its step starts over when that ends.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_idle: bool,
+    /// The consecutive failures of each guard.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<u32>,
     /// Why a guard cannot see, and so could not roll back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blind: Option<String>,
@@ -75,6 +84,18 @@ pub struct PendingChange {
     pub receipt: Option<RollbackReceipt>,
     /// The first event and the latest ones, oldest first.
     pub timeline: Vec<PendingEvent>,
+}
+
+/// A step of a rollout that is taken by hand, or its end at the current percentage.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Shortcut {
+    /// Whether it ends the rollout instead of advancing it.
+    pub keeps: bool,
+    /// The key of the rollout. The cluster sets it.
+    pub rollout: String,
+    /// The number of steps that the rollout had taken. The shortcut lapses if that changes.
+    pub step: usize,
 }
 
 /// The state of a pending change. The last four are final.
@@ -229,6 +250,10 @@ pub enum PendingAction {
     Receipt(RollbackReceipt),
     /// A guard cannot see for this reason, or can again.
     Blind(Option<String>),
+    /// No subject gets the flag of a rollout for this reason, or some do again.
+    Idle(Option<String>),
+    /// Stores the consecutive failures of each guard, for the next leader.
+    Count(Vec<u32>),
 }
 
 impl PendingAction {
@@ -401,10 +426,12 @@ impl PendingChange {
 
     /// The name of its rule and its experiment, if it is a rollout.
     pub fn rule_name(&self) -> String {
-        format!(
-            "rollout-{}",
-            self.timeline.first().map_or(0, |created| created.version)
-        )
+        format!("rollout-{}", self.created())
+    }
+
+    /// The version at which it was created. Of two changes with the same time, the older one runs first.
+    pub fn created(&self) -> u64 {
+        self.timeline.first().map_or(0, |created| created.version)
     }
 
     /// What it does, in a few words.
@@ -420,6 +447,10 @@ impl PendingChange {
             return String::new();
         };
         let what = match (op, &self.rollout) {
+            _ if let Some(shortcut) = &self.shortcut => match shortcut.keeps {
+                true => format!("end the rollout of {key} at its current percentage"),
+                false => format!("advance the rollout of {key}"),
+            },
             (_, Some(ramp)) => format!("roll out variant {} of {key}", ramp.variant),
             (PendingOp::Enable, _) => format!("enable {key}"),
             (PendingOp::Disable, _) => format!("disable {key}"),

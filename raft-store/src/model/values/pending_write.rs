@@ -1,5 +1,7 @@
 //! One write of a pending change.
 
+use std::collections::BTreeMap;
+
 use pennon_evaluator::document::{Document, Policy, Segment};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,7 +30,7 @@ pub struct PendingWrite {
     /// the exclusions that it lifts.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub before: Value,
-    /// Of a policy: what its approver was shown or, without an approval, what it did.
+    /// Of a policy: what its author or approver was shown. Once it is applied without an approval, what it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shown: Option<PendingEffect>,
 }
@@ -41,6 +43,51 @@ pub struct PendingEffect {
     pub before: Value,
     /// Null if it is deleted.
     pub after: Value,
+    /// Of a write that turns a flag on: the values that it serves, and the rules of its segments and prerequisites, by
+    /// `KIND KEY`. A long one is replaced by its digest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uses: Option<BTreeMap<String, Value>>,
+}
+
+impl PendingEffect {
+    pub(crate) fn new(before: Value, after: Value) -> Self {
+        Self {
+            before,
+            after,
+            uses: None,
+        }
+    }
+
+    /// [`Self::uses`] by object.
+    pub(crate) fn used(&self, policy: &ObjectId) -> BTreeMap<ObjectId, &Value> {
+        let named = self.uses.iter().flatten().filter_map(|(name, value)| {
+            let (kind, key) = name.split_once(' ')?;
+            let kind: Kind = kind.parse().ok()?;
+            let environment = policy.environment().filter(|_| kind.is_scoped());
+            Some((
+                ObjectId::of_kind(kind, environment.cloned(), key).ok()?,
+                value,
+            ))
+        });
+        named.collect()
+    }
+
+    /// The objects in which a later effect on the same policy differs, each with both values.
+    pub fn differences<'a>(
+        &'a self,
+        policy: &ObjectId,
+        later: &'a Self,
+    ) -> Vec<(ObjectId, [&'a Value; 2])> {
+        let [old, new] = [self, later].map(|one| Policy::from_json(&one.after).ok());
+        let own = (old != new).then(|| (policy.clone(), [&self.after, &later.after]));
+        // What only one side uses comes with a difference in its user.
+        let now = later.used(policy);
+        let used = self.used(policy).into_iter().filter_map(|(object, old)| {
+            let new = *now.get(&object)?;
+            (old != new).then_some((object, [old, new]))
+        });
+        own.into_iter().chain(used).collect()
+    }
 }
 
 /// The operation of a pending write.
@@ -159,7 +206,7 @@ impl PendingWrite {
     }
 
     /// The write to decide. `after` is the value of a put or of a rollout's step.
-    pub(crate) fn asked(&self, after: &Value) -> Option<RequestedWrite> {
+    pub fn asked(&self, after: &Value) -> Option<RequestedWrite> {
         let operation = match self.op {
             _ if self.only_disables() => Operation::Enable(false),
             PendingOp::Put | PendingOp::Rollout => Operation::Put(after.to_string().into()),
