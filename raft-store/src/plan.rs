@@ -14,17 +14,20 @@
 //! Left out: when a batch is closed, proposed and answered (the node's Writer).
 
 mod approvals;
+mod binding;
 mod bounds;
 mod derive;
 mod experiments;
 mod forecast;
 mod guards;
 mod interruptions;
+mod kill_switches;
 mod members;
 mod metrics;
 mod pending;
 mod phases;
 mod projects;
+mod rebuilt;
 mod roles;
 mod rule_shares;
 mod tokens;
@@ -49,13 +52,16 @@ use crate::model::values::PendingChange;
 use crate::model::window::Known;
 
 use self::approvals::Approved;
+pub use self::binding::{expected_effect, expected_effects};
 use self::derive::{
     StateFault, affected, compile_state, depth_below, name_of, object_of, user_too_far_above,
     users_left,
 };
 pub use self::derive::{compile_extended, compile_one};
-pub use self::forecast::{Clash, clashes, expected_effect};
+pub use self::forecast::{Clash, clashes};
+pub use self::kill_switches::{Lift, Lifted, lifted};
 pub use self::projects::check_projects;
+pub use self::rebuilt::rebuilt;
 pub use self::rule_shares::RuleShare;
 pub use crate::model::compat::{
     APPLIED_REASON, Ask, AskedWrite, ChangeRequest, has_applied_reason,
@@ -96,6 +102,8 @@ pub struct Draft {
     items: usize,
     /// The leader's time, in Unix milliseconds.
     time_ms: u64,
+    /// Whether a change set must fit into one entry.
+    is_bounded: bool,
 }
 
 impl Draft {
@@ -109,6 +117,16 @@ impl Draft {
             bytes: 0,
             items: 0,
             time_ms: machine.time_ms(),
+            is_bounded: true,
+        }
+    }
+
+    /// Accepts change sets of any size, to check those that will be sent in parts. Its items must not be proposed.
+    #[must_use]
+    pub fn unbounded(self) -> Self {
+        Self {
+            is_bounded: false,
+            ..self
         }
     }
 
@@ -319,6 +337,7 @@ impl Draft {
         let about = match &refused.rejection {
             Rejection::ApprovalRequired(object, _)
             | Rejection::WrongState(object, _)
+            | Rejection::KillSwitch(object, _)
             | Rejection::Forbidden(object, _) => object.clone(),
             Rejection::Other(refusal) => match refusal {
                 Refusal::Conflict { object, .. }
@@ -366,7 +385,7 @@ impl Draft {
             is_action: authority.pending.is_some(),
             ..Decided::default()
         };
-        check_shape(request)?;
+        check_shape(request, self.is_bounded)?;
         for (at, asked) in request.writes.iter().enumerate() {
             if asked.operation == Operation::Rely {
                 continue; // It holds (`fallen`).
@@ -380,6 +399,7 @@ impl Draft {
         }
         webhooks::update(self, &mut decided)?;
         interruptions::update(self, request, authority, &mut decided)?;
+        kill_switches::update(self, request, authority, &mut decided)?;
         let mut next = self.machine.clone();
         for write in &decided.writes {
             let previous = next.put_object(self.version, &request.origin, write);
@@ -415,7 +435,10 @@ impl Draft {
         }
         experiments::check(&self.machine, &next, &decided, restores)?;
         approvals::check(&self.machine, &decided, authority.approved)?;
-        if decided.bytes() > BATCH_BYTES_MAX && !self.fits_packed(request, &decided) {
+        if self.is_bounded
+            && decided.bytes() > BATCH_BYTES_MAX
+            && !self.fits_packed(request, &decided)
+        {
             let what = "bytes of values and compiled states in one change set";
             let (what, max) = (what.into(), BATCH_BYTES_MAX as u64);
             return Err(Refusal::Quota { what, max }.into());
@@ -791,8 +814,17 @@ impl Decided {
     fn implied(&self) -> impl Iterator<Item = &ObjectId> {
         let objects = self.writes.iter().map(|write| &write.object);
         objects.filter(|object| {
-            self.is_action || matches!(object.stored_kind(), Kind::Experiment | Kind::Pending)
+            let kind = object.stored_kind();
+            self.is_action || matches!(kind, Kind::Experiment | Kind::Pending | Kind::KillSwitch)
         })
+    }
+
+    /// The new values. `None` deletes.
+    fn values(&self) -> BTreeMap<&ObjectId, Option<&str>> {
+        let writes = self.writes.iter();
+        writes
+            .map(|write| (&write.object, write.value.as_deref()))
+            .collect()
     }
 
     /// The value that an object has once these writes are made.
@@ -866,8 +898,8 @@ fn flag_of(machine: &Machine, object: &ObjectId) -> Result<Flag, Refusal> {
     flag.ok_or(Refusal::NotFound { object })
 }
 
-fn check_shape(request: &Request) -> Result<(), Refusal> {
-    if request.onto.is_none() && request.changes().count() > WRITES_MAX {
+fn check_shape(request: &Request, is_bounded: bool) -> Result<(), Refusal> {
+    if is_bounded && request.onto.is_none() && request.changes().count() > WRITES_MAX {
         return Err(Refusal::Quota {
             what: "writes in one change set".into(),
             max: WRITES_MAX as u64,

@@ -5,8 +5,8 @@ use serde_json::Value;
 
 use super::{Decided, Refused, Rejection};
 use crate::machine::Machine;
-use crate::model::command::{Kind, ObjectId, Refusal};
-use crate::model::level::RELEASES;
+use crate::model::command::{Kind, ObjectId, Refusal, Write};
+use crate::model::level::{KILL_SWITCHES, RELEASES};
 
 /// Where a change set may pass the gate.
 #[derive(Clone, Copy)]
@@ -20,21 +20,7 @@ pub(super) fn check(
     decided: &Decided,
     approved: Approved<'_>,
 ) -> Result<(), Refused> {
-    // Even as null, the field would make the environment unreadable to an older node.
-    let has_field = |text: &str| parsed(Some(text)).get("require_approval").is_some();
-    let mut environments = decided
-        .writes
-        .iter()
-        .filter(|write| write.object.stored_kind() == Kind::Environment);
-    if before.level() < RELEASES
-        && environments.any(|write| write.value.as_deref().is_some_and(has_field))
-    {
-        return Err(Refusal::NotEnabled {
-            needs: RELEASES,
-            level: before.level(),
-        }
-        .into());
-    }
+    check_settings(before, decided)?;
     let (true, Approved::In(approved)) = (before.has_approvals(), approved) else {
         return Ok(());
     };
@@ -54,6 +40,24 @@ pub(super) fn check(
             let about = ObjectId::environment_object(environment.as_str());
             let why = format!("{environment} requires approval to change the {object}");
             return Err(Rejection::ApprovalRequired(about, why).into());
+        }
+    }
+    Ok(())
+}
+
+/// Even as null, a newer field would make the environment unreadable to an older node.
+fn check_settings(before: &Machine, decided: &Decided) -> Result<(), Refusal> {
+    let level = before.level();
+    let is_environment = |write: &&Write| write.object.stored_kind() == Kind::Environment;
+    for write in decided.writes.iter().filter(is_environment) {
+        let settings = parsed(write.value.as_deref());
+        for (field, needs) in [
+            ("hold_disables", KILL_SWITCHES),
+            ("require_approval", RELEASES),
+        ] {
+            if level < needs && settings.get(field).is_some() {
+                return Err(Refusal::NotEnabled { needs, level });
+            }
         }
     }
     Ok(())

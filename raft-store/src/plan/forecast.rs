@@ -81,11 +81,7 @@ impl<'a> Forecast<'a> {
             PendingOp::Enable | PendingOp::Disable => Some(self.switched(current, true)),
             PendingOp::Members => members::fits(write, current).then(|| current.clone()),
             PendingOp::Delete => (write.before == *current).then_some(Value::Null),
-            PendingOp::Put => {
-                let base = self.base(write, current);
-                merge(&base, &write.value, current)
-                    .filter(|after| !launches_other_default(write, &base, after))
-            }
+            PendingOp::Put => merge(&self.base(write, current), &write.value, current),
             PendingOp::Rollout => self.stepped(change, current),
         }
     }
@@ -175,20 +171,15 @@ impl<'a> Forecast<'a> {
         self.after(&change, current).map(|_| change)
     }
 
-    /// The effect of each change that has not started, at its turn. Those without a time would run now.
-    pub(super) fn effects<'c>(
+    /// The effect of each change that has not started, at its turn, and the value after all of them.
+    pub(super) fn run<'c>(
         self,
         changes: &Changes<'c>,
         mut current: Value,
         expecting: Expecting,
-    ) -> BTreeMap<&'c str, PendingEffect> {
+    ) -> (BTreeMap<&'c str, PendingEffect>, Value) {
         let mut order = Vec::from_iter(changes.iter().filter(|(_, change)| change.step == 0));
-        order.sort_by_key(|(_, change)| {
-            (
-                change.at_ms,
-                change.timeline.first().map(|created| created.version),
-            )
-        });
+        order.sort_by_key(|(_, change)| turn(change));
         let (mut effects, mut last_ms, today) = (BTreeMap::new(), None, current.clone());
         for (key, change) in order {
             let followed = || {
@@ -213,14 +204,14 @@ impl<'a> Forecast<'a> {
             if will_run {
                 (current, last_ms) = (after.clone(), change.at_ms);
             }
-            effects.insert(*key, PendingEffect { before, after });
+            effects.insert(*key, PendingEffect::new(before, after));
         }
-        effects
+        (effects, current)
     }
 
     /// The changes that can run at their turn. Some can only then, because they build on an earlier one.
     pub(super) fn in_sequence<'c>(self, changes: &Changes<'c>, current: &Value) -> Vec<&'c str> {
-        let effects = self.effects(changes, current.clone(), Expecting::AllScheduled);
+        let (effects, _) = self.run(changes, current.clone(), Expecting::AllScheduled);
         effects.into_keys().collect()
     }
 
@@ -247,7 +238,7 @@ impl<'a> Forecast<'a> {
     }
 
     /// The approved changes whose approval does not cover what they will do, whether or not requested ones run first.
-    pub(super) fn uncovered<'c>(self, changes: &Changes<'c>, current: &Value) -> Vec<&'c str> {
+    fn uncovered<'c>(self, changes: &Changes<'c>, current: &Value) -> Vec<&'c str> {
         let approved = changes
             .iter()
             .filter(|(_, change)| is_bound_by_approval(change));
@@ -256,17 +247,11 @@ impl<'a> Forecast<'a> {
             if approved.is_empty() {
                 break;
             }
-            let effects = self.effects(changes, current.clone(), expecting);
+            let (effects, _) = self.run(changes, current.clone(), expecting);
             approved.retain(|(key, change)| {
-                // Release 0.2.0 stored no effect; its approver saw the policy as it was until now.
-                let until_now = || {
-                    let before = self.stored();
-                    let after = self.after(change, &before)?;
-                    Some(PendingEffect { before, after })
-                };
-                let shown = self.write(change).and_then(|write| write.shown.clone());
-                let both = shown.or_else(until_now).zip(effects.get(**key));
-                both.is_some_and(|(shown, effect)| !self.is_covered(&shown, &effect.after))
+                let shown = self.write(change).and_then(|write| write.shown.as_ref());
+                let both = shown.zip(effects.get(**key));
+                both.is_some_and(|(shown, effect)| !self.is_covered(shown, &effect.after))
             });
         }
         approved.into_iter().map(|(key, _)| *key).collect()
@@ -295,6 +280,8 @@ impl<'a> Forecast<'a> {
     fn clashes(self, key: &'a str, change: &'a PendingChange) -> Vec<(&'a str, Clash)> {
         let (mut changes, mut found) = (self.changes(), Vec::new());
         changes.remove(key);
+        // A shortcut writes the part of its rollout on purpose.
+        changes.retain(|_, other| change.shortcut.is_none() && other.shortcut.is_none());
         if changes.is_empty() {
             return found;
         }
@@ -340,14 +327,9 @@ impl<'a> Forecast<'a> {
     }
 }
 
-/// Whether a put that enables a flag and says for whom would end with a default that its author did not see.
-fn launches_other_default(write: &PendingWrite, base: &Value, after: &Value) -> bool {
-    let [Ok(mut base), Ok(edited), Ok(after)] = [base, &write.value, after].map(Policy::from_json)
-    else {
-        return false;
-    };
-    base.enabled = true;
-    write.enables() && base != edited && after.default != edited.default
+/// The order in which changes run. Those without a time would run now.
+pub(super) fn turn(change: &PendingChange) -> (Option<u64>, u64) {
+    (change.at_ms, change.created())
 }
 
 /// Whether both are scheduled, and the first for an earlier time.
@@ -372,23 +354,4 @@ pub fn clashes(machine: &Machine, key: &str) -> Vec<(Arc<str>, Clash)> {
     found.sort();
     found.dedup();
     found
-}
-
-/// What a change that has not started will do to one of its objects, after the changes that are scheduled before it.
-pub fn expected_effect(
-    machine: &Machine,
-    key: &str,
-    change: &PendingChange,
-    object: &ObjectId,
-) -> Option<PendingEffect> {
-    let forecast = Forecast { machine, object };
-    let mut changes = forecast.changes();
-    changes.insert(key, change);
-    let mut effects = forecast.effects(&changes, forecast.stored(), Expecting::AlsoRequested);
-    // If an earlier change would make it lapse, it can only run without that one.
-    effects.remove(key).or_else(|| {
-        let before = forecast.stored();
-        let after = forecast.after(change, &before)?;
-        Some(PendingEffect { before, after })
-    })
 }

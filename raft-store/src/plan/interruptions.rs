@@ -1,7 +1,9 @@
 //! What a change set does to other pending changes, in the same entry (I13).
 //!
-//! A kill switch, a rollback, a deletion or the revocation of the author suspends them. A conflicting write or a closed
-//! window makes them lapse. An approval is void once it does not cover what the change would do.
+//! A kill switch, a rollback or the revocation of the author suspends them. A conflicting write or a closed window makes
+//! them lapse. `rebinding` then finds those that would no longer do what they showed.
+
+mod rebinding;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +13,7 @@ use pennon_evaluator::Fault;
 use pennon_evaluator::document::is_enabled;
 
 use super::approvals::parsed;
-use super::forecast::{Changes, Expecting, Forecast, is_earlier};
+use super::forecast::{Changes, Forecast, is_earlier};
 use super::pending::Transition;
 use super::{Authority, Decided, Draft, RuleShare, roles};
 use crate::machine::project_in;
@@ -44,18 +46,20 @@ pub(super) fn update(
         authority,
         changes: BTreeMap::new(),
     };
-    let values = decided
-        .writes
-        .iter()
-        .map(|write| (&write.object, write.value.as_deref()));
-    let values = BTreeMap::from_iter(values);
+    let own = authority.pending.map(|(_, change)| change);
+    let applied = own.filter(|own| own.state == PendingState::Applied);
+    if let Some(shortcut) = applied.and_then(|own| own.shortcut.as_ref())
+        && let Some(rollout) = others.open(&shortcut.rollout.as_str().into())
+    {
+        rollout.take_shortcut(shortcut);
+    }
+    let values = decided.values();
     for (object, value) in &values {
         others.lapse_conflicting(object, *value);
         if object.stored_kind() == Kind::Flag {
             others.leave_project(object, *value);
         }
     }
-    let own = authority.pending.map(|(_, change)| change);
     let own_objects = Vec::from_iter(own.into_iter().flat_map(PendingChange::objects));
     if own.is_some_and(|own| !own.state.is_open()) {
         // Others may have built on it.
@@ -74,9 +78,6 @@ pub(super) fn update(
     for policy in stopped {
         others.stop(policy);
     }
-    for (object, _) in values.iter().filter(|(_, value)| value.is_none()) {
-        others.keep_off(object);
-    }
     // The scheduler only deletes sign-ins that have ended.
     if *request.origin.actor != *PendingChange::SCHEDULER {
         let deleted = values
@@ -86,10 +87,8 @@ pub(super) fn update(
             others.revoke(&token.holder());
         }
     }
-    for object in BTreeSet::from_iter(values.keys().copied().chain(&own_objects)) {
-        others.review_again(object, values.get(object).copied());
-    }
-    let writes = others.into_writes();
+    others.review_again(decided);
+    let writes = others.writes();
     decided.writes.extend(writes);
     Ok(())
 }
@@ -239,25 +238,6 @@ impl<'a> Others<'a> {
         }
     }
 
-    /// Suspends the changes that would enable a deleted policy, and so reach the subjects that it excluded.
-    fn keep_off(&mut self, policy: &ObjectId) {
-        let version = self.draft.version.get();
-        self.each_on(policy, |other| {
-            let enables = |write: &PendingWrite| {
-                matches!(write.op, PendingOp::Enable | PendingOp::Rollout) && write.is_of(policy)
-            };
-            // An earlier reason is replaced, because whoever resumes the change must know this one.
-            let latest = other.change.latest("suspended");
-            let has_reason = latest.is_some_and(|event| event.version == version);
-            if !has_reason && other.change.writes.iter().any(enables) {
-                other.suspend(format!(
-                    "the {policy} was deleted; \
-                     restore it before you resume, or no subject is excluded"
-                ));
-            }
-        });
-    }
-
     /// Stops all changes of a flag that is deleted, and those of its former editors when it leaves their project.
     ///
     /// A disable runs whatever its author's roles are by then, so it must end here. Otherwise it could turn off the
@@ -316,42 +296,6 @@ impl<'a> Others<'a> {
         }
     }
 
-    /// Voids the approvals that no longer cover their change, and updates what approvers are shown.
-    fn review_again(&mut self, object: &ObjectId, written: Option<Option<&str>>) {
-        let machine = &self.draft.machine;
-        let mut open = machine.pending_on(object);
-        if object.stored_kind() != Kind::Policy || !open.any(|(_, one)| one.needs_approval) {
-            return;
-        }
-        let forecast = Forecast { machine, object };
-        let current = written.map_or_else(|| forecast.stored(), parsed);
-        let uncovered = forecast.uncovered(&self.as_they_will_be(forecast), &current);
-        let uncovered = Vec::from_iter(uncovered.into_iter().map(String::from));
-        self.each_on(object, |other| {
-            if uncovered.iter().any(|key| key == other.id.key())
-                && !other.is(Planted::IgnoresReview)
-            {
-                other.void_approval(format!("the {object} has changed since the approval"));
-            }
-        });
-        let effects = forecast.effects(
-            &self.as_they_will_be(forecast),
-            current,
-            Expecting::AlsoRequested,
-        );
-        let effects = effects
-            .into_iter()
-            .map(|(key, effect)| (key.to_owned(), effect));
-        let mut effects = BTreeMap::from_iter(effects);
-        self.each_on(object, |other| {
-            if let (PendingState::AwaitingApproval, Some(effect)) =
-                (other.change.state, effects.remove(other.id.key()))
-            {
-                other.show(object, effect);
-            }
-        });
-    }
-
     /// The open changes of an object after this change set.
     fn as_they_will_be<'s>(&'s self, forecast: Forecast<'s>) -> Changes<'s> {
         let mut changes = forecast.changes();
@@ -365,16 +309,16 @@ impl<'a> Others<'a> {
         changes
     }
 
-    fn into_writes(self) -> Vec<Write> {
+    fn writes(&self) -> Vec<Write> {
         let machine = &self.draft.machine;
-        let changed = self.changes.into_iter().filter(|(key, other)| {
+        let changed = self.changes.iter().filter(|(key, other)| {
             machine
                 .pending(key)
                 .is_some_and(|stored| **stored != other.change)
         });
         let writes = changed.map(|(_, other)| Write {
             value: Some(other.change.to_text()),
-            object: other.id,
+            object: other.id.clone(),
             expected: Expected::Any,
         });
         writes.collect()

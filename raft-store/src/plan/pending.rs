@@ -5,6 +5,7 @@
 
 mod creation;
 pub(super) mod members;
+mod shortcuts;
 mod steps;
 
 use std::collections::BTreeSet;
@@ -15,7 +16,8 @@ use serde_json::Value;
 
 pub(super) use self::steps::why_inapplicable;
 use super::approvals::{self, Approved};
-use super::{Authority, Decided, Draft, Refused, expected_effect};
+use super::forecast::is_bound_by_approval;
+use super::{Authority, Decided, Draft, Refused, expected_effects};
 use crate::machine::Machine;
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::level::Planted;
@@ -85,6 +87,16 @@ fn invalid(fault: Fault) -> Refusal {
     }
 }
 
+/// The first object in which an effect differs from what was shown.
+pub(super) fn differing(
+    policy: &ObjectId,
+    shown: &PendingEffect,
+    effect: &PendingEffect,
+) -> Option<ObjectId> {
+    let (object, _) = shown.differences(policy, effect).into_iter().next()?;
+    Some(object)
+}
+
 fn put(object: ObjectId, value: &Value) -> RequestedWrite {
     let operation = Operation::Put(value.to_string().into());
     RequestedWrite::new(object, operation, Expected::Any)
@@ -152,45 +164,41 @@ impl Transition<'_> {
         self.record("requested", why);
     }
 
-    /// Updates what an approver is shown. The new version fails an approval that is conditional on the old one.
+    /// Updates what is shown. The new version fails an approval that is conditional on the old one.
     pub(super) fn show(&mut self, object: &ObjectId, effect: PendingEffect) {
-        let Some(write) = self
-            .change
-            .writes
-            .iter_mut()
-            .find(|write| write.is_of(object))
-        else {
+        let mut writes = self.change.writes.iter_mut();
+        let Some(write) = writes.find(|write| write.is_of(object)) else {
             return;
         };
-        let is_new = write
+        let changed = write
             .shown
             .as_ref()
-            .is_some_and(|shown| shown.after != effect.after);
+            .and_then(|shown| differing(object, shown, &effect));
         write.shown = Some(effect);
         let last = self.change.timeline.last();
-        if is_new && last.is_some_and(|last| last.version != self.draft.version.get()) {
-            self.record("changed", format!("another change affects the {object}"));
+        if let Some(changed) =
+            changed.filter(|_| last.is_some_and(|last| last.version != self.draft.version.get()))
+        {
+            self.record(
+                "changed",
+                format!("it now includes another change of the {changed}"),
+            );
+        }
+    }
+
+    /// Stops it, because it would not do what was shown.
+    pub(super) fn unbind(&mut self, changed: &ObjectId) {
+        match is_bound_by_approval(&self.change) {
+            true => self.void_approval(format!("the {changed} has changed since the approval")),
+            false => self.suspend(format!("the {changed} is no longer as it was shown")),
         }
     }
 
     /// Stores what it is expected to do to each policy.
     fn show_expected(&mut self) {
-        let (machine, change) = (&self.draft.machine, &self.change);
-        let effects = Vec::from_iter(change.writes.iter().map(|write| {
-            let policy = write.object().filter(|_| write.is_of_policy())?;
-            // Alone, because looking a write up among thousands would be quadratic.
-            let alone = PendingChange {
-                state: change.state,
-                writes: vec![write.clone()],
-                rollout: change.rollout.clone(),
-                at_ms: change.at_ms,
-                step: change.step,
-                timeline: change.timeline[..1].to_vec(),
-                ..PendingChange::default()
-            };
-            expected_effect(machine, self.id.key(), &alone, &policy)
-        }));
-        for (write, effect) in self.change.writes.iter_mut().zip(effects) {
+        let mut effects = expected_effects(&self.draft.machine, self.id.key(), &self.change);
+        for write in &mut self.change.writes {
+            let effect = write.object().and_then(|object| effects.remove(&object));
             write.shown = effect.or(write.shown.take());
         }
     }
@@ -229,6 +237,8 @@ impl Transition<'_> {
             let value = (write.op == PendingOp::Put).then(|| write.value.to_string());
             let is_harmless = match write.only_disables() {
                 true => approvals::is_kill_switch(machine, &object),
+                // Even without a new value, it removes the guards that were approved.
+                false if self.change.shortcut.is_some() => false,
                 false => approvals::is_harmless(machine, &object, value.as_deref()),
             };
             (!is_harmless).then(|| approvals::gated(machine, &object, value.as_deref()))
@@ -286,11 +296,22 @@ impl Transition<'_> {
                 self.change.evidence = evidence;
                 return self.apply();
             }
-            (PendingAction::Hold(why), Active) => {
-                if self.change.held.is_none() {
-                    self.record("held", why.as_str());
-                }
-                self.change.held = Some(why);
+            (PendingAction::Hold(why), Active) => self.hold(why),
+            (PendingAction::Idle(Some(why)), Active) => {
+                self.change.is_idle = true;
+                self.hold(why);
+            }
+            (PendingAction::Idle(None), Active) => {
+                self.change.is_idle = false;
+                self.change.held = None;
+                self.proceed();
+                self.record(
+                    "recovered",
+                    "subjects get the flag again, so the step starts over",
+                );
+            }
+            (PendingAction::Count(failures), _) if state.is_open() => {
+                self.change.failures = failures
             }
             (PendingAction::Blind(why), _) if state.is_open() => {
                 match (&self.change.blind, &why) {
@@ -329,6 +350,13 @@ impl Transition<'_> {
         self.save()
     }
 
+    fn hold(&mut self, why: String) {
+        if self.change.held.is_none() {
+            self.record("held", why.as_str());
+        }
+        self.change.held = Some(why);
+    }
+
     fn resume(&mut self, author: Author) -> Result<(), Refused> {
         if let Some(object) = self.misfit() {
             return Err(self.blocked(format!(
@@ -343,6 +371,9 @@ impl Transition<'_> {
             return Err(
                 self.blocked("cannot continue while its flag is off; enable that first".into())
             );
+        }
+        if let Some(Rejection::KillSwitch(_, why)) = self.obstacle() {
+            return Err(self.blocked(format!("cannot be resumed: {why}")));
         }
         self.check_size(0)?;
         if self.change.state == PendingState::Suspended {
@@ -359,8 +390,10 @@ impl Transition<'_> {
         self.note_gates();
         self.proceed();
         self.record_with_reason("resumed");
-        if self.change.state == PendingState::AwaitingApproval {
+        if self.change.step == 0 && !is_bound_by_approval(&self.change) {
             self.show_expected();
+        }
+        if self.change.state == PendingState::AwaitingApproval {
             self.record_with_reason("requested");
         }
         Ok(())

@@ -47,6 +47,7 @@ impl Transition<'_> {
             *before = rule_shares::starting_policy(machine, &objects[0], ramp, before);
             self.change.definitions = prepare_rollout(self.draft, ramp, &objects[0], before)?;
         }
+        self.prepare_shortcut(&objects[0])?;
         let named = |object: &ObjectId| match object.stored_kind() {
             Kind::Environment => Some(object.key().to_owned()),
             _ => object.environment().map(ToString::to_string),

@@ -3,14 +3,15 @@
 use pennon_evaluator::document::{Document, Policy};
 use serde_json::{Value, json};
 
-use super::{Decision, Transition, put};
+use super::{Decision, Transition, differing, put};
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::course::TakenBack;
 use crate::model::level::{GUARDS, Planted};
 use crate::model::request::{Rejection, RequestedWrite};
 use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite};
 use crate::plan::approvals::Approved;
-use crate::plan::forecast::{Forecast, is_bound_by_approval};
+use crate::plan::binding::{Binding, bound_effect};
+use crate::plan::forecast::Forecast;
 use crate::plan::{Draft, flag_of, roles, rule_shares};
 
 impl Transition<'_> {
@@ -28,7 +29,7 @@ impl Transition<'_> {
             let before = forecast.stored();
             let after = forecast.after_write(&self.change, write, &before);
             after
-                .map(|after| PendingEffect { before, after })
+                .map(|after| PendingEffect::new(before, after))
                 .ok_or(object)
         };
         self.change
@@ -102,21 +103,27 @@ impl Transition<'_> {
         })
     }
 
-    /// An object to which it would do something else than its approver was shown.
+    /// An object that is not as it was shown.
     fn unreviewed(&self, effects: &[PendingEffect]) -> Option<ObjectId> {
-        if !is_bound_by_approval(&self.change) || self.is(Planted::IgnoresReview) {
+        if self.change.step > 0 || self.is(Planted::IgnoresReview) {
             return None;
         }
-        self.change
-            .writes
-            .iter()
-            .zip(effects)
-            .find_map(|(write, effect)| {
-                let (machine, object) = (&self.draft.machine, &write.object()?);
-                let is_covered =
-                    Forecast { machine, object }.is_covered(write.shown.as_ref()?, &effect.after);
-                (!is_covered).then(|| object.clone())
-            })
+        let binding = Binding::new(&self.draft.machine, self.id.key(), &self.change);
+        let mut writes = self.change.writes.iter().zip(effects);
+        writes.find_map(|(write, effect)| {
+            let shown = bound_effect(&self.change, write)?;
+            let object = write.object()?;
+            let mut effect = effect.clone();
+            effect.uses = binding.uses(&object, &effect.after, None);
+            let is_covered = binding.covers(&object, shown, &effect);
+            differing(&object, shown, &effect).filter(|_| !is_covered)
+        })
+    }
+
+    /// Why its next step would be refused now, apart from its approval.
+    pub(super) fn obstacle(&self) -> Option<Rejection> {
+        let trial = self.decide(self.next_step().ok()?, Approved::Everywhere, false);
+        Some(trial.err()?.rejection)
     }
 
     /// Changes its state if it may not run after all.
@@ -139,7 +146,7 @@ impl Transition<'_> {
         } else if self.change.needs_approval && roles::approver_lacks(machine, &self.change) {
             self.void_approval("its approver no longer has the approver role");
         } else if let Some(object) = self.unreviewed(effects) {
-            self.void_approval(format!("the {object} has changed since the approval"));
+            self.unbind(&object);
         }
     }
 
@@ -153,9 +160,14 @@ impl Transition<'_> {
                 return self.save();
             }
         };
-        self.check_permission(&effects);
-        if self.change.state != PendingState::Active {
+        self.check_shortcut(&self.draft.machine);
+        if self.change.state == PendingState::Active {
+            self.check_permission(&effects);
+        }
+        if self.change.state == PendingState::AwaitingApproval && self.change.step == 0 {
             self.show_expected();
+        }
+        if self.change.state != PendingState::Active {
             return self.save();
         }
         let (writes, unapplied) = (self.writes(&effects), self.change.clone());
@@ -179,7 +191,7 @@ impl Transition<'_> {
     }
 
     /// Records the step.
-    fn advance(&mut self, effects: Vec<PendingEffect>) {
+    pub(super) fn advance(&mut self, effects: Vec<PendingEffect>) {
         let is_approved = self.change.approved_by.is_some();
         let first = self
             .change
@@ -203,6 +215,7 @@ impl Transition<'_> {
             self.change.step += 1;
         }
         (self.change.held, self.change.blind) = (None, None);
+        self.change.is_idle = false;
         let (step, ramp) = (self.change.step, self.change.rollout.as_ref());
         let percent = ramp.and_then(|ramp| ramp.steps.get(step.checked_sub(1)?));
         let percent = percent
@@ -281,16 +294,14 @@ pub(in crate::plan) fn why_inapplicable(draft: &Draft, key: &str) -> Option<Stri
         id: ObjectId::pending(key),
         change: PendingChange::clone(change),
     };
-    let refused = trial
-        .decide(trial.next_step().ok()?, Approved::Everywhere, false)
-        .err()?;
-    Some(explained(refused.rejection))
+    trial.obstacle().map(explained)
 }
 
 fn explained(rejection: Rejection) -> String {
     let refusal = match rejection {
         Rejection::ApprovalRequired(_, why)
         | Rejection::WrongState(_, why)
+        | Rejection::KillSwitch(_, why)
         | Rejection::Forbidden(_, why) => return why,
         Rejection::Other(refusal) => refusal,
     };

@@ -1,0 +1,229 @@
+//! Writes the records of disables, and checks every write that would undo one (I14).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use pennon_evaluator::Fault;
+use pennon_evaluator::document::{Document, Flag, Policy, is_enabled};
+use serde_json::{Value, json};
+
+use super::approvals::parsed;
+use super::{Authority, Decided, Draft, Refused};
+use crate::machine::Machine;
+use crate::model::command::{Expected, Kind, ObjectId, Origin, Refusal, Write};
+use crate::model::level::{KILL_SWITCHES, Planted};
+use crate::model::request::{Operation, Rejection, Request};
+use crate::model::values::{KillSwitch, PendingChange, PendingState};
+
+/// How a write changes what a disabled flag serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Lift {
+    /// It enables the policy.
+    Enables,
+    /// It deletes the policy, so callers get the default in their code.
+    Deletes,
+    /// It archives the flag, with the same result.
+    Archives,
+    /// It changes the value that is served while the flag is off.
+    ChangesOffValue,
+}
+
+impl Lift {
+    /// Compares the texts of a flag and of its disabled policy, each before and after a write.
+    pub fn find(flag: [Option<&str>; 2], policy: [Option<&str>; 2]) -> Option<Self> {
+        let Some(new_policy) = policy[1] else {
+            return Some(Self::Deletes);
+        };
+        if is_enabled(new_policy) == Some(true) {
+            return Some(Self::Enables);
+        }
+        // A value that cannot be parsed is refused anyway.
+        let [old, new] = [0, 1].map(|side| {
+            let flag = Flag::parse(flag[side]?).ok()?;
+            let off = Policy::parse(policy[side]?).ok()?.off(&flag).to_owned();
+            Some((flag.archived, flag.variants.get(&off)?.clone()))
+        });
+        let ((was_archived, old_value), (is_archived, new_value)) = old.zip(new)?;
+        if is_archived && !was_archived {
+            return Some(Self::Archives);
+        }
+        (old_value != new_value).then_some(Self::ChangesOffValue)
+    }
+}
+
+/// A kill switch that a change set would undo.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Lifted {
+    /// The disabled policy.
+    pub policy: ObjectId,
+    /// Its record.
+    pub record: KillSwitch,
+    /// What the change set does.
+    pub lift: Lift,
+}
+
+/// `enables f in production, which was disabled by …`.
+impl fmt::Display for Lifted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let verb = match self.lift {
+            Lift::Enables => "enables",
+            Lift::Deletes => "deletes the policy of",
+            Lift::Archives => "archives",
+            Lift::ChangesOffValue => "changes the off value of",
+        };
+        let flag = self.policy.key();
+        let environment = self.policy.environment().map_or("", |key| key.as_str());
+        let record = &self.record;
+        write!(f, "{verb} {flag} in {environment}, which was {record}")
+    }
+}
+
+/// The kill switches that writing these values would undo. `None` deletes.
+pub fn lifted(machine: &Machine, values: &BTreeMap<&ObjectId, Option<&str>>) -> Vec<Lifted> {
+    let mut policies = BTreeSet::new();
+    for object in values.keys().filter(|_| machine.has_kill_switches()) {
+        match object.stored_kind() {
+            Kind::Policy => policies.extend([(*object).clone()]),
+            Kind::Flag => {
+                let environments = machine.environments().cloned();
+                policies.extend(environments.map(|key| ObjectId::policy(key, object.key_arc())));
+            }
+            _ => {}
+        }
+    }
+    let texts = |object: &ObjectId| {
+        let before = machine.object(object).map(|found| &*found.value);
+        [before, values.get(object).copied().unwrap_or(before)]
+    };
+    let lifted = policies.into_iter().filter_map(|policy| {
+        let record = machine.kill_switch(&policy)?;
+        let lift = Lift::find(texts(&policy.sibling(Kind::Flag)), texts(&policy))?;
+        Some(Lifted {
+            policy,
+            record,
+            lift,
+        })
+    });
+    lifted.collect()
+}
+
+pub(super) fn update(
+    draft: &Draft,
+    request: &Request,
+    authority: Authority<'_>,
+    decided: &mut Decided,
+) -> Result<(), Refused> {
+    let machine = &draft.machine;
+    check_not_forged(decided)?;
+    let own = authority.pending.map(|(_, change)| change);
+    let values = decided.values();
+    let mut records = Vec::new();
+    for lifted in lifted(machine, &values) {
+        if !machine.features().has(Planted::IgnoresKillSwitch) {
+            check(&lifted, &request.origin, own, decided)?;
+        }
+        if matches!(lifted.lift, Lift::Enables | Lift::Deletes) {
+            records.push((lifted.policy, None));
+        }
+    }
+    let disabled = match own {
+        _ if machine.level() < KILL_SWITCHES => Vec::new(),
+        None => {
+            let changes = request.changes();
+            let disables = changes.filter(|write| write.operation == Operation::Enable(false));
+            disables.map(|write| write.object.clone()).collect()
+        }
+        Some(change) => Vec::from_iter(rolled_back(draft, change, decided)),
+    };
+    for policy in disabled {
+        debug_assert_eq!(
+            decided
+                .value_after(machine, &policy)
+                .and_then(|text| is_enabled(&text)),
+            Some(false)
+        );
+        let record = record(draft, &request.origin, &policy);
+        records.push((policy, Some(json!(record).to_string().into())));
+    }
+    let writes = records.into_iter().map(|(policy, value)| Write {
+        object: policy.sibling(Kind::KillSwitch),
+        value,
+        expected: Expected::Any,
+    });
+    decided.writes.extend(writes);
+    Ok(())
+}
+
+fn check_not_forged(decided: &Decided) -> Result<(), Refusal> {
+    let mut objects = decided.writes.iter().map(|write| &write.object);
+    let Some(object) = objects.find(|object| object.stored_kind() == Kind::KillSwitch) else {
+        return Ok(());
+    };
+    let message = "a kill switch cannot be edited; disable or enable the flag";
+    Err(Refusal::Invalid {
+        write: decided.at(object),
+        faults: vec![Fault::new("", message)],
+    })
+}
+
+fn check(
+    lifted: &Lifted,
+    origin: &Origin,
+    own: Option<&PendingChange>,
+    decided: &Decided,
+) -> Result<(), Rejection> {
+    let Lifted { policy, record, .. } = lifted;
+    // An enable that was requested before the hold does not answer it.
+    let is_explicit = lifted.lift == Lift::Enables
+        && decided.switched.contains(policy)
+        && own.is_none_or(|change| change.created() > record.version);
+    if is_explicit || !record.stops(origin.base()) {
+        return Ok(());
+    }
+    let why = match record.hold {
+        true => format!("only an explicit enable lifts a hold, but this {lifted}"),
+        false => format!("a kill switch is newer than this change, which {lifted}"),
+    };
+    Err(Rejection::KillSwitch(policy.clone(), why))
+}
+
+/// The policy that a guard's rollback leaves off in this entry, unless a person's record says more.
+fn rolled_back(draft: &Draft, change: &PendingChange, decided: &Decided) -> Option<ObjectId> {
+    let is_now = change.state == PendingState::RolledBack
+        && change.latest("rolled_back")?.version == draft.version.get();
+    let policy = change
+        .objects()
+        .next()
+        .filter(|_| is_now && change.step > 0)?;
+    let is_off = is_enabled(&decided.value_after(&draft.machine, &policy)?) == Some(false);
+    (is_off && draft.machine.kill_switch(&policy).is_none()).then_some(policy)
+}
+
+fn record(draft: &Draft, origin: &Origin, policy: &ObjectId) -> KillSwitch {
+    let machine = &draft.machine;
+    let environment = policy.environment().map(|key| key.shared());
+    let settings = environment.and_then(|key| machine.object(&ObjectId::environment_object(key)));
+    let settings: Value = parsed(settings.map(|found| &*found.value));
+    let earlier = machine.kill_switch(policy);
+    let hold = origin.holds()
+        || settings["hold_disables"] == true
+        || earlier.as_ref().is_some_and(|earlier| earlier.hold);
+    let version = draft.version.get();
+    match (earlier, origin.stated_reason()) {
+        // A repetition without a reason must not erase the one that names the incident.
+        (Some(earlier), None) if earlier.reason.is_some() => KillSwitch {
+            version,
+            hold,
+            ..earlier
+        },
+        (_, reason) => KillSwitch {
+            by: origin.actor.to_string(),
+            at_ms: draft.time_ms,
+            reason: reason.map(Into::into),
+            version,
+            hold,
+        },
+    }
+}

@@ -1,0 +1,85 @@
+//! Advances a rollout by hand, or ends it at its current percentage.
+//!
+//! Each is a pending change of its own, which puts the resulting policy. So it gets the usual approval and review, and
+//! rejecting it leaves the rollout alone.
+
+use std::sync::Arc;
+
+use super::Transition;
+use crate::machine::Machine;
+use crate::model::command::ObjectId;
+use crate::model::request::Rejection;
+use crate::model::values::{PendingChange, PendingState, Shortcut};
+use crate::plan::forecast::Forecast;
+
+/// The rollout of a policy, if it has started and nothing has stopped it.
+fn running<'a>(
+    machine: &'a Machine,
+    policy: &'a ObjectId,
+) -> Option<(&'a Arc<str>, &'a Arc<PendingChange>)> {
+    machine.pending_on(policy).find(|(_, change)| {
+        let is_running = matches!(change.state, PendingState::Active | PendingState::Paused);
+        is_running && change.started_rollout().is_some()
+    })
+}
+
+impl Transition<'_> {
+    /// Completes a new shortcut with its rollout and its policy.
+    pub(super) fn prepare_shortcut(&mut self, policy: &ObjectId) -> Result<(), Rejection> {
+        let Some(shortcut) = &mut self.change.shortcut else {
+            return Ok(());
+        };
+        let machine = &self.draft.machine;
+        let refused = || {
+            let why =
+                format!("the {policy} has no running or paused rollout; start or resume one first");
+            Rejection::WrongState(policy.clone(), why)
+        };
+        let (key, rollout) = running(machine, policy).ok_or_else(refused)?;
+        shortcut.rollout = key.to_string();
+        shortcut.step = rollout.step;
+        let forecast = Forecast {
+            machine,
+            object: policy,
+        };
+        let current = forecast.stored();
+        self.change.writes[0].value = match shortcut.keeps {
+            true => current,
+            false => forecast.after(rollout, &current).ok_or_else(refused)?,
+        };
+        Ok(())
+    }
+
+    /// Makes a shortcut lapse if its rollout is no longer where it was.
+    pub(in crate::plan) fn check_shortcut(&mut self, machine: &Machine) {
+        let (Some(shortcut), Some(policy)) = (&self.change.shortcut, self.change.objects().next())
+        else {
+            return;
+        };
+        let is_same = running(machine, &policy).is_some_and(|(key, rollout)| {
+            **key == shortcut.rollout && rollout.step == shortcut.step
+        });
+        if !is_same {
+            self.lapse(format!(
+                "rollout {} has moved on or stopped",
+                shortcut.rollout
+            ));
+        }
+    }
+
+    /// Records in a rollout that a shortcut was applied.
+    pub(in crate::plan) fn take_shortcut(&mut self, shortcut: &Shortcut) {
+        let was = self.change.state;
+        if !shortcut.keeps {
+            self.advance(Vec::new());
+            if self.change.state.is_open() {
+                self.change.state = was;
+            }
+            return;
+        }
+        self.change.state = PendingState::Applied;
+        self.change.held = None;
+        self.change.blind = None;
+        self.record("applied", "ended at its current percentage");
+    }
+}
