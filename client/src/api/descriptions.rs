@@ -36,6 +36,8 @@ api_types! {
         state: String [extend("enum" = ["on", "off", "archived", "unconfigured"])],
         /// Whether its policy is enabled; null without one.
         enabled: Option<bool>,
+        /// Who disabled it, when and why.
+        kill_switch?: String,
         /// What it serves while it is on, in a few words.
         summary: String,
         /// Its rollouts, experiments, schedules and approval requests.

@@ -76,6 +76,8 @@ api_types! {
         evaluation: Evaluation as "schema::EvaluationAnswer",
         /// The steps that led to it.
         trace: Trace,
+        /// Who disabled the flag, when and why.
+        kill_switch?: String,
         /// The same steps in words.
         #[serde(default)]
         lines: Vec<TraceLine>,

@@ -99,6 +99,8 @@ api_types! {
         version: Version as "schema::Version",
         /// The digest of the configuration it was compared with.
         onto: String as "schema::Digest",
+        /// If it continues a restore that broke off: the version at which that began. Later kill switches stay.
+        base?: Version as "schema::Version",
         /// The number of created objects.
         created: usize,
         /// The number of changed objects.
@@ -113,7 +115,7 @@ api_types! {
         objects: Vec<RestoredObject>,
         /// The result of waiting for `ack`.
         delivery?: super::WriteDelivery,
-        /// What it did to pending changes.
+        /// The flags that it skips or turns on, and what it does to pending changes.
         #[serde(default)]
         warnings: Vec<Warning> as "Vec<schema::Warning>",
     }

@@ -67,10 +67,18 @@ operations! {
         new(environment: &str, flag: &str) -> Written;
     /// Disables a flag, so that it serves its off variant.
     DisableFlag "disableFlag": Write Post "/v1/environments/{environment}/flags/{flag}:disable"
-        new(environment: &str, flag: &str) -> Written;
+        new(environment: &str, flag: &str) -> Written { hold: bool };
+    /// Disables several flags in one version.
+    DisableFlags "disableFlags": Write Post "/v1/environments/{environment}/flags:disable"
+        new(environment: &str; flags: FlagSelection) -> ChangesWritten { hold: bool };
     /// Applies a list of [`Change`]s atomically, such as [`Preview::changes`].
     PostChanges "postChanges": Write Post "/v1/changes"
-        new(; changes: Value as "ChangeSet") -> ChangesWritten { restore: bool };
+        new(; changes: Value as "ChangeSet") -> ChangesWritten {
+            restore: bool, continues: bool, base: Version, agreed: &'a str
+        };
+    /// Reviews a change set of any size, also for a caller who may not make it.
+    ReviewChanges "reviewChanges": Read Post "/v1/changes:review"
+        new(; changes: Value as "ChangeSet") -> Preview;
     /// Turns an edit into a change set and shows its effects.
     PreviewChanges "previewChanges": Read Post "/v1/changes:preview"
         new(; edit: PreviewRequest) -> Preview;
@@ -89,7 +97,7 @@ operations! {
         new(environment: &str, flag: &str; subject: EvaluationRequest) -> Evaluation as "EvaluationAnswer";
     /// Evaluates a flag and returns the trace.
     ExplainFlag "explainFlag": Read Post "/v1/environments/{environment}/explain/{flag}"
-        new(environment: &str, flag: &str; subject: EvaluationRequest) -> Explanation;
+        new(environment: &str, flag: &str; subject: EvaluationRequest) -> Explanation { as_of: &'a str };
     /// Evaluates all flags that are not archived.
     EvaluateFlags "evaluateFlags": Read Post "/v1/environments/{environment}/evaluate"
         new(environment: &str; subject: EvaluationRequest) -> EvaluationList { limit: u32, after: &'a str };
@@ -159,6 +167,12 @@ operations! {
     /// Enables a flag and rolls out a variant in steps. The body has the schema `Ramp`.
     StartRollout "startRollout": Write Post "/v1/environments/{environment}/flags/{flag}:rollout"
         new(environment: &str, flag: &str; ramp: Value as "Ramp") -> PendingWritten;
+    /// Takes the next step of a flag's rollout now, whatever its guards say.
+    AdvanceRollout "advanceRollout": Write Post "/v1/environments/{environment}/flags/{flag}:advance"
+        new(environment: &str, flag: &str) -> PendingWritten;
+    /// Ends a flag's rollout at its current percentage.
+    KeepRollout "keepRollout": Write Post "/v1/environments/{environment}/flags/{flag}:keep"
+        new(environment: &str, flag: &str) -> PendingWritten;
     /// Approves another person's change.
     ApprovePending "approvePending": Action Post "/v1/pending-changes/{pending}:approve"
         new(pending: &str) -> PendingWritten { reason: &'a str, approval: Approval };
@@ -230,7 +244,7 @@ operations! {
         new(member: &str) -> MemberChanged;
     /// Replaces the whole configuration atomically.
     Restore "restore": Write Post "/v1/cluster:restore"
-        new(; objects: RestoreRequest) -> Restored { dry_run: bool, onto: &'a str };
+        new(; objects: RestoreRequest) -> Restored { dry_run: bool, onto: &'a str, force: bool };
     /// Checks liveness.
     CheckAlive "livez": Read Get "/livez"
         new() -> Alive;

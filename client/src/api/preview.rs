@@ -20,6 +20,8 @@ api_types! {
         promote?: PromoteEdit,
         /// Reverses one change and keeps later ones.
         undo?: UndoEdit,
+        /// Takes the targeting of an environment back to an earlier time.
+        undo_since?: UndoSinceEdit,
         /// Evaluation requests to run before and after.
         subjects?: Vec<Value> [length(max = 100)],
     }
@@ -78,12 +80,33 @@ api_types! {
         key?: String,
         /// Only the objects in this environment.
         environment?: String,
+        /// Also lifts the kill switches that came later, except holds.
+        force?: bool,
+    }
+
+    /// A period whose changes to policies and segments are reversed. Kill switches stay.
+    #[serde(deny_unknown_fields)]
+    struct UndoSinceEdit {
+        /// The environment.
+        environment: String,
+        /// The start of the period, in RFC 3339.
+        time?: String,
+        /// Instead of `time`: the last version that stays.
+        version?: u64,
+        /// Only the flags and segments of this project.
+        project?: String,
     }
 
     /// What an edit would do. Nothing is written.
     struct Preview {
         /// The conditional change set to post to `/v1/changes`. Empty if nothing would change, and after `dry_run=true`.
         changes: Vec<Value>,
+        /// The `base` to post it with, so that it lifts no later kill switch.
+        base?: u64,
+        /// Whether the caller's roles allow it. If not, a warning says why.
+        allowed?: bool,
+        /// Whether it is refused unless an approval is requested or overridden.
+        needs_approval?: bool,
         /// What would happen to a pending change, a webhook's queue or a member of the cluster.
         summary?: String,
         /// One per change.

@@ -23,6 +23,9 @@ api_types! {
 
     /// What a pending change does.
     struct PendingReview {
+        /// Of a paused or suspended change: how what it would do differs from what it showed. Resuming accepts that.
+        #[serde(default)]
+        differences: Vec<super::ObjectDiff>,
         /// In a few words.
         summary: String,
         /// One per write.

@@ -23,6 +23,17 @@ api_types! {
         base?: Value as "Map<String, Value>",
     }
 
+    /// Flags by key, tag or project. A tag and a project select only flags that have a policy in the environment.
+    #[serde(deny_unknown_fields)]
+    struct FlagSelection {
+        /// These flags.
+        flags?: Vec<String>,
+        /// And those with this tag.
+        tag?: String,
+        /// And those of this project. With `tag`, a flag needs both.
+        project?: String,
+    }
+
     /// An object and its value.
     struct NamedValue {
         /// The object.

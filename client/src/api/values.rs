@@ -56,6 +56,8 @@ api_types! {
         protected?: bool,
         /// Whether changes to what it serves need another person's approval.
         require_approval?: bool,
+        /// Whether every disable is a hold, which only an explicit enable lifts.
+        hold_disables?: bool,
         /// The maximum lag at which clients report FRESH. Default: 10000.
         staleness_bound_ms?: u32 [range(min = 1_000, max = 600_000)],
     }
