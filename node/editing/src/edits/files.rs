@@ -1,0 +1,281 @@
+//! Merges a file from version control with the cluster, three ways. Pure.
+//!
+//! The base is what the files said last: the exported value, with the edit of each later apply. A part in which the file
+//! differs from that is a committed edit. A part in which only the cluster differs is drift.
+
+mod base;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use pennon_client::api::{HistoryLine, Origin, Replaced};
+use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy};
+use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::merge::merge_field;
+use pennon_raft_store::plan::{Lift, has_applied_reason};
+use pennon_raft_store::values::KillSwitch;
+use serde_json::Value;
+
+use self::base::Base;
+
+const ENABLED: &str = "enabled";
+
+/// What became of an object after the version that its file names.
+#[derive(Clone, Debug, Default)]
+pub struct Past {
+    /// Its changes, from the newest.
+    pub changes: Vec<HistoryLine>,
+    /// Whether there were no others.
+    pub is_whole: bool,
+    /// What the object was at that version, if it had that version and that is retained.
+    pub began_as: Option<Value>,
+}
+
+/// A file's value, with what must stay of the cluster's. Null is an absent object.
+#[derive(Clone, Debug)]
+pub struct Merged {
+    pub current: Value,
+    pub value: Value,
+    pub kept: Vec<Kept>,
+}
+
+/// A part in which the cluster stays different from the file.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Kept {
+    /// Empty for the whole object.
+    pub fields: Vec<String>,
+    pub cause: Cause,
+    /// Whether the file has an edit there that is not applied. Otherwise it is drift.
+    pub is_conflict: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Cause {
+    Manual(Box<HistoryLine>),
+    /// The history no longer says who made the difference.
+    Unknown,
+    KillSwitch(KillSwitch),
+    /// The flag would be enabled without the rest of its commit.
+    Incomplete,
+}
+
+/// Whether a change came from files.
+pub fn is_applied(origin: &Origin) -> bool {
+    origin
+        .from_files
+        .unwrap_or_else(|| has_applied_reason(origin.reason.as_deref()))
+}
+
+/// The fields in which two values differ.
+fn differing<'a>(one: &'a Value, other: &'a Value) -> BTreeSet<&'a str> {
+    let names = [one, other]
+        .into_iter()
+        .filter_map(Value::as_object)
+        .flat_map(|fields| fields.keys());
+    names
+        .filter(|name| one[name] != other[name])
+        .map(String::as_str)
+        .collect()
+}
+
+/// Null removes the field.
+fn set_field(object: &mut Value, name: &str, value: Value) {
+    match (object.as_object_mut(), value) {
+        (Some(fields), Value::Null) => drop(fields.shift_remove(name)),
+        (Some(fields), value) => drop(fields.insert(name.into(), value)),
+        (None, _) => {}
+    }
+}
+
+impl Past {
+    /// The past of an object that is still at the version of its file.
+    pub fn unchanged(value: Value) -> Self {
+        Self {
+            changes: Vec::new(),
+            is_whole: true,
+            began_as: Some(value),
+        }
+    }
+
+    /// Merges a file, or null for a deleted one. `is_exported`: the file names a version.
+    pub fn merge(
+        &self,
+        object: &ObjectId,
+        file: &Value,
+        is_exported: bool,
+        current: &Value,
+    ) -> Merged {
+        let base = Base::of(object, self);
+        let mut merged = Merged {
+            current: current.clone(),
+            value: file.clone(),
+            kept: Vec::new(),
+        };
+        if file.is_null() || current.is_null() {
+            let is_manual = self
+                .changes
+                .first()
+                .map_or(!self.is_whole, |last| !is_applied(&last.origin));
+            let is_new = current.is_null() && base.is_absent() && !is_exported;
+            if is_manual && !is_new && file != current {
+                let cause = self
+                    .changes
+                    .first()
+                    .map_or(Cause::Unknown, |last| Cause::Manual(last.clone().into()));
+                merged.keep(None, cause, file.is_null() || !base.is(file));
+            }
+            return merged;
+        }
+        for name in differing(file, current) {
+            let result = base
+                .field(name)
+                .and_then(|base| merge_field(name, base, &file[name], &current[name]));
+            let is_conflict = result.is_none();
+            let mut result = result.unwrap_or_else(|| current[name].clone());
+            // An empty list and an absent one mean the same.
+            let is_empty =
+                |value: &Value| value.is_null() || value.as_array().is_some_and(Vec::is_empty);
+            if let Some(side) = [file, current]
+                .into_iter()
+                .find(|side| is_empty(&result) && is_empty(&side[name]))
+            {
+                result = side[name].clone();
+            }
+            // An import writes its record by itself.
+            if result != file[name] && name != IMPORTED {
+                merged.note(Some(name), self.cause(name), is_conflict);
+            }
+            set_field(&mut merged.value, name, result);
+        }
+        if object.stored_kind() == Kind::Policy
+            && current[ENABLED] == false
+            && merged.value[ENABLED] == true
+        {
+            // A disable without a record counts as a kill switch too, even if it restored what the file had.
+            match self
+                .last_change(ENABLED)
+                .filter(|line| !is_applied(&line.origin))
+            {
+                Some(line) => merged.keep(Some(ENABLED), Cause::Manual(line.clone().into()), true),
+                None if merged.has_conflict() => {
+                    merged.keep(Some(ENABLED), Cause::Incomplete, true)
+                }
+                None => {}
+            }
+        }
+        merged
+    }
+
+    /// The marks to record once an apply has changed an object from `before` to `after`. Without them, later merges
+    /// would not know that the file has adopted a manual change, and would take its next edit for drift.
+    pub fn agreed(
+        &self,
+        object: &ObjectId,
+        file: &Value,
+        [before, after]: [&Value; 2],
+    ) -> Vec<u32> {
+        let mut base = Base::of(object, self);
+        base.advance(before, after, &[]);
+        base.marks(file, after)
+    }
+
+    fn changes_of(&self, field: &str) -> impl Iterator<Item = &HistoryLine> {
+        self.changes.iter().filter(move |line| match &line.before {
+            Replaced::NotRetained => !is_applied(&line.origin),
+            before => {
+                let [old, new] = [before.value(), line.value.as_ref()].map(|side| side?.get(field));
+                old != new
+            }
+        })
+    }
+
+    fn last_change(&self, field: &str) -> Option<&HistoryLine> {
+        self.changes_of(field).next()
+    }
+
+    fn cause(&self, field: &str) -> Cause {
+        let manual = self
+            .changes_of(field)
+            .find(|line| !is_applied(&line.origin));
+        manual.map_or(Cause::Unknown, |line| Cause::Manual(line.clone().into()))
+    }
+}
+
+impl Merged {
+    /// An object that no file changes.
+    pub fn unchanged(current: Value) -> Self {
+        Self {
+            value: current.clone(),
+            current,
+            kept: Vec::new(),
+        }
+    }
+
+    pub fn has_conflict(&self) -> bool {
+        self.kept.iter().any(|kept| kept.is_conflict)
+    }
+
+    /// Takes a field, or the whole object, from the cluster.
+    fn keep(&mut self, field: Option<&str>, cause: Cause, is_conflict: bool) {
+        match field {
+            Some(name) => set_field(&mut self.value, name, self.current[name].clone()),
+            None => self.value = self.current.clone(),
+        }
+        self.note(field, cause, is_conflict);
+    }
+
+    fn note(&mut self, field: Option<&str>, cause: Cause, is_conflict: bool) {
+        let fields = Vec::from_iter(field.map(String::from));
+        match self
+            .kept
+            .iter_mut()
+            .find(|kept| kept.cause == cause && kept.is_conflict == is_conflict)
+        {
+            Some(kept) => kept.fields.extend(fields),
+            None => self.kept.push(Kept {
+                fields,
+                cause,
+                is_conflict,
+            }),
+        }
+    }
+}
+
+/// Takes out of a flag and its policy every edit that would lift a kill switch.
+pub fn spare(record: &KillSwitch, flag: &mut Merged, policy: &mut Merged) {
+    let cause = || Cause::KillSwitch(record.clone());
+    let lift = |flag: &Merged, policy: &Merged| {
+        let [flag, policy] = [flag, policy].map(|one| {
+            [&one.current, &one.value].map(|side| (!side.is_null()).then(|| side.to_string()))
+        });
+        Lift::find(
+            flag.each_ref().map(Option::as_deref),
+            policy.each_ref().map(Option::as_deref),
+        )
+    };
+    match lift(flag, policy) {
+        Some(Lift::Deletes) => policy.keep(None, cause(), true),
+        Some(Lift::Enables) => policy.keep(Some(ENABLED), cause(), true),
+        _ => {}
+    }
+    if lift(flag, policy) == Some(Lift::Archives) {
+        flag.keep(Some("archived"), cause(), true);
+    }
+    if lift(flag, policy).is_some() && policy.value["off_variant"] != policy.current["off_variant"]
+    {
+        policy.keep(Some("off_variant"), cause(), true);
+    }
+    if lift(flag, policy).is_some() && flag.value["off_variant"] != flag.current["off_variant"] {
+        flag.keep(Some("off_variant"), cause(), true);
+    }
+    if let (Some(_), Ok(definition), Ok(current)) = (
+        lift(flag, policy),
+        Flag::from_json(&flag.current),
+        Policy::from_json(&policy.current),
+    ) {
+        let off = current.off(&definition);
+        flag.value["variants"][off] = flag.current["variants"][off].clone();
+        flag.note(Some("variants"), cause(), true);
+    }
+}

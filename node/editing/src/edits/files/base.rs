@@ -1,0 +1,143 @@
+//! What the files said last about one object, as its history tells.
+
+use std::collections::HashSet;
+
+use pennon_client::api::Replaced;
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::merge::merge_field;
+use serde_json::{Map, Value, json};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Past, differing, is_applied};
+use crate::edits::list;
+
+pub(super) struct Base<'a> {
+    object: &'a ObjectId,
+    /// Null stands for an absent field.
+    fields: Map<String, Value>,
+    /// Whether the other fields are absent. Otherwise they are unknown.
+    is_complete: bool,
+}
+
+impl<'a> Base<'a> {
+    pub(super) fn of(object: &'a ObjectId, past: &Past) -> Self {
+        let is_from_creation = past
+            .changes
+            .last()
+            .is_none_or(|oldest| oldest.previous_version.is_none());
+        let mut base = Self {
+            object,
+            fields: Map::new(),
+            is_complete: past.is_whole && is_from_creation,
+        };
+        if let Some(exported) = &past.began_as {
+            base.replace(exported);
+        }
+        for line in past
+            .changes
+            .iter()
+            .rev()
+            .filter(|line| is_applied(&line.origin))
+        {
+            let after = line.value.as_ref().unwrap_or(&Value::Null);
+            let marks = line.origin.agreed.as_deref().unwrap_or_default();
+            match &line.before {
+                Replaced::NotRetained => {}
+                before => base.advance(before.value().unwrap_or(&Value::Null), after, marks),
+            }
+        }
+        base
+    }
+
+    /// `None` if it is unknown.
+    pub(super) fn field(&self, name: &str) -> Option<&Value> {
+        self.fields
+            .get(name)
+            .or(self.is_complete.then_some(&Value::Null))
+    }
+
+    pub(super) fn is_absent(&self) -> bool {
+        self.is(&Value::Null)
+    }
+
+    /// Whether it is known to equal a file.
+    pub(super) fn is(&self, file: &Value) -> bool {
+        self.is_complete && differing(&self.fields.clone().into(), file).is_empty()
+    }
+
+    fn replace(&mut self, value: &Value) {
+        self.fields = value.as_object().cloned().unwrap_or_default();
+        self.is_complete = true;
+    }
+
+    /// Follows an apply. Its result can include manual changes, which the files do not have.
+    pub(super) fn advance(&mut self, before: &Value, after: &Value, marks: &[u32]) {
+        if before.is_null() || after.is_null() || marks.contains(&self.mark(json!([]))) {
+            return self.replace(after);
+        }
+        let known = Value::from(self.fields.clone());
+        for name in &differing(before, after) | &differing(&known, after) {
+            let is_edited = before[name] != after[name];
+            let next = match self.field(name) {
+                _ if marks.contains(&self.mark(json!([name]))) => None,
+                None if !is_edited => continue,
+                None => None,
+                Some(base) => {
+                    let before = self.without_marked(name, base, &before[name], marks);
+                    // The apply's edit on top of the base, or else its result without the manual changes.
+                    merge_field(name, &before, &after[name], base)
+                        .or_else(|| merge_field(name, &before, base, &after[name]))
+                }
+            };
+            self.fields
+                .insert(name.into(), next.unwrap_or_else(|| after[name].clone()));
+        }
+    }
+
+    /// A list as it would be without the manual changes that the files have adopted, so that they count as their edit.
+    fn without_marked(&self, name: &str, base: &Value, before: &Value, marks: &[u32]) -> Value {
+        if marks.is_empty() || !before.is_array() {
+            return before.clone();
+        }
+        let is_marked = |item: &&Value| marks.contains(&self.mark(json!([name, item])));
+        let unmarked = list(before).iter().filter(|item| !is_marked(item));
+        unmarked
+            .chain(list(base).iter().filter(is_marked))
+            .cloned()
+            .collect()
+    }
+
+    /// The parts in which a file and the cluster agree, but not with the base.
+    pub(super) fn marks(&self, file: &Value, current: &Value) -> Vec<u32> {
+        if file.is_null() || current.is_null() || self.is(file) {
+            return Vec::new();
+        }
+        if file == current {
+            return vec![self.mark(json!([]))];
+        }
+        let mut marks = Vec::new();
+        for name in differing(&self.fields.clone().into(), file) {
+            if file[name] == current[name] {
+                marks.push(self.mark(json!([name])));
+            } else if let Some(base) = self.field(name)
+                && merge_field(name, base, &file[name], &current[name]).is_some()
+            {
+                let [base, file, current] = [base, &file[name], &current[name]]
+                    .map(|side| HashSet::<&Value>::from_iter(list(side)));
+                let adopted = base
+                    .symmetric_difference(&file)
+                    .filter(|item| file.contains(*item) == current.contains(*item));
+                marks.extend(adopted.map(|item| self.mark(json!([name, item]))));
+            }
+        }
+        marks.sort_unstable();
+        marks
+    }
+
+    /// Stored in the history, so it must never change. `part` is `[]`, `[field]` or `[field, item]`.
+    fn mark(&self, mut part: Value) -> u32 {
+        part.sort_all_objects();
+        let object = [self.object.history_key(), part.to_string().into_bytes()];
+        xxh3_64(&object.concat()) as u32
+    }
+}
