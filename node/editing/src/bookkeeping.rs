@@ -1,10 +1,9 @@
-//! Recognizes the writes that change no result: those of an owner, project, removal date, description or tag.
+//! Recognizes the writes that change no result: those of an owner, project, removal date, description, tag or `track`.
 
 use pennon_evaluator::document::{Document, Flag, Segment};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
-use pennon_raft_store::values::{PendingChange, PendingOp};
 
 use crate::stored;
 
@@ -38,16 +37,6 @@ pub(crate) fn is_write(before: &Machine, write: &RequestedWrite) -> bool {
     matches!(&write.operation, Operation::Put(text) if is_put(before, &write.object, text))
 }
 
-/// The objects of a pending change, without those for which [`is_put`] holds.
-pub fn other_objects(before: &Machine, change: &PendingChange) -> Vec<ObjectId> {
-    let objects = change.writes.iter().filter_map(|write| {
-        write.object().filter(|object| {
-            write.op != PendingOp::Put || !is_put(before, object, &write.value.to_string())
-        })
-    });
-    objects.collect()
-}
-
 fn serve_alike(view: &Machine, mut old: Flag, new: Flag) -> bool {
     let mut applications = view.objects_of(Kind::Application, None, None);
     let has_same_applications = old.tags == new.tags
@@ -64,5 +53,6 @@ fn serve_alike(view: &Machine, mut old: Flag, new: Flag) -> bool {
     old.remove_by.clone_from(&new.remove_by);
     old.description.clone_from(&new.description);
     old.tags.clone_from(&new.tags);
+    old.track = new.track;
     has_same_applications && old == new
 }

@@ -129,6 +129,32 @@ impl Caller {
         }
     }
 
+    /// Why they may not write a shared object for an environment that it reaches. For limited roles, the leader checks that.
+    pub fn lacks_reach(
+        &self,
+        view: &Machine,
+        object: &ObjectId,
+        value: Option<&str>,
+    ) -> Option<String> {
+        let is_checked = match object.stored_kind() {
+            Kind::Flag | Kind::Application => !self.has_limited_roles(),
+            kind => kind == Kind::Setting,
+        };
+        if !is_checked || !self.token().is_some_and(Token::has_roles) {
+            return None;
+        }
+        let mut reached = view.reached_by(object, value).into_iter();
+        let environment = reached.find(|key| !self.is_editor(key.as_str()))?;
+        Some(match object.stored_kind() {
+            Kind::Setting => format!(
+                "lower limits for subjects can fail evaluations in {environment}, so they need the editor role there"
+            ),
+            _ => format!(
+                "the {object} is in use in {environment}, so changing it needs the editor role there"
+            ),
+        }) // I12
+    }
+
     /// Their highest role for any project, in an environment or else for flag definitions.
     pub fn best_role(&self, environment: Option<&str>) -> Option<TokenRole> {
         self.token()

@@ -5,7 +5,7 @@
 
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{
-    AutopilotConfig, EventRetention, ExperimentConfig, Metric, PendingChange, Webhook,
+    AutopilotConfig, EventRetention, ExperimentConfig, KillSwitch, Metric, PendingChange, Webhook,
 };
 use schemars::{Schema, SchemaGenerator};
 
@@ -208,6 +208,18 @@ pub static KINDS: [KindSpec; Kind::ALL.len()] = [
         command: "webhook",
         about: "Manage webhooks for changes, approvals and rollbacks",
     },
+    KindSpec {
+        kind: Kind::KillSwitch,
+        plural: "kill-switches",
+        key_parameter: "flag",
+        schema: "KillSwitch",
+        generate: Some(SchemaGenerator::subschema_for::<KillSwitch>),
+        value_len_max: 0,
+        access: Access::Actions,
+        exported: false,
+        command: "kill-switch",
+        about: "Show who disabled flags, when and why",
+    },
 ];
 
 impl KindSpec {
@@ -217,14 +229,14 @@ impl KindSpec {
         row.unwrap_or_else(|| unreachable!("KINDS has one row per kind"))
     }
 
-    /// The singular name, as in change sets and `policyHistory`.
+    /// The singular name, as in change sets.
     pub fn name(&self) -> &'static str {
         self.kind.as_str()
     }
 
     /// The capitalized name, as in `getPolicy`, `PolicyObject` and `PolicyList`.
     pub fn title(&self) -> String {
-        capitalized(self.name())
+        self.name().split('-').map(capitalized).collect()
     }
 
     /// The capitalized plural, as in `listPolicies`.

@@ -7,7 +7,7 @@ use pennon_evaluator::document::{Policy, Rule};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{ExperimentConfig, Ramp, StoredValue};
+use pennon_raft_store::values::{ExperimentConfig, PendingChange, PendingState, Ramp, StoredValue};
 
 /// What manages a rule.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,6 +52,17 @@ pub fn rollout(view: &Machine, policy: &ObjectId) -> Option<Owner> {
         key: key.to_string(),
         rule_id: change.rule_name(),
     })
+}
+
+/// The guarded rollout that wrote a rule, unless it has passed its guards or the cluster does not know it.
+pub(crate) fn unproven_rollout(view: &Machine, policy: &ObjectId, rule: &Rule) -> Option<String> {
+    let created = rule.id.as_deref()?.strip_prefix("rollout-")?;
+    let key = format!("{}-{created}", policy.environment()?);
+    let change =
+        PendingChange::parse(&view.object(&ObjectId::pending(key.as_str()))?.value).ok()?;
+    let is_its_own = change.objects().next().as_ref() == Some(policy);
+    (is_its_own && change.rollout?.is_guarded() && change.state != PendingState::Applied)
+        .then_some(key)
 }
 
 impl Owners {

@@ -7,29 +7,12 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, project_in};
-use pennon_raft_store::plan::{Operation, Rejection, Request, RequestedWrite, check_projects};
+use pennon_raft_store::plan::{Operation, RequestedWrite};
 
-use crate::bookkeeping;
 use crate::caller::Caller;
 
 /// The maximum number of flags that one warning names.
 const NAMED_MAX: usize = 5;
-
-/// Refuses a request as the leader would for its projects, or else returns the warnings about them.
-pub fn review(
-    view: &Machine,
-    caller: &Caller,
-    mut request: Request,
-) -> Result<Vec<Warning>, Rejection> {
-    request.writes.extend(caller.relies_on(view));
-    check_projects(view, &request)?; // I12
-    let written = request
-        .changes()
-        .filter(|write| !bookkeeping::is_write(view, write));
-    let mut warnings = dependents(view, caller, written.map(|write| &write.object));
-    warnings.extend(request.changes().filter_map(|write| left(view, write)));
-    Ok(warnings)
-}
 
 /// Names each other project with a flag that uses one of these objects, directly or not.
 pub fn dependents<'a>(

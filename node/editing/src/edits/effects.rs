@@ -53,11 +53,17 @@ pub(crate) fn effects(
                 Some((found.variant?, found.value?.as_json()))
             })
         };
-        let moved = (0..editor.sample_size)
-            .map(|n| results(Subject::new(format!("sample-{n}"))))
+        let mut moves = BTreeMap::<_, u32>::new();
+        for n in 0..editor.sample_size {
             // The default in the code is unknown, so it differs from every variant.
-            .filter(|results| results[0] != results[1])
-            .count();
+            let [before, after] = results(Subject::new(format!("sample-{n}")));
+            if before != after {
+                *moves
+                    .entry([before, after].map(|result| Some(result?.0)))
+                    .or_default() += 1;
+            }
+        }
+        let percent = |count: u32| f64::from(count) * 100.0 / f64::from(editor.sample_size);
         let subjects = editor.subjects.iter().map(|subject| {
             let [before, after] =
                 results(subject.clone()).map(|result| result.map(|(variant, _)| variant.into()));
@@ -70,7 +76,7 @@ pub(crate) fn effects(
         let mut effect = build!(FlagEffect {
             environment: environment.to_string(),
             flag: key.key().into(),
-            moved_percent: moved as f64 * 100.0 / f64::from(editor.sample_size),
+            moved_percent: percent(moves.values().sum()),
             audiences: audiences(views, environment, key.key()),
             subjects: subjects.collect()
         });
@@ -80,7 +86,10 @@ pub(crate) fn effects(
                 .and_then(|found| is_enabled(&found.value))
                 == Some(true)
         };
-        effect.lines = words::effect(&effect, !views.into_iter().any(is_on));
+        let moves = moves
+            .into_iter()
+            .map(|(variants, count)| (variants, percent(count)));
+        effect.lines = words::effect(&effect, moves.collect(), !views.into_iter().any(is_on));
         for subject in &editor.subjects {
             if let [Some((variant, old)), Some((same, new))] = results(subject.clone())
                 && variant == same

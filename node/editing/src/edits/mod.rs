@@ -5,11 +5,12 @@
 
 pub(crate) mod draft;
 mod effects;
+pub mod files;
 pub mod ids;
 pub mod import;
 #[cfg(test)]
 mod journey;
-mod notes;
+pub(crate) mod notes;
 pub mod percentages;
 mod promote;
 pub mod review;
@@ -26,7 +27,7 @@ use serde_json::Value;
 use crate::managed::Owner;
 
 /// The outcome of an edit.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Edited {
     /// New values. Null deletes the object.
     values: Vec<(ObjectId, Value)>,

@@ -13,16 +13,11 @@ use crate::present::words;
 /// The notes for a draft of a policy.
 pub(super) fn of_draft(flag: &Flag, before: Option<&Policy>, after: &Policy) -> Vec<Warning> {
     let mut notes = Vec::new();
-    if !after.enabled && before.is_none_or(|before| !before.enabled) {
+    if !after.enabled && before.is_none() {
         notes.push(note(format!(
             "the flag is off; this targeting applies once it is enabled, with the default {}",
             words::serve(&after.default)
         )));
-    }
-    if !after.enabled && before.is_none() {
-        notes.push(note(
-            "callers will get the off variant instead of the default in their code",
-        ));
     }
     let moves_default = before.is_none_or(|before| before.default != after.default);
     if moves_default && after.rules.iter().any(Rule::matches_everyone) {
@@ -42,7 +37,7 @@ pub(super) fn of_draft(flag: &Flag, before: Option<&Policy>, after: &Policy) -> 
 }
 
 /// What a write of its flag or policy does to an experiment.
-pub(super) fn of_phases(
+pub(crate) fn of_phases(
     before: &Machine,
     after: &Machine,
     experiment: &ObjectId,

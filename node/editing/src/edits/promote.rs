@@ -109,13 +109,6 @@ fn copy_policy(
     if keeps_state {
         policy.enabled = was_on;
     }
-    // The variants come second, and their flag's state decides whether they are served.
-    if policy.enabled != was_on && edited.values.is_empty() {
-        let state = if was_on { "off" } else { "on" };
-        edited
-            .notes
-            .push(note(format!("this turns the flag {state} in {to}")));
-    }
     let mut value = policy.to_json_like(&stored::value(view, source));
     keep_record(&mut value, &stored::value(view, target));
     edited.values.push((target.clone(), value));

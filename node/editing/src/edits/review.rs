@@ -1,6 +1,7 @@
-//! A dry run of an edit: the leader's planner on a copy of the state. It needs the permissions of the write.
+//! Turns edits into change sets, and has `request` review them. That needs the permissions of the write.
 
 mod request;
+mod undo;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,29 +11,20 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{
     EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
 };
-use pennon_raft_store::command::{
-    Change, CompiledChange, Expected, Item, Kind, ObjectId, Origin, Outcome, Refusal, Verdict,
-    Write,
-};
-use pennon_raft_store::level::{LARGE_VALUES, RELEASES};
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
+use pennon_raft_store::level::LARGE_VALUES;
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::merge::{absent_policy, merge};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite, RuleShare};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite, RuleShare};
 use serde_json::{Value, json};
 
-use super::targeting::refuse;
-use super::{
-    EditError, Edited, draft, effects, ids, invalid, note, notes, promote, rule_shares, variants,
-};
-use crate::bookkeeping;
+use super::{EditError, Edited, draft, ids, invalid, note, notes, promote, rule_shares, variants};
 use crate::caller::Caller;
 use crate::present::diff::{self, Outline};
 use crate::present::named;
-use crate::releases::consequences;
 use crate::stored::{self, document};
-use crate::{lint, managed, projects};
+use crate::warnings::Naming;
 
-const WARNINGS_MAX: usize = 100;
 const DRAFTS_MAX: usize = 500;
 
 /// Reviews the edits of one caller at one version.
@@ -46,13 +38,6 @@ pub struct Editor {
     pub sample_size: u32,
     /// Whether an environment may have clients of state format 1.
     pub has_old_clients: Box<dyn Fn(&EnvironmentKey) -> bool + Send>,
-}
-
-/// The state after a change set, and what the planner made of it.
-struct DryRun {
-    draft: Draft,
-    writes: Vec<Write>,
-    compiled: Vec<CompiledChange>,
 }
 
 impl Editor {
@@ -116,7 +101,7 @@ impl Editor {
         followers.retain(|object, value| *value != stored::value(&self.view, object));
         let objects = Vec::from_iter(followers.keys().cloned());
         let values = followers.into_iter().collect();
-        let reviewed = self.review_naming(Edited { values, notes }, true);
+        let reviewed = self.review_as(Edited { values, notes }, Naming::Object, None);
         if let Err(EditError::Refused(refusal)) = &reviewed
             && let Refusal::Invalid { write, faults } = &**refusal
             && let Some(object) = objects.get(*write as usize)
@@ -293,9 +278,8 @@ impl Editor {
         change["value"] = json!(edit);
         preview.changes.push(change);
         let operation = Operation::Members(edit.clone().into());
-        let planned = self.plan(vec![RequestedWrite::new(object, operation, Expected::Any)])?;
-        let requested = preview.changes.len();
-        Ok(self.with_effects(preview, &planned, requested))
+        let write = RequestedWrite::new(object, operation, Expected::Any);
+        self.complete(preview, vec![write], Naming::None)
     }
 
     /// Copies a policy to another environment.
@@ -310,235 +294,66 @@ impl Editor {
         self.review(promote::promote(&self.view, &source, &target, edit)?)
     }
 
-    /// Reverses the changes of one version, each given with what it replaced.
-    pub fn undo(
-        &self,
-        mut changes: Vec<(Change, api::Replaced)>,
-    ) -> Result<api::Preview, EditError> {
-        // Experiments follow their policy, a revoked token stays revoked, and a step stays taken.
-        let stays = [Kind::Experiment, Kind::Token, Kind::Pending];
-        changes.retain(|(change, _)| !stays.contains(&change.object.stored_kind()));
-        let Some((first, _)) = changes.first() else {
-            return Err(invalid("the history has no such change that can be undone"));
-        };
-        if changes
-            .iter()
-            .any(|(change, _)| change.origin != first.origin)
-        {
-            return Err(invalid(
-                "this version holds unrelated changes; select one by its key and environment",
-            ));
-        }
-        let values = changes
-            .iter()
-            .map(|(change, before)| Ok((change.object.clone(), self.undone(change, before)?)));
-        let values = values.collect::<Result<_, EditError>>()?;
-        let notes = Vec::new();
-        self.review(Edited { values, notes })
-    }
-
-    fn undone(&self, change: &Change, before: &api::Replaced) -> Result<Value, EditError> {
-        let object = &change.object;
-        self.check_access(object)?;
-        if *before == api::Replaced::NotRetained {
-            return Err(invalid(format!(
-                "the previous value of {object} is no longer retained"
-            )));
-        }
-        let written = change
-            .value
-            .as_deref()
-            .and_then(|text| serde_json::from_str(text).ok());
-        let before = before.value().unwrap_or(&Value::Null);
-        let current = stored::value(&self.view, object);
-        let why = "has a later change to the same part, which must be undone first";
-        let merged = merge(&written.unwrap_or_default(), before, &current)
-            .ok_or_else(|| EditError::Conflict(object.clone(), why))?;
-        // Undoing a step would end the rollout and leave an earlier step without its guard.
-        let is_altered = |owner: &managed::Owner| match [&current, &merged].map(Policy::from_json) {
-            [Ok(current), Ok(merged)] => managed::altered(owner, &current, &merged).is_some(),
-            _ => true,
-        };
-        let rollout = managed::rollout(&self.view, object).filter(is_altered);
-        refuse("a part that this would undo".into(), rollout.as_ref())?;
-        Ok(merged)
-    }
-
     fn review(&self, edited: Edited) -> Result<api::Preview, EditError> {
-        self.review_naming(edited, false)
+        self.review_as(edited, Naming::None, None)
     }
 
-    /// `names_objects` puts the object before each of its warnings.
-    fn review_naming(
+    /// With `base`, the change set lifts no later kill switch.
+    fn review_as(
         &self,
         Edited { mut values, notes }: Edited,
-        names_objects: bool,
+        naming: Naming,
+        base: Option<u64>,
     ) -> Result<api::Preview, EditError> {
         let before: &Machine = &self.view;
         values.retain(|(object, value)| *value != stored::value(before, object));
-        let mut preview = build!(api::Preview { warnings: notes });
+        let mut preview = build!(api::Preview {
+            warnings: notes,
+            base
+        });
         if values.is_empty() {
             return Ok(preview);
         }
-        let writes = values.iter().map(|(object, value)| {
-            let operation = match value {
+        let mut writes = Vec::new();
+        for (object, value) in values {
+            let operation = match &value {
                 Value::Null => Operation::Delete,
                 value => Operation::Put(value.to_string().into()),
             };
-            RequestedWrite::new(object.clone(), operation, Expected::Any)
-        });
-        let writes = Vec::from_iter(writes);
-        let left = writes.iter().filter_map(|one| projects::left(before, one));
-        preview.warnings.extend(left);
-        let foreseen = consequences::foreseen(before, &self.caller, &writes);
-        preview.warnings.extend(foreseen);
-        let planned = self.plan(writes)?;
-        for (object, value) in values {
-            let found = before.object(&object);
-            let warnings = self.lint(planned.draft.machine(), &object, &value);
-            preview
-                .warnings
-                .extend(warnings.map(|one| match names_objects {
-                    true => about(&object, one),
-                    false => one,
-                }));
             preview
                 .diffs
                 .push(diff::of(&object, &stored::value(before, &object), &value));
             let mut change = json!(named(&object));
             change["op"] = if value.is_null() { "delete" } else { "put" }.into();
             change["value"] = value;
-            change["expected_version"] = found.map_or(0, |found| found.version.get()).into();
+            change["expected_version"] = before
+                .object(&object)
+                .map_or(0, |found| found.version.get())
+                .into();
             preview.changes.push(change);
+            writes.push(RequestedWrite::new(object, operation, Expected::Any));
         }
-        let requested = preview.changes.len();
-        Ok(self.with_effects(preview, &planned, requested))
+        self.complete(preview, writes, naming)
     }
 
-    /// The probable mistakes in the new value of an object.
-    fn lint(
-        &self,
-        after: &Machine,
-        object: &ObjectId,
-        value: &Value,
-    ) -> impl Iterator<Item = Warning> + use<> {
-        let text = value.to_string();
-        let own = lint::Write::over(&self.view, object, &text).warnings(after);
-        let found = self.view.object(object);
-        let left = found.map(|old| lint::left_running(after, object, &old.value));
-        own.into_iter().chain(left.unwrap_or_default())
-    }
-
-    fn plan(&self, writes: Vec<RequestedWrite>) -> Result<DryRun, EditError> {
-        let origin = Origin {
-            actor: "preview".into(),
-            request: None,
-            reason: None,
-        };
-        let mut request = Request::new(writes, origin);
-        request.writes.extend(self.caller.relies_on(&self.view)); // I12
-        // What needs an approval is reviewed first.
-        request.overrides_approval = self.view.level() >= RELEASES;
-        let planned = self.decide(&request)?;
-        planned.ok_or_else(|| invalid("the dry run had no outcome"))
-    }
-
-    /// `None` if the request changes nothing.
-    fn decide(&self, request: &Request) -> Result<Option<DryRun>, EditError> {
-        let mut draft = Draft::on(&self.view).at(self.now_ms);
-        match draft.plan_request(request) {
-            Planned::Batched(
-                Item {
-                    verdict:
-                        Verdict::Commit {
-                            writes, compiled, ..
-                        },
-                    ..
-                },
-                _,
-            ) => Ok(Some(DryRun {
-                draft,
-                writes,
-                compiled,
-            })),
-            Planned::Answered(Outcome::Refused { refusal, .. })
-            | Planned::Batched(_, Outcome::Refused { refusal, .. }) => {
-                Err(EditError::Refused(refusal.into()))
-            }
-            _ => Ok(None),
-        }
-    }
-
-    /// The writes after the first `requested` ones are consequences.
-    fn with_effects(
+    /// Adds the warnings and effects of its writes to the preview of an edit.
+    fn complete(
         &self,
         mut preview: api::Preview,
-        run: &DryRun,
-        requested: usize,
-    ) -> api::Preview {
-        let before: &Machine = &self.view;
-        let after = run.draft.machine();
-        let implied = run.writes.iter().skip(requested);
-        let implied = Vec::from_iter(implied.map(|write| &write.object));
-        let version = before.next_version();
-        preview.warnings.extend(consequences::interrupted(
-            after,
-            &self.caller,
-            version,
-            implied.clone(),
-        ));
-        for object in implied
-            .iter()
-            .filter(|id| id.stored_kind() != Kind::Pending && self.caller.may_see(id))
-        {
-            let change = notes::of_phases(before, after, object);
-            preview.warnings.extend(change);
+        writes: Vec<RequestedWrite>,
+        naming: Naming,
+    ) -> Result<api::Preview, EditError> {
+        let mut request = Request::new(writes, Origin::new("preview", None));
+        if let Some(base) = preview.base {
+            request.origin.set_base(base);
         }
-        for environment in before.environments() {
-            let object = ObjectId::environment_object(environment.shared());
-            let is_affected = run
-                .compiled
-                .iter()
-                .any(|one| one.environment == *environment)
-                || run.writes.iter().any(|one| one.object == object);
-            if is_affected && stored::value(before, &object)["protected"] == true {
-                preview.protected.push(environment.to_string());
-            }
-            if is_affected {
-                let withheld = lint::withheld(after, environment, before.next_version());
-                preview
-                    .warnings
-                    .extend(withheld.filter(|_| (self.has_old_clients)(environment)));
-            }
-        }
-        if let more @ 1.. = preview.warnings.len().saturating_sub(WARNINGS_MAX) {
-            preview.warnings.truncate(WARNINGS_MAX);
-            let message = format!("{more} more warnings are not shown");
-            preview.warnings.push(note(message));
-        }
-        let (inert, written): (Vec<_>, Vec<_>) = run.writes.iter().partition(|write| {
-            let value = write.value.as_deref();
-            value.is_some_and(|text| bookkeeping::is_put(before, &write.object, text))
-        });
-        let [inert, written] = [inert, written]
-            .map(|writes| BTreeSet::from_iter(writes.into_iter().map(|write| &write.object)));
-        let affected = projects::dependents(after, &self.caller, written.iter().copied());
-        preview.warnings.extend(affected);
-        let changed = run.compiled.iter().filter(|one| {
-            let (environment, key) = (one.environment.clone(), one.key.key());
-            match one.key.kind() {
-                StateKind::Flag => {
-                    !inert.contains(&ObjectId::flag(key))
-                        || written.contains(&ObjectId::policy(environment, key))
-                }
-                StateKind::Segment => !inert.contains(&ObjectId::segment(environment, key)),
-                _ => true,
-            }
-        });
-        let flags = effects::affected(after, changed);
-        preview.effects = effects::effects([before, after], &flags, self);
-        preview.effects_total = flags.len();
-        preview
+        self.check_projects(&request)?;
+        let run = self.run(request, naming, &mut preview)?;
+        self.add_effects(
+            &mut preview,
+            &run.ok_or_else(|| invalid("the dry run had no outcome"))?,
+        );
+        Ok(preview)
     }
 }
 

@@ -25,6 +25,7 @@ pub enum Edit {
         rule: String,
         id: Option<String>,
         when: Option<Vec<Clause>>,
+        options: super::values::GivenOptions,
         serve: Option<Choice>,
     },
     MoveRule {
@@ -96,6 +97,7 @@ impl Targeting {
                 rule,
                 id,
                 when,
+                options,
                 serve,
             } => {
                 let at = self.find(&rule)?;
@@ -112,7 +114,8 @@ impl Targeting {
                 }
                 let rule = &mut self.policy.rules[at];
                 rule.id = id.or(rule.id.take());
-                if let Some(when) = when {
+                if let Some(mut when) = when {
+                    options.keep_others(&rule.when, &mut when);
                     rule.when = when;
                 }
             }

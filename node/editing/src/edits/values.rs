@@ -86,6 +86,39 @@ fn words(text: &str, is_pattern: bool) -> Result<Vec<(String, bool)>, EditError>
     }
 }
 
+/// Which options of a rule's new clauses the user chose.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct GivenOptions {
+    pub ignore_case: bool,
+    pub lenient: bool,
+}
+
+impl GivenOptions {
+    /// Gives each new clause the other options of the clause that it replaces: one on the same attribute.
+    pub(super) fn keep_others(self, old: &[Clause], new: &mut [Clause]) {
+        for clause in new {
+            let same_attribute = old.iter().filter(|old| old.attribute == clause.attribute);
+            let closest =
+                same_attribute.min_by_key(|old| (old.op != clause.op, old.values != clause.values));
+            let Some(old) = closest else {
+                continue;
+            };
+            let op = clause.op;
+            if !self.ignore_case {
+                clause.ignore_case = old.ignore_case && op.is_textual();
+            }
+            let is_alike =
+                op.is_temporal() == old.op.is_temporal() && op.is_semver() == old.op.is_semver();
+            if !self.lenient && is_alike {
+                clause.lenient = old.lenient && op.compares();
+            }
+            clause.inclusive = old.inclusive && op.is_temporal();
+            clause.if_missing = old.if_missing;
+            clause.whole_items = old.whole_items && op == Op::Contains;
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -31,6 +31,9 @@ pub(crate) struct Outline {
 pub fn of(object: &ObjectId, before: &Value, after: &Value) -> ObjectDiff {
     let [old, new] = [before, after].map(|value| Outline::of(object.stored_kind(), value));
     let mut lines = old.diff(&new);
+    if object.stored_kind() == Kind::Flag && lines.len() > SHOWN_MAX {
+        lines.retain(|line| !line.starts_with(' '));
+    }
     match (before, after) {
         _ if before == after || has_changes(&lines) => {}
         (Value::Null, _) => lines.push("+ Created".into()),
@@ -165,8 +168,9 @@ impl Outline {
                 _ if field == "sha256" || field == IMPORTED => {}
                 Value::Object(entries) => {
                     let label = label.trim_end_matches('s');
-                    let entry = |(key, value)| format!("{label} {key}: {value}");
-                    lines.extend(entries.iter().map(entry));
+                    for (key, value) in entries {
+                        add_fields(&format!("{label} {key}: "), "", value, &mut lines);
+                    }
                 }
                 Value::String(text) => lines.push(format!("{label}: {text}")),
                 other => lines.push(format!("{label}: {other}")),
@@ -207,6 +211,29 @@ impl Outline {
             (count > 0).then(|| format!("{sign} {label} ({count}): {keys}{more}"))
         });
         lines.collect()
+    }
+}
+
+/// A line for each innermost field of a JSON value, such as `retry.delays[0] = 100`.
+fn add_fields(label: &str, path: &str, value: &Value, lines: &mut Vec<String>) {
+    match value {
+        Value::Object(fields) if !fields.is_empty() => {
+            let dot = if path.is_empty() { "" } else { "." };
+            for (key, field) in fields {
+                let key = match key.contains('.') {
+                    true => Value::from(key.as_str()).to_string().into(),
+                    false => name(key),
+                };
+                add_fields(label, &format!("{path}{dot}{key}"), field, lines);
+            }
+        }
+        Value::Array(items) if items.iter().any(Value::is_object) => {
+            for (at, item) in items.iter().enumerate() {
+                add_fields(label, &format!("{path}[{at}]"), item, lines);
+            }
+        }
+        _ if path.is_empty() => lines.push(format!("{label}{value}")),
+        _ => lines.push(format!("{label}{path} = {value}")),
     }
 }
 
@@ -291,6 +318,22 @@ mod tests {
             json!({"algorithm": "murmur3-v1"}),
         );
         assert!(!has_changes(&lines(&before, &after)));
+    }
+
+    #[test]
+    fn a_json_value_is_compared_field_by_field() {
+        let flag = |timeout| json!({"variants": {"a": {"retry": {"timeout_ms": timeout}, "hosts": ["x"]}}});
+        let diff = of(
+            &ObjectId::flag("f"),
+            &flag(json!(3000)),
+            &flag(json!("3000")),
+        );
+        let expected = [
+            "- variant a: retry.timeout_ms = 3000",
+            "+ variant a: retry.timeout_ms = \"3000\"",
+            "  variant a: hosts = [\"x\"]",
+        ];
+        assert_eq!(diff.lines, expected);
     }
 
     #[test]

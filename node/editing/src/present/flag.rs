@@ -85,6 +85,7 @@ pub fn describe(
         remove_by: flag.remove_by,
         state: state.into(),
         enabled,
+        kill_switch: view.kill_switch(object).map(|record| record.to_string()),
         summary: summary(&policy, &owners, &shares, enabled.is_some()),
         activity: activity.collect(),
         rules: rules.collect(),
@@ -174,6 +175,7 @@ fn progress(change: &PendingChange) -> String {
             PendingState::Lapsed => return format!("Lapsed: rollout of {variant} at {percent}%"),
             _ if change.blind.is_some() => ", and its guard is blind".into(),
             PendingState::Active if change.held.is_none() => String::new(),
+            PendingState::Active if change.is_idle => ", held".into(),
             PendingState::Active => ", held by its guard".into(),
             _ => format!(", {state}"),
         };

@@ -149,13 +149,36 @@ fn bucketing(bucketing: &Bucketing) -> String {
     text
 }
 
+/// The variants before and after, and the percentage of subjects. `None` is the default in the code.
+pub(crate) type Move<'a> = ([Option<&'a str>; 2], f64);
+
+fn move_in_words((variants, percent): &Move<'_>) -> String {
+    let share = match *percent {
+        ..1.0 => "less than 1%".into(),
+        100.0.. => "100%".into(),
+        percent => format!("about {percent:.0}%"),
+    };
+    let [from, to] = variants.map(|variant| variant.map_or("the default in the code".into(), name));
+    match variants[0] == variants[1] {
+        true => format!("{share} get a new value of {to}"),
+        false => format!("{share} go from {from} to {to}"),
+    }
+}
+
 /// Who moves. Sample subjects have no attributes, so a share of zero does not mean that the change is harmless.
-pub(crate) fn effect(effect: &FlagEffect, stays_off: bool) -> Vec<String> {
-    let moved = match effect.moved_percent {
-        0.0 if stays_off => "the flag is off, so no result changes until it is enabled".into(),
-        0.0 => "only subjects with particular keys or attributes can get another result".into(),
-        ..1.0 => "less than 1% of subjects without attributes get another result".into(),
-        percent => format!("about {percent:.0}% of subjects without attributes get another result"),
+pub(crate) fn effect(
+    effect: &FlagEffect,
+    mut moves: Vec<Move<'_>>,
+    stays_off: bool,
+) -> Vec<String> {
+    const MOVES_MAX: usize = 4;
+    moves.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+    let mut parts = Vec::from_iter(moves.iter().take(MOVES_MAX).map(move_in_words));
+    parts.extend((moves.len() > MOVES_MAX).then(|| "and others".into()));
+    let moved = match parts.is_empty() {
+        true if stays_off => "the flag is off, so no result changes until it is enabled".into(),
+        true => "only subjects with particular keys or attributes can get another result".into(),
+        false => format!("without attributes, {}", parts.join(", ")),
     };
     let mut lines = vec![format!(
         "{} in {}: {moved}",

@@ -1,6 +1,6 @@
 //! The warnings about what a write does to pending changes and to other flags. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::document::{Document, Flag, Policy, is_enabled};
 use pennon_evaluator::lint::Warning;
@@ -8,15 +8,12 @@ use pennon_evaluator::{Code, StateKey, StateKind, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Draft, Operation, RequestedWrite};
-use pennon_raft_store::values::{
-    PendingChange, PendingOp, PendingState, PendingWrite, Ramp, StoredValue,
-};
+use pennon_raft_store::values::{PendingChange, PendingState, Ramp, StoredValue};
 use serde_json::Value;
 
 use crate::caller::Caller;
 use crate::lint;
 use crate::managed::{self, Owners};
-use crate::projects;
 use crate::stored::{document, segments_named};
 
 const WARNINGS_MAX: usize = 100;
@@ -28,7 +25,7 @@ fn warning(message: String) -> Warning {
     Code::PendingChange.warning(message)
 }
 
-/// Which of these pending changes were suspended, lapsed or lost their approval at `version` or later.
+/// Which of these pending changes were changed, suspended, lapsed or lost their approval at `version` or later.
 pub fn interrupted<'a>(
     after: &Machine,
     caller: &Caller,
@@ -59,6 +56,7 @@ pub fn interrupted<'a>(
                 "suspended" => "is suspended",
                 "lapsed" => "lapses",
                 "requested" => "needs a new approval",
+                "changed" if change.state == PendingState::Active => "has changed",
                 _ => return None,
             };
             Some(format!(
@@ -73,7 +71,7 @@ pub fn interrupted<'a>(
 }
 
 /// The flags that require a policy not to be on, and so may be served once it is disabled.
-pub(crate) fn turned_on(view: &Machine, policy: &ObjectId) -> Vec<Warning> {
+fn turned_on(view: &Machine, policy: &ObjectId) -> Vec<Warning> {
     let (Some(environment), Ok(key)) = (
         policy.environment(),
         StateKey::new(StateKind::Flag, policy.key()),
@@ -99,96 +97,9 @@ pub(crate) fn turned_on(view: &Machine, policy: &ObjectId) -> Vec<Warning> {
     warnings.collect()
 }
 
-/// The visible changes that are going to enable a policy, each as the subject of a sentence.
-fn enables<'a>(
-    view: &'a Machine,
-    caller: &'a Caller,
-    policy: &'a ObjectId,
-) -> impl Iterator<Item = String> {
-    let open = view.pending_on(policy).filter(move |(key, change)| {
-        let mut writes = change.writes.iter();
-        change.step == 0
-            && caller.may_see_pending(view, key) // I12
-            && writes.any(|write| write.key == policy.key() && write.enables())
-    });
-    open.map(|(key, change)| subject(key, change))
-}
-
-/// Names an open change and what it waits for, ahead of "will ...".
-fn subject(key: &str, change: &PendingChange) -> String {
-    match change.state {
-        state @ (PendingState::Suspended | PendingState::Paused) => format!(
-            "pending change {key} is {}; if it is resumed, it",
-            state.words()
-        ),
-        PendingState::AwaitingApproval => {
-            format!("pending change {key} awaits approval; if it is approved, it")
-        }
-        _ => format!("pending change {key}"),
-    }
-}
-
-/// The flags that the open change `key` would enable for everyone today, where its author may count on targeting: that
-/// may have been deleted while the change was suspended, or be pending itself.
-pub fn untargeted(view: &Machine, key: &str) -> Vec<Warning> {
-    let Some(change) = view.pending(key).filter(|change| change.step == 0) else {
-        return Vec::new();
-    };
-    let was_suspended = change.latest("suspended").is_some();
-    let awaits_edit = |policy: &ObjectId| {
-        let mut others = view
-            .pending_on(policy)
-            .filter(|(other, _)| ***other != *key);
-        others.any(|(_, other)| other.writes.iter().any(|write| write.op == PendingOp::Put))
-    };
-    let enables = change.writes.iter().filter(|write| switches_on(write));
-    let policies = enables
-        .filter_map(PendingWrite::object)
-        .filter(|policy| was_suspended || awaits_edit(policy));
-    let warnings = policies.filter_map(|policy| {
-        let flag = document::<Flag>(view, &ObjectId::flag(policy.key_arc()))?;
-        let is_bare = document::<Policy>(view, &policy).is_none_or(|mut found| {
-            found.off_variant = None;
-            found == Policy::serving(flag.on_variant(), false)
-        });
-        let (flag, environment) = (policy.key(), policy.environment()?);
-        is_bare.then(|| {
-            warning(format!(
-                "{flag} has no targeting in {environment}; \
-                 unless it gets some first, this change excludes no subject"
-            ))
-        })
-    });
-    warnings.take(WARNINGS_MAX).collect()
-}
-
-/// Whether it enables whatever targeting it finds.
-pub(super) fn switches_on(write: &PendingWrite) -> bool {
-    matches!(write.op, PendingOp::Enable | PendingOp::Rollout)
-}
-
-/// The pending enables whose audience depends on a segment or a prerequisite. Their approval covers only their own policy.
-pub(super) fn widened(view: &Machine, caller: &Caller, object: &ObjectId) -> Vec<Warning> {
-    let has_pending = view.unfinished().next().is_some();
-    let Some(environment) = object.environment().filter(|_| has_pending) else {
-        return Vec::new();
-    };
-    let mut found = Vec::new();
-    for policy in projects::users_of(view, environment, object).keys() {
-        found.extend(enables(view, caller, policy).map(|change| {
-            warning(format!(
-                "{change} will enable {}, which depends on the {object}; \
-                 this changes who gets it then",
-                policy.key()
-            ))
-        }));
-    }
-    found
-}
-
 /// The pending changes of the segments and prerequisites that a new value of a policy begins to use, directly or not.
 /// `own` is the pending change that writes the value, which is left out.
-pub(super) fn inherited(
+fn inherited(
     view: &Machine,
     caller: &Caller,
     object: &ObjectId,
@@ -240,7 +151,7 @@ pub(super) fn inherited(
 }
 
 /// What only a restore warns of, because its writes get no review.
-pub fn restored(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
+pub(crate) fn restored(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
     let mut found = unguarded(before, writes);
     found.extend(unhidden(before, writes));
     let experiments = writes
@@ -315,39 +226,21 @@ fn unhidden(before: &Machine, writes: &[RequestedWrite]) -> Vec<Warning> {
     warnings.take(WARNINGS_MAX).collect()
 }
 
-/// Names the disabled flags that a restore or a large change set enables, because its review cannot show every write.
-/// The latest edit comes first, since that may be a kill switch.
-pub fn enabled_in_bulk(before: &Machine, writes: &[RequestedWrite]) -> Option<Warning> {
-    let enabled = writes.iter().filter(|write| match &write.operation {
-        Operation::Put(text) if write.object.stored_kind() == Kind::Policy => {
-            before.object(&write.object).is_some() && is_enabled(text) == Some(true)
-        }
-        _ => false,
-    });
-    turns_on(before, enabled.map(|write| &write.object))
-}
-
-/// The same for a large pending change.
-pub(super) fn enabled_later(view: &Machine, change: &PendingChange) -> Option<Warning> {
-    if change.writes.len() <= REVIEWED_WRITES_MAX {
-        return None;
-    }
-    let enabled = change.writes.iter().filter(|write| write.enables());
-    turns_on(
-        view,
-        &Vec::from_iter(enabled.filter_map(PendingWrite::object)),
-    )
-}
-
-fn turns_on<'a>(
+/// Names the flags without a kill switch record that a restore or a large change set enables, because its review cannot
+/// show every write. The latest edit comes first, since that may be an earlier release's kill switch.
+pub(crate) fn enabled_in_bulk(
     before: &Machine,
-    policies: impl IntoIterator<Item = &'a ObjectId>,
+    values: &BTreeMap<&ObjectId, Option<&str>>,
 ) -> Option<Warning> {
     const NAMED_MAX: usize = 5;
-    let disabled = policies.into_iter().filter_map(|policy| {
-        let (found, environment) = (before.object(policy)?, policy.environment()?);
-        let is_off = is_enabled(&found.value) == Some(false);
-        is_off.then_some((found.version, environment, policy.key()))
+    let policies = values
+        .iter()
+        .filter(|(object, _)| object.stored_kind() == Kind::Policy);
+    let disabled = policies.filter_map(|(policy, value)| {
+        let found = before.object(policy)?;
+        let turns_on = is_enabled(&found.value) == Some(false) && is_enabled((*value)?)?;
+        let is_named = turns_on && before.kill_switch(policy).is_none();
+        is_named.then_some((found.version, policy.environment()?, policy.key()))
     });
     let mut disabled = Vec::from_iter(disabled);
     disabled.sort_by_key(|(version, ..)| std::cmp::Reverse(*version));
@@ -362,8 +255,13 @@ fn turns_on<'a>(
     (!names.is_empty()).then(|| Code::TurnsOn.warning(message))
 }
 
-/// What follows from writes, as far as the state before them tells.
-pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) -> Vec<Warning> {
+/// What follows from writes, as far as the state before them tells. `own` is the pending change that makes them.
+pub(crate) fn foreseen(
+    before: &Machine,
+    caller: &Caller,
+    writes: &[RequestedWrite],
+    own: Option<&str>,
+) -> Vec<Warning> {
     let mut found = Vec::new();
     for RequestedWrite {
         object, operation, ..
@@ -376,21 +274,8 @@ pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) ->
                 == Some(true)
         };
         let is_visible = |key: &str| caller.may_see_pending(before, key); // I12
-        if *operation != Operation::Enable(false) {
-            found.extend(widened(before, caller, object));
-        }
         if let Operation::Put(text) = operation {
-            found.extend(inherited(before, caller, object, text, None));
-        }
-        if matches!(operation, Operation::Put(text) if object.stored_kind() == Kind::Policy && is_enabled(text) == Some(false))
-        {
-            let enables = enables(before, caller, object);
-            found.extend(enables.map(|change| {
-                warning(format!(
-                    "{change} will enable {} with this targeting",
-                    object.key()
-                ))
-            }));
+            found.extend(inherited(before, caller, object, text, own));
         }
         match (object.stored_kind(), operation) {
             (Kind::Environment, Operation::Put(text))
@@ -413,6 +298,7 @@ pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) ->
                     ))
                 }));
             }
+            (Kind::Policy, Operation::Enable(true)) if own.is_some() => {}
             (Kind::Policy, Operation::Enable(true)) => {
                 let open = before.pending_on(object).filter(|(key, _)| is_visible(key));
                 let suspended = open.filter(|(_, change)| change.state == PendingState::Suspended);
@@ -427,7 +313,7 @@ pub fn foreseen(before: &Machine, caller: &Caller, writes: &[RequestedWrite]) ->
                 let turned_on = turned_on(before, object);
                 let stays_on =
                     || matches!(operation, Operation::Put(text) if is_enabled(text) == Some(true));
-                if !turned_on.is_empty() && was_on() && !stays_on() {
+                if !turned_on.is_empty() && (was_on() || own.is_some()) && !stays_on() {
                     found.extend(turned_on);
                 }
             }

@@ -5,22 +5,20 @@ use std::collections::BTreeMap;
 use pennon_client::api::ObjectDiff;
 use pennon_evaluator::document::{Document, Policy, Segment};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, EnvironmentKey, FlagKey, MemberAction, MemberEdit, SegmentKey};
-use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_evaluator::{Code, MemberAction, MemberEdit};
+use pennon_raft_store::command::{Expected, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Clash, Draft, clashes, expected_effect};
+use pennon_raft_store::plan::{Clash, Draft, Operation, RequestedWrite, clashes, expected_effects};
 use pennon_raft_store::values::{
     PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite, Ramp,
 };
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{consequences, wording};
-use crate::bookkeeping;
+use super::wording;
 use crate::caller::Caller;
-use crate::lint::{self, Objects};
 use crate::present::diff::{self, Outline};
-use crate::projects;
+use crate::warnings::{ChangeSet, Naming};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -34,33 +32,57 @@ pub struct Review<'a> {
 }
 
 impl Review<'_> {
-    /// What a write does to a policy: as it was approved or applied, or else as it is expected now.
-    fn effect(&self, write: &PendingWrite, object: &ObjectId) -> Option<PendingEffect> {
+    /// What each write does to its policy: as it was approved or applied, or else as it is expected now.
+    fn effects(&self) -> BTreeMap<ObjectId, PendingEffect> {
         let change = self.change;
-        let is_waiting =
-            change.state.is_open() && change.step == 0 && object.stored_kind() == Kind::Policy;
-        let is_recorded = change.approved_by.is_some() && write.shown.is_some();
-        let is_alone = || self.view.pending_on(object).count() == 1;
-        let is_current = |shown: &PendingEffect| {
-            is_alone() && shown.before == crate::stored::value(self.view, object)
+        let is_waiting = change.state.is_open() && change.step == 0;
+        let mut effects = match is_waiting {
+            true => expected_effects(self.view, self.key, change),
+            false => BTreeMap::new(),
         };
-        let is_outdated =
-            is_waiting && !is_recorded && !write.shown.as_ref().is_some_and(is_current);
-        let expected = is_outdated.then(|| expected_effect(self.view, self.key, change, object));
-        expected.flatten().or_else(|| write.shown.clone())
+        let is_approved = change.needs_approval && change.approved_by.is_some();
+        for (write, object) in change.writes.iter().zip(change.objects()) {
+            if let Some(shown) = write
+                .shown
+                .as_ref()
+                .filter(|_| is_approved || !effects.contains_key(&object))
+            {
+                effects.insert(object, shown.clone());
+            }
+        }
+        effects
     }
 
     pub fn diffs(&self) -> Vec<ObjectDiff> {
-        self.change
-            .writes
-            .iter()
-            .filter_map(|write| self.diff(write))
-            .collect()
+        let mut effects = self.effects();
+        let writes = self.change.writes.iter();
+        let diffs = writes.filter_map(|write| self.diff(write, effects.remove(&write.object()?)));
+        diffs.collect()
     }
 
-    fn diff(&self, write: &PendingWrite) -> Option<ObjectDiff> {
+    /// Of a paused or suspended change: how what it would do differs from what it showed.
+    pub fn differences(&self) -> Vec<ObjectDiff> {
+        let change = self.change;
+        if change.step > 0
+            || !matches!(change.state, PendingState::Paused | PendingState::Suspended)
+        {
+            return Vec::new();
+        }
+        let effects = self.effects();
+        let mut diffs = Vec::new();
+        for (write, policy) in change.writes.iter().zip(change.objects()) {
+            let both = write.shown.as_ref().zip(effects.get(&policy));
+            let differences = both
+                .into_iter()
+                .flat_map(|(shown, now)| shown.differences(&policy, now));
+            diffs.extend(differences.map(|(object, [shown, now])| diff::of(&object, shown, now)));
+        }
+        diffs
+    }
+
+    fn diff(&self, write: &PendingWrite, effect: Option<PendingEffect>) -> Option<ObjectDiff> {
         let object = write.object()?;
-        let lines = match (write.op, &self.change.rollout, self.effect(write, &object)) {
+        let lines = match (write.op, &self.change.rollout, effect) {
             (_, Some(ramp), effect) => {
                 let before = effect
                     .as_ref()
@@ -93,28 +115,16 @@ impl Review<'_> {
         if !change.state.is_open() {
             return Vec::new();
         }
-        let mut found = self.lints();
-        found.extend(consequences::enabled_later(view, change));
-        let disabled = change.writes.iter().filter(|write| write.only_disables());
-        found.extend(
-            disabled
-                .filter_map(PendingWrite::object)
-                .flat_map(|id| consequences::turned_on(view, &id)),
-        );
-        let edited = change.writes.iter().filter(|write| !write.only_disables());
-        found.extend(
-            edited
-                .filter_map(PendingWrite::object)
-                .flat_map(|id| consequences::widened(view, self.caller, &id)),
-        );
-        for (write, object) in change.writes.iter().zip(change.objects()) {
-            if write.op == PendingOp::Put && object.stored_kind() == Kind::Policy {
-                let text = write.value.to_string();
-                let others =
-                    consequences::inherited(view, self.caller, &object, &text, Some(self.key));
-                found.extend(others);
-            }
-        }
+        let effects = self.effects();
+        let set = ChangeSet {
+            before: view,
+            caller: self.caller,
+            writes: &self.writes(&effects),
+            is_restore: false,
+            pending: Some(self.key),
+            naming: Naming::None,
+        };
+        let mut found = set.warnings(None);
         if let Some(ramp) = &change.rollout {
             found.extend(wording::warnings(
                 ramp,
@@ -127,8 +137,8 @@ impl Review<'_> {
                 |policy: &Value| Policy::from_json(policy).is_ok_and(|policy| policy.enabled);
             let is_edit = write.op == PendingOp::Put && !write.enables() && !is_on(&write.value);
             if is_edit
-                && self
-                    .effect(write, &object)
+                && effects
+                    .get(&object)
                     .is_some_and(|effect| is_on(&effect.after))
             {
                 note(format!(
@@ -156,68 +166,29 @@ impl Review<'_> {
         {
             note("its time has passed, so it is applied as soon as it may go ahead".into());
         }
-        found.extend(consequences::untargeted(view, self.key));
-        found.extend(self.deleted_policies());
-        found.extend(self.conflicts());
-        found.truncate(WARNINGS_MAX);
-        let objects = bookkeeping::other_objects(view, change);
-        found.extend(projects::dependents(view, self.caller, &objects));
+        found.extend(self.conflicts().take(WARNINGS_MAX));
         found
     }
 
-    /// The warnings that its puts would get.
-    fn lints(&self) -> Vec<Warning> {
-        let puts = self
-            .change
-            .writes
-            .iter()
-            .filter(|write| write.op == PendingOp::Put);
-        let puts = puts.filter_map(|write| {
+    /// Its next writes, with the values that they will have at their turn.
+    fn writes(&self, effects: &BTreeMap<ObjectId, PendingEffect>) -> Vec<RequestedWrite> {
+        let writes = self.change.writes.iter().filter_map(|write| {
             let object = write.object()?;
-            let effect = self.effect(write, &object);
-            let value = effect.as_ref().map_or(&write.value, |effect| &effect.after);
-            Some((object, value.to_string()))
-        });
-        let after = Applied {
-            view: self.view,
-            puts: puts.collect(),
-        };
-        let writes = after
-            .puts
-            .iter()
-            .map(|(object, value)| lint::Write::over(self.view, object, value));
-        writes
-            .flat_map(|write| write.warnings(&after))
-            .take(WARNINGS_MAX)
-            .collect()
-    }
-
-    /// Where it or another open change deletes a policy, which suspends the other of the two.
-    fn deleted_policies(&self) -> Vec<Warning> {
-        let mut messages = Vec::new();
-        for (write, policy) in self.change.writes.iter().zip(self.change.objects()) {
-            let others = self.view.pending_on(&policy).filter(|(key, _)| {
-                ***key != *self.key && self.caller.may_see_pending(self.view, key) // I12
-            });
-            for (key, other) in others {
-                if write.op == PendingOp::Delete && may_suspend(self.change, other, &policy) {
-                    messages.push(format!(
-                        "if this deletes the {policy} first, \
-                         pending change {key} ({}) is suspended or lapses",
-                        other.summary()
-                    ));
-                } else if consequences::switches_on(write)
-                    && may_suspend(other, self.change, &policy)
-                {
-                    messages.push(format!(
-                        "if pending change {key} deletes the {policy} first, \
-                         this change is suspended or lapses"
-                    ));
-                }
+            // The rule that a rollout writes needs no check.
+            if write.op == PendingOp::Rollout || self.change.shortcut.is_some() {
+                return Some(RequestedWrite::new(
+                    object,
+                    Operation::Enable(true),
+                    Expected::Any,
+                ));
             }
-        }
-        let warning = |message| Code::PendingConflict.warning(message);
-        messages.into_iter().map(warning).collect()
+            write.asked(
+                effects
+                    .get(&object)
+                    .map_or(&write.value, |effect| &effect.after),
+            )
+        });
+        writes.collect()
     }
 
     /// How it interferes with the other open changes of its objects. A pause, an approval or a third change can alter
@@ -255,21 +226,6 @@ impl Review<'_> {
     }
 }
 
-/// Whether `deletion` deletes a policy that `change` enables, and is not scheduled to follow it.
-fn may_suspend(deletion: &PendingChange, change: &PendingChange, policy: &ObjectId) -> bool {
-    let has = |change: &PendingChange, is_wanted: fn(&PendingWrite) -> bool| {
-        let mut writes = change.writes.iter();
-        writes.any(|write| is_wanted(write) && write.object().as_ref() == Some(policy))
-    };
-    let is_earlier = change.at_ms.is_some() && change.at_ms < deletion.at_ms;
-    // One that is not active may be approved or resumed after its time.
-    let runs_first = is_earlier && change.state == PendingState::Active;
-    !runs_first
-        && change.step == 0
-        && has(deletion, |write| write.op == PendingOp::Delete)
-        && has(change, consequences::switches_on)
-}
-
 /// `before` has the exclusions that the edit lifts.
 fn member_lines(mut edit: MemberEdit, before: &Value) -> Vec<String> {
     let mut lifted = Segment::from_json(before).unwrap_or_default();
@@ -303,21 +259,4 @@ fn ramp_lines(ramp: &Ramp, change: &PendingChange, before: Option<Policy>) -> Ve
             .map(|line| format!("+ {line}")),
     );
     lines
-}
-
-/// A view with the values of a pending change.
-struct Applied<'a> {
-    view: &'a Machine,
-    puts: BTreeMap<ObjectId, String>,
-}
-
-impl Objects for Applied<'_> {
-    fn text(&self, object: &ObjectId) -> Option<&str> {
-        let put = self.puts.get(object).map(String::as_str);
-        put.or_else(|| self.view.text(object))
-    }
-
-    fn dependents(&self, environment: &EnvironmentKey, segment: &SegmentKey) -> Vec<FlagKey> {
-        self.view.dependents(environment, segment)
-    }
 }

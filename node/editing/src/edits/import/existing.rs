@@ -7,7 +7,8 @@ use pennon_evaluator::{EnvironmentKey, Limits, Setting};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::level::IMPORT_RECORDS;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::PendingChange;
+use pennon_raft_store::values::{KillSwitch, PendingChange};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::record::Record;
@@ -78,6 +79,10 @@ impl Existing {
 
     pub(super) fn record(&self, object: &ObjectId) -> Option<Record> {
         Record::read(object, self.value(object)?)
+    }
+
+    pub(super) fn kill_switch(&self, policy: &ObjectId) -> Option<KillSwitch> {
+        KillSwitch::deserialize(self.value(&policy.sibling(Kind::KillSwitch))?).ok()
     }
 
     pub(super) fn can_record(&self) -> bool {

@@ -7,6 +7,7 @@ use pennon_evaluator::{Extended, FlagConfig};
 use pennon_import::{Translated, Vendor};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::level::IMPORT_RECORDS;
+use pennon_raft_store::plan::Lift;
 use serde_json::{Value, json};
 
 use super::Planner;
@@ -192,6 +193,7 @@ impl Planner<'_> {
         if let Err(why) = self.check_definition(object.key(), &definition) {
             return Err(self.refused(object, &why.to_string()));
         }
+        self.check_off_value(object, &definition)?;
         // Without a record, the next import would take what this one keeps for its own work.
         match definition
             .held
@@ -200,6 +202,32 @@ impl Planner<'_> {
         {
             Some(why) => Err(Verdict::new(Status::Held, why)),
             None => Ok(Some(definition)),
+        }
+    }
+
+    /// Holds a flag under a kill switch if the vendor's definition would change what it serves.
+    fn check_off_value(&self, object: &ObjectId, definition: &Definition) -> Result<(), Verdict> {
+        let (Some(record), Some(mut policy)) = (
+            self.kill_switch(object),
+            self.existing.document::<Policy>(object),
+        ) else {
+            return Ok(());
+        };
+        let flag = self.existing.value(&object.sibling(Kind::Flag));
+        let flags = [flag.cloned().unwrap_or_default(), definition.flag.to_json()]
+            .map(|one| one.to_string());
+        let current = policy.to_json().to_string();
+        policy.off_variant.clone_from(&definition.own_off_variant);
+        let policies = [current, policy.to_json().to_string()];
+        match Lift::find(
+            flags.each_ref().map(|text| Some(&**text)),
+            policies.each_ref().map(|text| Some(&**text)),
+        ) {
+            Some(_) => Err(Verdict::new(
+                Status::Held,
+                format!("the vendor changes its off value, but it was {record}"),
+            )),
+            None => Ok(()),
         }
     }
 
@@ -325,10 +353,14 @@ impl Planner<'_> {
         record.set(SDKS, &sdks);
         let (mut merged, edited) =
             merge_fields(&POLICY_FIELDS, &current, &vendor, &mut record, force);
-        merged.enabled = merge_enabled(current.enabled, vendor.enabled, &mut record, force);
-        let is_killed = vendor.enabled && !merged.enabled;
-        if is_killed {
+        let kill_switch = self.kill_switch(object);
+        merged.enabled = merge_enabled(current.enabled, vendor.enabled, &mut record, force)
+            && kill_switch.is_none();
+        if vendor.enabled && !merged.enabled {
             verdict.hold("disabled in Pennon (kill switch), but on at the vendor".into());
+            verdict
+                .details
+                .extend(kill_switch.map(|record| record.to_string()));
         }
         if let Some(why) = &edited {
             verdict.hold(why.clone());

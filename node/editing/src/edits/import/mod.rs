@@ -25,6 +25,7 @@ use pennon_evaluator::{EnvironmentKey, FlagKey, KeyError, ProjectError, check_pr
 use pennon_import::{ReadError, Sdk, Translation, Vendor};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::plan::RuleShare;
+use pennon_raft_store::values::KillSwitch;
 use serde_json::{Value, json};
 
 use self::existing::Elsewhere;
@@ -135,6 +136,11 @@ impl Import {
         &self.options.environment
     }
 
+    /// The version up to which its writes may lift kill switches.
+    pub fn base(&self) -> Option<u64> {
+        (!self.options.force).then_some(0)
+    }
+
     /// How the audit log's reason for the writes begins. It identifies imports that left no record.
     pub fn reason(&self) -> String {
         format!("imported from {}", self.options.vendor.name())
@@ -243,6 +249,12 @@ impl Planner<'_> {
             Some(written) => written.as_ref(),
             None => self.switched.get(object).or(self.existing.value(object)),
         }
+    }
+
+    /// The kill switch that the import must leave in place. It knows none, because it never writes past one.
+    fn kill_switch(&self, object: &ObjectId) -> Option<KillSwitch> {
+        let record = self.existing.kill_switch(object)?;
+        (object.stored_kind() == Kind::Policy && record.stops(self.import.base())).then_some(record)
     }
 
     /// The project of a flag or segment that is created. What is generated for a flag joins that flag's project.

@@ -79,6 +79,9 @@ impl Planner<'_> {
         if let Some(owner) = self.existing.owner(object) {
             return Some(format!("it is managed by {owner}"));
         }
+        if let Some(record) = self.kill_switch(object) {
+            return Some(format!("it was {record}"));
+        }
         if self.import.options.force {
             return None;
         }

@@ -301,7 +301,7 @@ impl World {
             Step::Import => self.import(object),
             Step::Undo(back) => {
                 let changes = self.history.iter().nth_back(back - 1)?.to_vec();
-                self.save(self.editor().undo(changes).ok()?)
+                self.save(self.editor().undo(changes, false).ok()?)
             }
             Step::Switch(on) => self.commit(vec![write(object, Operation::Enable(*on))]),
             Step::Archive(archived) => {

@@ -1,149 +1,229 @@
-//! The dry run of a request as it would reach the leader, with its preconditions.
+//! The review of a request: the leader's planner on a copy of the state, and what a person should know of the result.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, EnvironmentKey};
-use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::machine::{Machine, Object};
-use pennon_raft_store::plan::{Operation, Rejection, Request, WRITES_MAX};
+use pennon_evaluator::{Code, StateKind};
+use pennon_raft_store::command::{CompiledChange, Item, Kind, ObjectId, Outcome, Verdict, Write};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{Draft, Operation, Planned, Rejection, Request, check_projects};
 use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 
-use super::{DryRun, Editor};
-use crate::edits::EditError;
-use crate::lint;
+use super::Editor;
+use crate::edits::{EditError, effects};
 use crate::present::diff;
-use crate::releases::consequences;
 use crate::releases::review::Review;
-use crate::stored;
+use crate::warnings::{self, ChangeSet, Naming};
+use crate::{bookkeeping, stored};
+
+/// The state after a change set, and what the planner made of it.
+pub(super) struct DryRun {
+    draft: Draft,
+    writes: Vec<Write>,
+    compiled: Vec<CompiledChange>,
+}
 
 impl Editor {
     /// Fails as the request would, except that a missing approval is only a warning.
-    pub fn request(&self, request: Request) -> Result<api::Preview, EditError> {
-        let asked = BTreeSet::from_iter(request.writes.iter().map(|one| one.object.clone()));
+    pub fn request(&self, request: Request, naming: Naming) -> Result<api::Preview, EditError> {
+        self.check_projects(&request)?;
+        let asked = BTreeSet::from_iter(request.changes().map(|one| one.object.clone()));
         let mut preview = api::Preview::default();
-        let Some(mut run) = self.decide_unapproved(request, &mut preview.warnings)? else {
+        let run = self.run(request, naming, &mut preview)?;
+        preview
+            .warnings
+            .splice(0..0, approval_required(&preview, false));
+        let Some(run) = run else {
             return Ok(preview);
         };
-        // The planner chooses the key of a new pending change.
-        let is_pending = |object: &&ObjectId| object.stored_kind() == Kind::Pending;
-        let mut written = run.writes.iter().map(|write| &write.object);
-        let pending = asked.iter().find(is_pending).and(written.find(is_pending));
-        let pending = pending.cloned();
-        let is_consequence = |object: &ObjectId| {
-            matches!(object.stored_kind(), Kind::Pending | Kind::Experiment)
-                && !asked.contains(object)
-                && pending.as_ref() != Some(object)
-        };
-        run.writes.sort_by_key(|one| is_consequence(&one.object));
-        let requested = run
-            .writes
-            .partition_point(|one| !is_consequence(&one.object));
         let after = run.draft.machine();
-        for object in run.writes[..requested].iter().map(|write| &write.object) {
-            if pending.as_ref() == Some(object) {
+        // The planner chooses the key of a new pending change, and writes it before those that it interrupts.
+        let mut is_action = asked
+            .iter()
+            .any(|object| object.stored_kind() == Kind::Pending);
+        for Write { object, .. } in &run.writes {
+            let kind = object.stored_kind();
+            let is_implied = matches!(kind, Kind::Pending | Kind::Experiment | Kind::KillSwitch)
+                && !asked.contains(object);
+            if kind == Kind::Pending && std::mem::take(&mut is_action) {
                 self.add_pending(&mut preview, after, object);
-            } else if self.caller.may_see(object) {
-                let (old, new) = (
-                    stored::value(&self.view, object),
-                    stored::value(after, object),
-                );
-                if old != new {
-                    preview.warnings.extend(self.lint(after, object, &new));
-                    preview.diffs.push(diff::of(object, &old, &new));
-                }
+            } else if !is_implied && self.caller.may_see(object) {
+                let [old, new] = [&self.view, after].map(|view| stored::value(view, object));
+                preview
+                    .diffs
+                    .extend((old != new).then(|| diff::of(object, &old, &new)));
             }
         }
-        Ok(self.with_effects(preview, &run, requested))
+        self.add_effects(&mut preview, &run);
+        Ok(preview)
     }
 
-    /// The warnings about a missing approval, interrupted pending changes and what is left running.
-    /// A refusal is left to the write.
-    pub fn release_warnings(&self, mut request: Request) -> Vec<Warning> {
-        let view: &Machine = &self.view;
-        let mut warnings = Vec::new();
-        let is_gated = |key: &EnvironmentKey| view.requires_approval(key.as_str());
-        let may_warn = view.unfinished().next().is_some()
-            || view.environments().any(is_gated)
-            || !self.retired(&request).is_empty();
-        if !may_warn {
-            return warnings;
-        }
-        if request.writes.len() <= WRITES_MAX {
-            self.add_release_warnings(request, &mut warnings);
-            return warnings;
-        }
-        // Planning a large restore would take too long, so the writes that matter are planned one by one.
-        let mut needs_approval = false;
-        request.origin.request = None;
-        for write in std::mem::take(&mut request.writes) {
+    /// Only the verdicts and warnings, for a caller that shows its own diff. The request may be too large for one change set.
+    pub fn summary(&self, request: Request) -> Result<api::Preview, EditError> {
+        let is_restore = request.onto.is_some();
+        let mut preview = api::Preview::default();
+        let draft = Draft::on(&self.view).unbounded();
+        self.run_on(draft, request, Naming::Index, &mut preview)?;
+        preview
+            .warnings
+            .extend(approval_required(&preview, is_restore));
+        Ok(preview)
+    }
+
+    /// Refuses a request as the leader would for its projects.
+    pub fn check_projects(&self, request: &Request) -> Result<(), EditError> {
+        let mut request = request.clone();
+        request.writes.extend(self.caller.relies_on(&self.view));
+        check_projects(&self.view, &request).map_err(|why| EditError::Refused(Box::new(why.into()))) // I12
+    }
+
+    /// Why the caller's roles do not allow a request.
+    fn missing_role(&self, request: &Request) -> Option<String> {
+        // The route checks an action on a pending change.
+        let mut writes = request
+            .changes()
+            .filter(|write| write.object.stored_kind() != Kind::Pending);
+        let missing = writes.find_map(|write| {
             let value = match &write.operation {
                 Operation::Put(text) => Some(&**text),
                 _ => None,
             };
-            let may_need =
-                !needs_approval && view.reached_by(&write.object, value).iter().any(is_gated);
-            if !may_need && view.pending_on(&write.object).next().is_none() {
-                continue;
+            let is_on_call =
+                write.operation == Operation::Enable(false) && self.caller.has_limited_roles();
+            match is_on_call || self.caller.may_write(&write.object) {
+                true => self.caller.lacks_reach(&self.view, &write.object, value),
+                false => Some(format!("it may not write the {}", write.object)),
             }
-            let mut alone = request.clone();
-            alone.writes.push(write);
-            // Only a harmless write passes the gate, and that depends on no other write.
-            needs_approval |= may_need && self.decide(&alone).is_err();
-            self.add_release_warnings(alone, &mut warnings);
-        }
-        warnings.extend(needs_approval.then(|| approval_required(&request)));
-        let mut seen = BTreeSet::new();
-        warnings.retain(|one| seen.insert(one.message.clone()));
-        warnings
+        });
+        missing.or_else(|| match self.check_projects(request) {
+            Err(EditError::Refused(refusal)) => Some(refusal.as_blocked()?.1.to_owned()),
+            _ => None,
+        })
     }
 
-    /// A restore has its own warnings about experiments, and replaces the pending changes.
-    fn retired(&self, request: &Request) -> Vec<(ObjectId, Arc<Object>)> {
-        match request.onto {
-            None => lint::retired(&self.view, &request.writes),
-            Some(_) => Vec::new(),
-        }
-    }
-
-    fn add_release_warnings(&self, request: Request, warnings: &mut Vec<Warning>) {
-        let retired = self.retired(&request);
-        if let Ok(Some(run)) = self.decide_unapproved(request, warnings) {
-            let written = run.writes.iter().map(|write| &write.object);
-            let (after, version) = (run.draft.machine(), self.view.next_version());
-            warnings.extend(consequences::interrupted(
-                after,
-                &self.caller,
-                version,
-                written,
-            ));
-            let left = retired
-                .iter()
-                .flat_map(|(id, old)| lint::left_running(after, id, &old.value));
-            warnings.extend(left);
-        }
-    }
-
-    /// Turns a missing approval into a warning.
-    fn decide_unapproved(
+    /// Plans a request, and adds its verdicts and warnings. `None` if it changes nothing.
+    pub(super) fn run(
         &self,
-        mut request: Request,
-        warnings: &mut Vec<Warning>,
+        request: Request,
+        naming: Naming,
+        preview: &mut api::Preview,
     ) -> Result<Option<DryRun>, EditError> {
+        self.run_on(Draft::on(&self.view), request, naming, preview)
+    }
+
+    fn run_on(
+        &self,
+        draft: Draft,
+        mut request: Request,
+        naming: Naming,
+        preview: &mut api::Preview,
+    ) -> Result<Option<DryRun>, EditError> {
+        let missing = self.missing_role(&request);
+        preview.allowed = Some(missing.is_none());
+        let forbidden = missing.map(|why| {
+            Code::Forbidden.warning(format!("this token may not make the change: {why}"))
+        });
+        preview.warnings.extend(forbidden);
         request.origin.request = None;
-        request.writes.extend(self.caller.relies_on(&self.view)); // I12
-        match self.decide(&request) {
-            Err(EditError::Refused(why))
-                if matches!(Rejection::from(&*why), Rejection::ApprovalRequired(..)) =>
-            {
-                warnings.push(approval_required(&request));
-                request.overrides_approval = true;
-                self.decide(&request)
-            }
-            planned => planned,
+        // A refusal leaves the draft as it was.
+        let mut draft = draft.at(self.now_ms);
+        let mut planned = draft.plan_request(&request);
+        let needs_approval = matches!(
+            &planned,
+            Planned::Answered(Outcome::Refused { refusal, .. }) if matches!(Rejection::from(refusal), Rejection::ApprovalRequired(..))
+        );
+        preview.needs_approval = Some(needs_approval);
+        if needs_approval {
+            request.overrides_approval = true;
+            planned = draft.plan_request(&request);
         }
+        let run = match planned {
+            Planned::Batched(
+                Item {
+                    verdict:
+                        Verdict::Commit {
+                            writes, compiled, ..
+                        },
+                    ..
+                },
+                _,
+            ) => DryRun {
+                draft,
+                writes,
+                compiled,
+            },
+            Planned::Answered(Outcome::Refused { refusal, .. }) => {
+                return Err(EditError::Refused(refusal.into()));
+            }
+            _ => return Ok(None),
+        };
+        preview
+            .warnings
+            .extend(self.warnings(&request, naming, &run));
+        Ok(Some(run))
+    }
+
+    fn warnings(&self, request: &Request, naming: Naming, run: &DryRun) -> Vec<Warning> {
+        let set = ChangeSet {
+            before: &self.view,
+            caller: &self.caller,
+            writes: &request.writes,
+            is_restore: request.onto.is_some(),
+            pending: None,
+            naming,
+        };
+        let mut written = Vec::from_iter(run.writes.iter().map(|write| write.object.clone()));
+        // The pending change that a request creates is no consequence of it.
+        let is_pending = |object: &ObjectId| object.stored_kind() == Kind::Pending;
+        let acts = request.changes().any(|write| is_pending(&write.object));
+        if let Some(own) = written.iter().position(is_pending).filter(|_| acts) {
+            written.remove(own);
+        }
+        set.warnings(Some(&warnings::Outcome {
+            after: Some(run.draft.machine()),
+            version: self.view.next_version(),
+            written: &written,
+            replaced: BTreeMap::new(),
+            has_old_clients: &self.has_old_clients,
+        }))
+    }
+
+    /// Adds the protected environments, and the subjects that get another result.
+    pub(super) fn add_effects(&self, preview: &mut api::Preview, run: &DryRun) {
+        let before: &Machine = &self.view;
+        let after = run.draft.machine();
+        for environment in before.environments() {
+            let object = ObjectId::environment_object(environment.shared());
+            let is_affected = run
+                .compiled
+                .iter()
+                .any(|one| one.environment == *environment)
+                || run.writes.iter().any(|one| one.object == object);
+            if is_affected && is_protected(before, environment.as_str()) {
+                preview.protected.push(environment.to_string());
+            }
+        }
+        let (inert, written): (Vec<_>, Vec<_>) = run.writes.iter().partition(|write| {
+            let value = write.value.as_deref();
+            value.is_some_and(|text| bookkeeping::is_put(before, &write.object, text))
+        });
+        let [inert, written] = [inert, written]
+            .map(|writes| BTreeSet::from_iter(writes.into_iter().map(|write| &write.object)));
+        let changed = run.compiled.iter().filter(|one| {
+            let (environment, key) = (one.environment.clone(), one.key.key());
+            match one.key.kind() {
+                StateKind::Flag => {
+                    !inert.contains(&ObjectId::flag(key))
+                        || written.contains(&ObjectId::policy(environment, key))
+                }
+                StateKind::Segment => !inert.contains(&ObjectId::segment(environment, key)),
+                _ => true,
+            }
+        });
+        let flags = effects::affected(after, changed);
+        preview.effects = effects::effects([before, after], &flags, self);
+        preview.effects_total = flags.len();
     }
 
     /// Adds the new state of a pending change and, while it is open, what it will do.
@@ -174,14 +254,25 @@ impl Editor {
             };
             preview.diffs.extend(review.diffs());
             preview.warnings.extend(review.warnings());
+            let environments = change.environments.iter();
+            preview.protected.extend(
+                environments
+                    .filter(|name| is_protected(after, name))
+                    .cloned(),
+            );
         }
     }
 }
 
-fn approval_required(request: &Request) -> Warning {
-    let message = match request.onto {
-        None => "this needs an approval, and is refused unless one is requested",
-        Some(_) => "this needs an approval, so the restore is refused without an override",
+fn is_protected(view: &Machine, environment: &str) -> bool {
+    stored::value(view, &ObjectId::environment_object(environment))["protected"] == true
+}
+
+fn approval_required(preview: &api::Preview, is_restore: bool) -> Option<Warning> {
+    let message = match is_restore {
+        false => "this needs an approval, and is refused unless one is requested",
+        true => "this needs an approval, so the restore is refused without an override",
     };
-    Code::ApprovalRequired.warning(message.into())
+    let is_needed = preview.needs_approval == Some(true);
+    is_needed.then(|| Code::ApprovalRequired.warning(message.into()))
 }

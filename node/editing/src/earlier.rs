@@ -1,0 +1,63 @@
+//! An environment as it was at an earlier version, with the flag definitions and segments of that time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::Machine;
+
+use crate::stored::used_by;
+
+/// A value with the version that wrote it.
+pub type Versioned = (Version, Arc<str>);
+
+/// Whether an object can decide what an environment serves. A flag does so while it has a policy there.
+pub fn concerns(object: &ObjectId, environment: &EnvironmentKey) -> bool {
+    match object.stored_kind() {
+        Kind::Flag => true,
+        Kind::Environment => object.key() == environment.as_str(),
+        _ => object.environment() == Some(environment),
+    }
+}
+
+/// The difference between then and a current view.
+#[derive(Clone, Debug)]
+pub struct Earlier {
+    pub environment: EnvironmentKey,
+    pub version: Version,
+    /// What the objects that [concern](concerns) it were, if they were written since. `None` did not exist.
+    pub changed: BTreeMap<ObjectId, Option<Versioned>>,
+}
+
+impl Earlier {
+    /// An object as it was.
+    pub fn get(&self, view: &Machine, object: &ObjectId) -> Option<Versioned> {
+        match self.changed.get(object) {
+            Some(then) => then.clone(),
+            None => view
+                .object(object)
+                .map(|now| (now.version, now.value.clone())),
+        }
+    }
+
+    /// All that the evaluation of a flag needed.
+    pub fn needed_by(&self, view: &Machine, flag: &str) -> BTreeMap<ObjectId, Versioned> {
+        let mut needed = BTreeMap::new();
+        let mut unvisited = vec![
+            ObjectId::environment_object(self.environment.shared()),
+            ObjectId::flag(flag),
+            ObjectId::policy(self.environment.clone(), flag),
+        ];
+        while let Some(object) = unvisited.pop() {
+            if let Some(then) = self
+                .get(view, &object)
+                .filter(|_| !needed.contains_key(&object))
+            {
+                unvisited.extend(used_by(&object, &then.1));
+                needed.insert(object, then);
+            }
+        }
+        needed
+    }
+}

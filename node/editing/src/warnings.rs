@@ -1,0 +1,258 @@
+//! The warnings of a change set. Drafts, dry runs, responses to writes and pending changes all get them here.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pennon_evaluator::document::with_enabled;
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, EnvironmentKey, FlagKey, SegmentKey, Version};
+use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{Operation, RequestedWrite, lifted};
+
+use crate::caller::Caller;
+use crate::edits::notes;
+use crate::lint::{self, Objects};
+use crate::releases::consequences;
+use crate::{bookkeeping, managed, projects};
+
+const WARNINGS_MAX: usize = 100;
+
+/// How a warning about a value says which write it means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Naming {
+    /// There is only one.
+    None,
+    /// Its pointer leads into the list of writes.
+    Index,
+    /// Its message starts with the object.
+    Object,
+}
+
+/// A change set, and who makes it.
+pub struct ChangeSet<'a> {
+    pub before: &'a Machine,
+    pub caller: &'a Caller,
+    pub writes: &'a [RequestedWrite],
+    pub is_restore: bool,
+    /// The key of the pending change that will make it.
+    pub pending: Option<&'a str>,
+    pub naming: Naming,
+}
+
+/// What the planner made of a change set.
+pub struct Outcome<'a> {
+    /// `None` on a node that does not have it yet.
+    pub after: Option<&'a Machine>,
+    pub version: Version,
+    /// The objects that it wrote, also those that the request did not name.
+    pub written: &'a [ObjectId],
+    /// The values that it replaced, where the state before it is from a node that lagged.
+    pub replaced: BTreeMap<ObjectId, Arc<str>>,
+    /// Whether an environment may have clients of state format 1.
+    pub has_old_clients: &'a dyn Fn(&EnvironmentKey) -> bool,
+}
+
+impl ChangeSet<'_> {
+    /// Without an outcome, the writes are judged as if they were made on top of the current state.
+    pub fn warnings(&self, outcome: Option<&Outcome<'_>>) -> Vec<Warning> {
+        let Self {
+            before,
+            caller,
+            writes,
+            ..
+        } = *self;
+        let after = outcome.and_then(|outcome| outcome.after);
+        let mut found = self.kill_switches();
+        if let Some((outcome, after)) = outcome.zip(after).filter(|_| !self.is_restore) {
+            found.extend(self.withheld(outcome, after));
+            let retired = lint::retired(before, writes).into_iter();
+            found.extend(retired.flat_map(|(id, old)| lint::left_running(after, &id, &old.value)));
+        }
+        match self.is_restore {
+            true => found.extend(consequences::restored(before, writes)),
+            false => found.extend(self.lints(outcome)),
+        }
+        found.extend(consequences::foreseen(before, caller, writes, self.pending));
+        found.extend(
+            writes
+                .iter()
+                .filter_map(|write| projects::left(before, write)),
+        );
+        if let more @ 1.. = found.len().saturating_sub(WARNINGS_MAX) {
+            found.truncate(WARNINGS_MAX);
+            found.push(Code::Note.warning(format!("{more} more warnings are not shown")));
+        }
+        found.extend(self.other_projects(outcome));
+        found.extend(
+            outcome
+                .into_iter()
+                .flat_map(|outcome| self.implied(outcome)),
+        );
+        found
+    }
+
+    /// Quotes each record that it lifts. Of a change set that is too long to read, it also names the other flags that it enables.
+    fn kill_switches(&self) -> Vec<Warning> {
+        let before = self.before;
+        let values = self.writes.iter().filter_map(|write| {
+            let value = match &write.operation {
+                Operation::Put(text) => Some(text.clone()),
+                Operation::Delete => None,
+                Operation::Enable(true) => {
+                    Some(with_enabled(before.text(&write.object)?, true).into())
+                }
+                _ => return None,
+            };
+            Some((&write.object, value))
+        });
+        let values = Vec::from_iter(values);
+        let values = BTreeMap::from_iter(
+            values
+                .iter()
+                .map(|(object, value)| (*object, value.as_deref())),
+        );
+        let lifted = lifted(before, &values).into_iter();
+        let mut found =
+            Vec::from_iter(lifted.map(|one| Code::TurnsOn.warning(format!("this {one}"))));
+        if self.is_restore || self.writes.len() > consequences::REVIEWED_WRITES_MAX {
+            found.splice(0..0, consequences::enabled_in_bulk(before, &values));
+        }
+        found
+    }
+
+    fn withheld(&self, outcome: &Outcome<'_>, after: &Machine) -> Vec<Warning> {
+        let is_written = |key: &&EnvironmentKey| {
+            let mut scopes = outcome.written.iter().map(ObjectId::environment);
+            scopes.any(|scope| scope.is_none_or(|scope| scope == *key))
+        };
+        let warnings = after.environments().filter(is_written).filter_map(|key| {
+            lint::withheld(after, key, outcome.version).filter(|_| (outcome.has_old_clients)(key))
+        });
+        warnings.collect()
+    }
+
+    /// The probable mistakes in the new values.
+    fn lints(&self, outcome: Option<&Outcome<'_>>) -> Vec<Warning> {
+        let before = self.before;
+        let after = outcome.and_then(|outcome| outcome.after);
+        let puts = self
+            .writes
+            .iter()
+            .filter_map(|write| match &write.operation {
+                Operation::Put(text) => Some((&write.object, &**text)),
+                _ => None,
+            });
+        let objects = Overlay {
+            view: after.unwrap_or(before),
+            puts: puts.collect(),
+        };
+        let mut found = Vec::new();
+        for (
+            index,
+            RequestedWrite {
+                object, operation, ..
+            },
+        ) in self.writes.iter().enumerate()
+        {
+            match operation {
+                _ if found.len() > WARNINGS_MAX => break,
+                Operation::Enable(false) => {
+                    found.extend(lint::off_is_caller_default(objects.view, object))
+                }
+                Operation::Put(text) => {
+                    let mut write = lint::Write::over(before, object, text);
+                    let replaced = outcome.and_then(|outcome| outcome.replaced.get(object));
+                    write.previous = replaced.map(|text| &**text).or(write.previous);
+                    // A node that lagged has only now learned of the rollout.
+                    write.rollout = write
+                        .rollout
+                        .or_else(|| managed::rollout(objects.view, object));
+                    let own = write.warnings(&objects).into_iter();
+                    found.extend(own.map(|warning| self.named(index, warning)));
+                }
+                _ => {}
+            }
+        }
+        found
+    }
+
+    fn named(&self, index: usize, mut warning: Warning) -> Warning {
+        match self.naming {
+            Naming::None => {}
+            Naming::Index => warning.pointer = format!("/{index}/value{}", warning.pointer),
+            Naming::Object => {
+                warning.message = format!("{}: {}", self.writes[index].object, warning.message)
+            }
+        }
+        warning
+    }
+
+    fn other_projects(&self, outcome: Option<&Outcome<'_>>) -> Vec<Warning> {
+        let view = outcome
+            .and_then(|outcome| outcome.after)
+            .unwrap_or(self.before);
+        let asked = BTreeMap::from_iter(self.writes.iter().map(|write| (&write.object, write)));
+        let mut written = match outcome {
+            Some(outcome) => Vec::from_iter(outcome.written),
+            None => asked.keys().copied().collect(),
+        };
+        let is_bookkeeping = |object: &ObjectId| {
+            outcome.is_none_or(|outcome| !outcome.replaced.contains_key(object))
+                && asked
+                    .get(object)
+                    .is_some_and(|write| bookkeeping::is_write(self.before, write))
+        };
+        // In this order, because the comparison parses both values and few objects have users.
+        written.retain(|object| projects::is_used(view, object) && !is_bookkeeping(object));
+        projects::dependents(view, self.caller, written)
+    }
+
+    /// What it does to pending changes and experiments.
+    fn implied(&self, outcome: &Outcome<'_>) -> Vec<Warning> {
+        let Self {
+            before,
+            caller,
+            writes,
+            ..
+        } = *self;
+        let is_implied = |object: &&ObjectId| {
+            matches!(object.stored_kind(), Kind::Pending | Kind::Experiment)
+                && writes.iter().all(|write| write.object != **object)
+        };
+        let implied = Vec::from_iter(outcome.written.iter().filter(is_implied));
+        let view = outcome.after.unwrap_or(before);
+        let mut found = consequences::interrupted(view, caller, outcome.version, implied.clone());
+        let Some(after) = outcome.after else {
+            return found;
+        };
+        let experiments = implied.iter().filter(|object| caller.may_see(object));
+        let experiments = experiments.filter(|object| object.stored_kind() == Kind::Experiment);
+        found.extend(experiments.filter_map(|object| notes::of_phases(before, after, object)));
+        let breaking = writes
+            .iter()
+            .filter(|write| consequences::can_break(before, write));
+        let breaking = Vec::from_iter(breaking.map(|write| write.object.clone()));
+        if !breaking.is_empty() && after.unfinished().next().is_some() {
+            found.extend(consequences::broken(after, caller, &breaking));
+        }
+        found
+    }
+}
+
+/// A view with new values.
+struct Overlay<'a> {
+    view: &'a Machine,
+    puts: BTreeMap<&'a ObjectId, &'a str>,
+}
+
+impl Objects for Overlay<'_> {
+    fn text(&self, object: &ObjectId) -> Option<&str> {
+        let put = self.puts.get(object).copied();
+        put.or_else(|| self.view.text(object))
+    }
+
+    fn dependents(&self, environment: &EnvironmentKey, segment: &SegmentKey) -> Vec<FlagKey> {
+        self.view.dependents(environment, segment)
+    }
+}
