@@ -56,7 +56,7 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
                 due.extend(Entry::read(&view, key));
             }
         }
-        due.sort_by_key(|entry| (entry.change.due_ms, entry.version));
+        due.sort_by_key(|entry| (entry.change.due_ms, entry.change.created()));
         for entry in due {
             let action = match entry.change.is_missed(entry.change.due_ms, now_ms) {
                 true => PendingAction::Miss,
@@ -139,6 +139,8 @@ impl Entry {
                     Expected::Present,
                 );
             }
+            // A failure counts, whatever else has happened to the rollout meanwhile.
+            (PendingAction::Count(_), _) => expected = Expected::Present,
             _ => {}
         }
         let mut origin = origin(actor, reason);

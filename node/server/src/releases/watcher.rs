@@ -1,13 +1,12 @@
 //! On the leader: follows one rollout, and turns what its guards see into steps, holds and rollbacks.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_editing::releases::reach::unreached;
 use pennon_editing::stored;
 use pennon_evaluator::Version;
-use pennon_evaluator::document::{Flag, Policy};
-use pennon_raft_store::command::ObjectId;
+use pennon_evaluator::document::Policy;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{
     Evidence, PendingAction, PendingChange, PendingState, Ramp, RollbackReceipt,
@@ -26,41 +25,38 @@ const LAGGARDS_MAX: usize = 100;
 const SILENCE_MAX_MS: u64 = 300_000;
 
 /// The circumstances of one check.
-#[derive(Clone, Copy)]
 struct Moment {
     now_ms: u64,
     /// When the pending change was last written.
     updated_ms: u64,
     is_due: bool,
     is_enabled: bool,
-    is_archived: bool,
+    /// Why no subject gets the flag, apart from its switch.
+    unreached: Option<String>,
 }
 
-/// The consecutive failures of each query, by its place among the readings. A new leader counts from zero.
-#[derive(Default)]
-struct Failures(BTreeMap<usize, u32>);
-
-impl Failures {
-    /// Turns a failure into harm once it has repeated often enough. Only a healthy answer ends a series of failures.
-    fn count(&mut self, ramp: &Ramp, readings: &mut [Reading]) {
-        let max = ramp.failures.unwrap_or(1);
-        for (at, reading) in readings.iter_mut().enumerate() {
-            let count = self.0.entry(at).or_default();
-            match reading.verdict {
-                GuardVerdict::Safe => *count = 0,
-                GuardVerdict::Failing => {
-                    *count += 1;
-                    reading
-                        .text
-                        .extend((max > 1).then(|| format!(" (failure {count} of {max})")));
-                    if *count >= max {
-                        reading.verdict = GuardVerdict::Harm;
-                    }
+/// Turns a failure into harm once it has repeated often enough. Only a healthy answer ends a series of failures.
+///
+/// `counts` has the consecutive failures of each guard, and no zeros at its end.
+fn count_failures(counts: &mut Vec<u32>, ramp: &Ramp, readings: &mut [Reading]) {
+    let max = ramp.failures.unwrap_or(1);
+    counts.resize(readings.len(), 0);
+    for (count, reading) in counts.iter_mut().zip(readings) {
+        match reading.verdict {
+            GuardVerdict::Safe => *count = 0,
+            GuardVerdict::Failing => {
+                *count += 1;
+                reading
+                    .text
+                    .extend((max > 1).then(|| format!(" (failure {count} of {max})")));
+                if *count >= max {
+                    reading.verdict = GuardVerdict::Harm;
                 }
-                _ => {}
             }
+            _ => {}
         }
     }
+    while counts.pop_if(|count| *count == 0).is_some() {}
 }
 
 /// The readings that a rule selects, as one sentence.
@@ -108,8 +104,13 @@ fn decide(
     let is_news = |stored: &Option<String>, now: &Option<String>| {
         stored.is_some() != now.is_some() || stored != now && may_refresh
     };
-    let is_live = moment.is_enabled && !moment.is_archived;
-    let expects_data = since("step").is_some_and(|ms| ms >= (every_ms / 2).min(SILENCE_MAX_MS));
+    let is_live = moment.is_enabled && moment.unreached.is_none();
+    let live_ms = since("step").map(|ms| {
+        since("recovered")
+            .filter(|_| change.blind.is_none())
+            .map_or(ms, |later| later.min(ms))
+    });
+    let expects_data = live_ms.is_some_and(|ms| ms >= (every_ms / 2).min(SILENCE_MAX_MS));
     let blind = sentence(readings, |verdict| match verdict {
         Blind | Rejected => is_live || !is_started,
         NoData => is_live && expects_data,
@@ -118,14 +119,20 @@ fn decide(
     if is_news(&change.blind, &blind) {
         return Some(PendingAction::Blind(blind));
     }
-    if !moment.is_due || change.state != PendingState::Active {
+    if change.state != PendingState::Active {
+        return None;
+    }
+    // A step that no subject sees proves nothing, so it starts over once some do.
+    let idle = moment.unreached.filter(|_| is_started);
+    if idle.is_some() != change.is_idle || idle.is_some() && idle != change.held {
+        return Some(PendingAction::Idle(idle));
+    }
+    if !moment.is_due {
         return None;
     }
     // Before the first step, the variant's series do not exist.
     let is_fine = |verdict| matches!(verdict, Safe | Skipped) || verdict == NoData && !is_started;
-    // No subject gets the variant, so restoring the flag must not find it further along.
-    let archived = (moment.is_archived && is_started).then(|| "the flag is archived".to_owned());
-    let held = archived.or_else(|| sentence(readings, |verdict| !is_fine(verdict)));
+    let held = idle.or_else(|| sentence(readings, |verdict| !is_fine(verdict)));
     let Some(why) = held.clone() else {
         let summary = sentence(readings, |_| is_started);
         return Some(PendingAction::Apply(
@@ -151,13 +158,12 @@ impl Moment {
         let policy = object
             .as_ref()
             .and_then(|id| stored::document::<Policy>(view, id));
-        let flag = object.and_then(|id| stored::document::<Flag>(view, &ObjectId::flag(id.key())));
         Self {
             now_ms,
             updated_ms: entry.updated_ms,
             is_due,
             is_enabled: policy.is_some_and(|policy| policy.enabled),
-            is_archived: flag.is_some_and(|flag| flag.archived),
+            unreached: object.and_then(|id| unreached(view, &id)),
         }
     }
 }
@@ -174,7 +180,6 @@ pub(super) fn is_watched(change: &PendingChange, now_ms: u64) -> bool {
 /// Follows a rollout. Its guards also watch while it is paused or suspended.
 pub(super) async fn watch(core: Arc<Core>, integrations: Arc<Integrations>, key: Arc<str>) {
     let (mut waiting, mut next_check, mut was_due) = ((0, Instant::now()), Instant::now(), false);
-    let mut failures = Failures::default();
     while let Some(entry) = Entry::read(&core.view(), &key)
         && let Some(ramp) = &entry.change.rollout
     {
@@ -198,7 +203,12 @@ pub(super) async fn watch(core: Arc<Core>, integrations: Arc<Integrations>, key:
             next_check = Instant::now()
                 + (every / 10).clamp(Duration::from_secs(1), Duration::from_secs(30));
             if change.step > 0 {
-                failures.count(ramp, &mut readings);
+                let mut failures = change.failures.clone();
+                count_failures(&mut failures, ramp, &mut readings);
+                let is_harm = readings.iter().any(|one| one.verdict == GuardVerdict::Harm);
+                if failures != change.failures && !is_harm {
+                    entry.act(&core, PendingAction::Count(failures)).await;
+                }
             }
             act_on(&core, &entry, &readings, is_due).await;
         }
@@ -301,7 +311,7 @@ mod tests {
             updated_ms: now_ms,
             is_due: now_ms >= HOUR_MS,
             is_enabled: change.step > 0,
-            is_archived: false,
+            unreached: None,
         };
         let action = decide(
             change,
@@ -372,10 +382,10 @@ mod tests {
 
     #[test]
     fn only_consecutive_failures_are_harm() {
-        let (ramp, mut failures) = (rollout(1).rollout.unwrap(), Failures::default());
+        let (ramp, mut failures) = (rollout(1).rollout.unwrap(), Vec::new());
         let counted = [Failing, Failing, Safe, Failing, Blind, Failing, Failing].map(|verdict| {
             let mut readings = readings(&[verdict]);
-            failures.count(&ramp, &mut readings);
+            count_failures(&mut failures, &ramp, &mut readings);
             readings[0].verdict
         });
         assert_eq!(

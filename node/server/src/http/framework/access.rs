@@ -46,7 +46,8 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
             }));
         }
         // A kill switch is never limited, and neither is aborting a rollout.
-        if call.is_dry_run() || !matches!(call.route.action().1, Some("disable" | "cancel")) {
+        if call.is_dry_run() || !(call.route.disables() || call.route.action().1 == Some("cancel"))
+        {
             call.app.rate_limits.admit(token, core.now())?;
         }
     }
@@ -61,7 +62,8 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
         )));
     }
     // Only writes and their previews take a large body.
-    let is_for_editors = call.route.body.is_some_and(|body| body.max > USUAL_LEN_MAX);
+    let is_for_editors =
+        call.route.body.is_some_and(|body| body.max > USUAL_LEN_MAX) && !is_small_review(call);
     match allows(&caller, call.route, named_environment(call)) {
         true if is_for_editors
             && caller.best_role(None) < Some(TokenRole::Editor)
@@ -77,6 +79,16 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
         true => Ok(caller),
         false => Err(refused(call, &caller)),
     }
+}
+
+/// A viewer may have a change set reviewed, within the usual size.
+fn is_small_review(call: &Call) -> bool {
+    let len = call
+        .header("Content-Length")
+        .ok()
+        .flatten()
+        .and_then(|text| text.parse::<usize>().ok());
+    call.route.permission == Permission::Read && len.is_some_and(|len| len <= USUAL_LEN_MAX)
 }
 
 /// Says that somebody who was let in no longer would be.
@@ -165,7 +177,7 @@ fn allows(caller: &Caller, route: &Route, environment: Option<&str>) -> bool {
     let within = || environment.is_some_and(|environment| token.covers(environment));
     let edits = |environment| token.best_role(environment) >= Some(TokenRole::Editor);
     let is_on_flags = route.kind.is_some_and(|spec| spec.kind == Kind::Flag);
-    let disables = route.action().1 == Some("disable");
+    let disables = route.disables();
     match (token.kind, route.permission) {
         (TokenKind::Admin, _) | (_, Permission::Public) => true,
         (_, Permission::Admin) => false,

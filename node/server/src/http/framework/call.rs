@@ -158,9 +158,9 @@ impl Call {
         self.query.get(name).map(String::as_str)
     }
 
-    /// Replaces the reason that writes record.
-    pub(crate) fn set_reason(&mut self, reason: String) {
-        self.query.insert("reason".into(), reason);
+    /// Replaces a parameter that writes read, such as their reason.
+    pub(crate) fn set_param(&mut self, name: &str, value: String) {
+        self.query.insert(name.into(), value);
     }
 
     /// A duration in the query.

@@ -750,6 +750,9 @@ impl Problem {
                 Self::new(Slug::ApprovalRequired, detail)
             }
             Rejection::WrongState(_, why) => Self::new(Slug::WrongState, why),
+            Rejection::KillSwitch(_, why) => {
+                Self::new(Slug::WrongState, why).with_code(Code::KillSwitch)
+            }
             Rejection::Forbidden(object, why) => {
                 // The leader's reply has the layout of release 0.3.0, which holds only the sentence.
                 let code = compat::problem_code(Code::Forbidden, &why);

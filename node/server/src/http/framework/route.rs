@@ -208,6 +208,11 @@ impl Route {
             None => (self.path, None),
         }
     }
+
+    /// Whether it is a kill switch.
+    pub(crate) fn disables(&self) -> bool {
+        self.path.ends_with(":disable")
+    }
 }
 
 /// The names in a template, in order. `{*name}` stands for the rest of the path.

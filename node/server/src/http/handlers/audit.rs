@@ -9,10 +9,12 @@
 use std::io;
 
 use pennon_client::api;
+use pennon_editing::earlier::concerns;
 use pennon_editing::present::diff;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, Kind, ObjectId};
+use pennon_raft_store::machine::View;
 
 use super::history::{CHUNK, Shown, Values, origin, upper};
 use super::objects;
@@ -50,6 +52,7 @@ struct Filter {
     /// The one object that the kind, the environment and the key name.
     object: Option<ObjectId>,
     caller: Caller,
+    view: View,
     values: Values,
     with_diffs: bool,
     since: Version,
@@ -67,8 +70,10 @@ struct Page {
 
 /// One page of the changes that the query asks for.
 pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
-    let (filter, before, limit) = (Filter::read(&call)?, call.version("before")?, call.limit()?);
+    let (before, limit) = (call.version("before")?, call.limit()?);
+    let mut filter = Filter::read(&call)?;
     let read = read::global(&call, Consistency::Linearizable).await?;
+    filter.view = read.view;
     let decided = read.decided;
     // What is newer than the view is left to a later request.
     let below = before.min(upper(decided)).or(upper(decided));
@@ -118,6 +123,7 @@ impl Filter {
             search: call.param("search").map(str::to_lowercase),
             object,
             caller: call.caller.clone(),
+            view: call.core()?.view(),
             values: Values::of(call),
             with_diffs: call.param("diff").is_some(),
             since: call.version("since_version")?.unwrap_or(Version::ZERO),
@@ -134,11 +140,7 @@ impl Filter {
 
     fn takes(&self, change: &Change) -> bool {
         let object = &change.object;
-        let environment = match object.stored_kind() {
-            Kind::Environment => Some(object.key()),
-            _ => object.environment().map(EnvironmentKey::as_str),
-        };
-        let within = |wanted: &EnvironmentKey| environment == Some(wanted.as_str());
+        let within = |wanted: &EnvironmentKey| concerns(object, wanted);
         let by = |wanted: &String| {
             let rest = change.origin.actor.strip_prefix(wanted.as_str());
             // A token's name has behind it what its holder calls himself.
@@ -163,6 +165,48 @@ impl Filter {
             && self.search.as_ref().is_none_or(mentions)
     }
 
+    /// Whether a line is worth listing, as far as that depends on the policy with its key.
+    fn adds_to_policy(&self, changes: &Changes, change: &Change) -> io::Result<bool> {
+        let object = &change.object;
+        let policy_then = |environment: &EnvironmentKey| {
+            let policy = ObjectId::policy(environment.clone(), object.key_arc());
+            let line = changes
+                .lines(Some(&policy), change.version.checked_add(1), 1)?
+                .pop();
+            let line = line.map(|line| (line.change.version, line.change.value.is_some()));
+            // Its lines up to then may have been trimmed.
+            let oldest = || {
+                let version = changes
+                    .extent(&policy)?
+                    .oldest_of_object
+                    .and_then(Version::new);
+                let above = version.and_then(|version| version.checked_add(1));
+                let first = changes.lines(Some(&policy), above, 1)?.pop();
+                let existed = first.map_or(self.view.object(&policy).is_some(), |line| {
+                    line.change.previous.is_some()
+                });
+                Ok::<_, io::Error>((Version::ZERO, existed))
+            };
+            line.map_or_else(oldest, Ok)
+        };
+        Ok(
+            match (
+                object.stored_kind(),
+                object.environment().or(self.environment.as_ref()),
+            ) {
+                // The policy's own line says the same, unless the flag was already off.
+                (Kind::KillSwitch, Some(environment)) if self.kind.is_none() => {
+                    policy_then(environment)?.0 != change.version
+                }
+                (Kind::Flag, Some(environment)) => {
+                    let (version, exists) = policy_then(environment)?;
+                    exists || version == change.version
+                }
+                _ => true,
+            },
+        )
+    }
+
     fn page(&self, changes: &Changes, below: Option<Version>, limit: usize) -> io::Result<Page> {
         let (mut items, mut scanned, mut values) = (Vec::new(), 0, self.values);
         let mut reached = below;
@@ -182,7 +226,7 @@ impl Filter {
                     });
                 }
                 (reached, scanned) = (Some(change.version), scanned + 1);
-                if self.takes(change) {
+                if self.takes(change) && self.adds_to_policy(changes, change)? {
                     let older = match change.previous {
                         Some(_) => changes.lines(Some(&change.object), reached, 1)?.pop(),
                         None => None,

@@ -18,9 +18,9 @@ use futures_util::{StreamExt, stream};
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, HeaderValue};
 use pennon_client::api;
-use pennon_editing::releases::consequences;
+use pennon_editing::restore::{self, Wanted};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Digest, Fault, Version, document, json_kind};
+use pennon_evaluator::{Code, Digest, Fault, Version, document, json_kind};
 use pennon_raft_store::backup::{Difference, differences};
 use pennon_raft_store::command::{Kind, ObjectId, Outcome, RequestId, WriteResult};
 use pennon_raft_store::exposures::{Loss, LossCause};
@@ -48,6 +48,9 @@ const PIECES_MAX: usize = 4;
 
 /// How often what differs is looked at anew when something was written meanwhile.
 pub(super) const LOOKS_MAX: usize = 10;
+
+/// How many versions are searched for a restore that broke off.
+const VERSIONS_MAX: usize = 1_000;
 
 /// Gives everything, with the history, as a file.
 pub(crate) async fn backup(call: Call) -> Result<Answer, Problem> {
@@ -103,23 +106,39 @@ impl io::Write for Pieces {
 }
 
 /// Makes the ground state exactly what is in the body, or says what that would change.
-pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
+pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
     let mut wanted = changes::read_body(&call, objects).await?;
     wanted.retain(|object, _| !object.stored_kind().is_operational()); // They stay as they are now. (I12)
-    let wanted = Arc::new(wanted);
+    let backed_up = Arc::new(wanted);
+    let is_forced = call.param("force") == Some("true");
     let onto = match call.param("onto").map(str::parse::<Digest>) {
         None => None,
         Some(Ok(digest)) => Some(digest),
         Some(Err(why)) => return Err(Problem::parameter("onto", why.to_string())),
     };
     let dry_run = call.param("dry_run") == Some("true");
-    let core = call.core()?;
+    let core = &call.core()?.clone();
     let request = write::request_id(&call)?.filter(|_| !dry_run);
     let mut first_look = None;
     for _ in 0..LOOKS_MAX {
         let Read { view, decided } = read::global(&call, Consistency::Linearizable).await?;
         let began = *first_look.get_or_insert(view.version());
         let found = view.digest();
+        let resumed = match is_forced {
+            true => None,
+            false => unfinished(core, &view, &backed_up).await?,
+        };
+        let base = resumed.unwrap_or(began);
+        let skipping = {
+            let (view, backed_up) = (view.clone(), backed_up.clone());
+            core.compute(move || {
+                let mut wanted = Wanted::clone(&backed_up);
+                let skipped = restore::skip(&view, &mut wanted, Some(base.get()), is_forced);
+                (Arc::new(wanted), skipped)
+            })
+        };
+        let (wanted, skipped) = skipping.await.map_err(|why| Problem::internal(&why))?;
+        call.set_param("base", base.to_string());
         let before = request.as_ref().and_then(|id| done_before(&view, id));
         let differing = match before {
             Some(results) => made(&results, &wanted),
@@ -136,26 +155,31 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
             let deletions = differing.iter().filter(|one| one.then.is_none());
             let warnings = deletions.filter_map(|one| deleted_events(core, &one.object));
             let writes = Vec::from_iter(differing.iter().map(Difference::to_write));
-            let mut warnings = Vec::from_iter(warnings);
-            warnings.extend(consequences::restored(&view, &writes));
-            warnings.extend(consequences::enabled_in_bulk(&view, &writes));
+            let mut warnings = Vec::from_iter(skipped.into_iter().chain(warnings));
             if !writes.is_empty() {
                 let mut request = Request::new(writes, write::origin(&call)?);
                 request.onto = Some(found);
-                warnings.extend(preview::release_warnings(&call, view.clone(), request).await?);
+                // The list of differences is of use even if the restore would be refused.
+                warnings.extend(match preview::summary(&call, view.clone(), request).await {
+                    Ok(preview) => preview.warnings,
+                    Err(problem) => vec![Code::Validation.warning(format!(
+                        "the restore would be refused: {}",
+                        problem.detail()
+                    ))],
+                });
             }
-            let notes = (None, warnings);
+            let notes = (None, warnings, resumed);
             return Ok(answer(&view, onto, decided, &wanted, &differing, notes));
         }
         if differing.iter().any(|one| is_disabled_after(one, began)) {
             return Err(Problem::state_moved().decided(decided));
         }
         let writes = differing.iter().map(Difference::to_write).collect();
-        match write::submit(&call, writes, Some(found), true).await {
+        match write::submit_noting(&call, writes, Some(found), true, skipped).await {
             Ok(Submitted::Deferred(answer)) => return Ok(answer),
             Ok(Submitted::Done(done)) => {
                 let (decided, made) = (done.decided, made(&done.results, &wanted));
-                let notes = (done.delivery, done.warnings);
+                let notes = (done.delivery, done.warnings, resumed);
                 return Ok(answer(&view, onto, decided, &wanted, &made, notes));
             }
             Err(problem) if problem.slug() == Slug::StateMoved && onto.is_none() => {}
@@ -163,6 +187,39 @@ pub(crate) async fn restore(call: Call) -> Result<Answer, Problem> {
         }
     }
     Err(Problem::state_moved())
+}
+
+/// The version at which an earlier restore of these values began, if it broke off between two change sets.
+async fn unfinished(
+    core: &Core,
+    view: &View,
+    wanted: &Arc<Wanted>,
+) -> Result<Option<Version>, Problem> {
+    let (view, wanted) = (view.clone(), wanted.clone());
+    let found = core.consult(move |changes| {
+        // Its change sets are among the latest that have left objects as they are wanted.
+        let restored = wanted.iter().filter_map(|(object, text)| {
+            let found = view.object(object).filter(|found| found.value == *text)?;
+            Some((found.version, object))
+        });
+        for (version, object) in BTreeMap::from_iter(restored)
+            .into_iter()
+            .rev()
+            .take(VERSIONS_MAX)
+        {
+            let line = changes
+                .lines(Some(object), version.checked_add(1), 1)?
+                .pop();
+            let Some(origin) = line.map(|line| line.change.origin) else {
+                continue;
+            };
+            if let Some(is_last) = origin.ends_restore() {
+                return Ok(origin.base().filter(|_| !is_last).and_then(Version::new));
+            }
+        }
+        Ok(None)
+    });
+    found.await.map_err(|why| Problem::unread(&why))
 }
 
 /// Whether a kill switch may have passed the restore, which must not undo it by comparing again.
@@ -230,7 +287,7 @@ fn answer(
     decided: Decided,
     wanted: &BTreeMap<ObjectId, Arc<str>>,
     differing: &[Difference],
-    (delivery, warnings): (Option<api::WriteDelivery>, Vec<Warning>),
+    (delivery, warnings, base): (Option<api::WriteDelivery>, Vec<Warning>, Option<Version>),
 ) -> Answer {
     let op = |one: &Difference| match (&one.now, &one.then) {
         (None, _) => "create",
@@ -249,6 +306,7 @@ fn answer(
     let body = build!(api::Restored {
         version: decided.version,
         onto: onto.unwrap_or_else(|| found.digest()).to_string(),
+        base,
         created,
         changed,
         deleted,

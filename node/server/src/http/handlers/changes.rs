@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use pennon_client::api;
 use pennon_editing::projects;
-use pennon_editing::releases::consequences;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal, WriteResult};
@@ -52,19 +51,23 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         return Err(Problem::in_header("If-Match", message));
     }
     let ChangeSet { writes, bases } = read_writable(&call).await?;
-    let asked: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
-    let deleted: Vec<bool> = writes
+    let asked = writes
         .iter()
-        .map(|write| write.operation == Operation::Delete)
-        .collect();
+        .map(|write| (write.object.clone(), write.operation == Operation::Delete));
+    let asked = Vec::from_iter(asked);
     let submitted = match call.param("restore") {
         _ if !bases.is_empty() => return pending::defer_edits(&call, writes, bases).await,
         Some("true") => restore_part(&call, writes).await?,
         _ => write::submit(&call, writes, None, true).await?,
     };
+    Ok(respond(&asked, submitted))
+}
+
+/// The response to a list of writes, each given with whether it deletes.
+pub(super) fn respond(asked: &[(ObjectId, bool)], submitted: Submitted) -> Answer {
     let done = match submitted {
         Submitted::Done(done) => *done,
-        Submitted::Deferred(answer) => return Ok(answer),
+        Submitted::Deferred(answer) => return answer,
     };
     let by_object: BTreeMap<_, _> = done
         .results
@@ -73,8 +76,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         .collect();
     let results = asked
         .iter()
-        .zip(deleted)
-        .filter_map(|(object, deleted)| by_object.get(object).map(|result| shown(result, deleted)))
+        .filter_map(|(object, deleted)| by_object.get(object).map(|result| shown(result, *deleted)))
         .collect();
     let body = build!(api::ChangesWritten {
         version: done.decided.version,
@@ -82,26 +84,45 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         warnings: done.warnings,
         delivery: done.delivery
     });
-    Ok(Answer::json(done.decided, json::text(&body)))
+    Answer::json(done.decided, json::text(&body))
 }
 
 /// Checks the caller's roles for the changes in the body, for a client that plans its own.
 pub(crate) async fn check(call: Call) -> Result<Answer, Problem> {
     let writes = read_writable(&call).await?.writes;
     let read = read::global(&call, Consistency::Linearizable).await?;
-    let is_large = writes.len() > consequences::REVIEWED_WRITES_MAX;
-    let turned_on = is_large.then(|| consequences::enabled_in_bulk(&read.view, &writes));
     let request = Request::new(writes, write::origin(&call)?);
-    let (view, caller, asked) = (read.view.clone(), call.caller.clone(), request.clone());
-    let checked = call
-        .core()?
-        .compute(move || projects::review(&view, &caller, asked));
-    let warnings = checked.await.map_err(|why| Problem::internal(&why))?;
-    let mut warnings = warnings.map_err(|why| Problem::refusal(&why.into(), true))?;
-    warnings.extend(preview::release_warnings(&call, read.view, request).await?);
-    warnings.extend(turned_on.flatten());
+    preview::check_projects(&call, read.view.clone(), &request)?;
+    // This route leaves a refusal for the values to the write.
+    let warnings = match preview::summary(&call, read.view.clone(), request.clone()).await {
+        Ok(preview) => preview.warnings,
+        Err(_) => {
+            let objects = request.writes.iter().map(|write| &write.object);
+            projects::dependents(&read.view, &call.caller, objects)
+        }
+    };
+    let warnings = Vec::from_iter(warnings.into_iter().filter(|one| one.pointer.is_empty()));
     let body = build!(api::ChangesChecked { warnings });
     Ok(Answer::json(read.decided, json::text(&body)))
+}
+
+/// Reviews the changes in the body as if they were one change set, for anyone who may see their objects.
+pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
+    let writes = read_body(&call, change_set).await?.writes;
+    // Planning a token or a pending change would show what only its route may.
+    let is_hidden =
+        |object: &&ObjectId| !call.caller.may_see(object) || object.stored_kind().is_operational();
+    if let Some(object) = writes.iter().map(|write| &write.object).find(is_hidden) {
+        let caller = access::described(&call.caller);
+        return Err(Problem::forbidden(format!(
+            "{caller}, and a change of the {object} cannot be reviewed with it"
+        ))); // I12
+    }
+    write::check_shapes(&call, &writes, true).await?;
+    let read = read::global(&call, Consistency::Linearizable).await?;
+    let request = Request::new(writes, write::origin(&call)?);
+    let preview = preview::summary(&call, read.view, request).await?;
+    Ok(Answer::json(read.decided, json::text(&preview)))
 }
 
 /// The change set in the body, if the caller may write each of its objects.

@@ -16,21 +16,24 @@ use pennon_editing::host_values::{Ignored, well_formed};
 use pennon_editing::present::explanation;
 use pennon_evaluator::{
     Decision, Evaluation, Fault, FlagKey, Freshness, Limits, NOW, Reason, SUBJECT_KEY, Snapshot,
-    Subject, json_kind, judge,
+    Subject, Version, json_kind, judge,
 };
-use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::View;
+use pennon_raft_store::plan::rebuilt;
+use pennon_raft_store::values::{KillSwitch, StoredValue};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use super::earlier::{self, Point};
 use crate::auth::Caller;
 use crate::exposures::recorder::Recorder;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
-use crate::http::framework::json;
-use crate::http::framework::problem::Problem;
+use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 use crate::http::framework::route::Permission;
+use crate::http::framework::{json, parse};
 
 /// Set to `false`, it suppresses the exposure of an evaluation.
 pub(crate) const RECORD: &str = "Pennon-Record";
@@ -50,21 +53,87 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
 /// Evaluates one flag and says how that came about.
 pub(crate) async fn explain(call: Call) -> Result<Answer, Problem> {
     let (flag, caller) = (call.flag()?, call.caller.clone());
+    let policy = ObjectId::policy(call.environment()?, flag.shared());
+    if let Some(time) = call.param("as_of") {
+        let time_ms = parse::moment(time).map_err(|why| Problem::parameter("as_of", why))?;
+        return explain_earlier(call, policy, time_ms).await;
+    }
     answer(call, move |asked, ignored| {
-        let found = asked.snapshot.explain(flag.as_str(), asked.subject); // I7: the same functions decide
-        let evaluation = single(&caller, &asked, &flag, &found.evaluation, ignored);
-        let trace = build!(api::Trace {
-            steps: found.steps.iter().map(|step| json!(step)).collect(),
-            truncated: found.truncated
-        });
-        let lines = explanation::tree(&trace, evaluation.variant.as_deref()).lines;
-        build!(api::Explanation {
-            evaluation,
-            trace,
-            lines
-        })
+        let mut explanation = explained(&caller, &asked, &flag, ignored);
+        explanation.kill_switch = asked
+            .view
+            .kill_switch(&policy)
+            .map(|record| record.to_string());
+        explanation
     })
     .await
+}
+
+fn explained(
+    caller: &Caller,
+    asked: &Asked<'_>,
+    flag: &FlagKey,
+    ignored: Option<Vec<String>>,
+) -> api::Explanation {
+    let found = asked.snapshot.explain(flag.as_str(), asked.subject); // I7: the same functions decide
+    let evaluation = single(caller, asked, flag, &found.evaluation, ignored);
+    let trace = build!(api::Trace {
+        steps: found.steps.iter().map(|step| json!(step)).collect(),
+        truncated: found.truncated
+    });
+    let lines = explanation::tree(&trace, evaluation.variant.as_deref()).lines;
+    build!(api::Explanation {
+        evaluation,
+        trace,
+        lines
+    })
+}
+
+/// Explains a flag with the configuration and the clock of an earlier time.
+async fn explain_earlier(call: Call, policy: ObjectId, time_ms: u64) -> Result<Answer, Problem> {
+    let (subject, ignored) = read_subject(&call)?;
+    let EnvironmentRead {
+        view, decided, key, ..
+    } = read::environment(&call, Consistency::Linearizable, None).await?;
+    let earlier = earlier::at(&call, &view, key.clone(), Point::Time(time_ms)).await?;
+    let flag = call.flag()?;
+    let caller = call.caller.clone();
+    let text = call.core()?.compute(move || {
+        let needed = earlier.needed_by(&view, flag.as_str());
+        let values = needed
+            .iter()
+            .map(|(object, (_, text))| (object.clone(), text.clone()));
+        let then = View::new(rebuilt(&view, values).map_err(|why| Problem::refusal(&why, false))?);
+        let missing = || {
+            Problem::new(
+                Slug::NotFound,
+                format!("the environment {key} did not exist at that time"),
+            )
+        };
+        let snapshot = Snapshot::load(&then.config_snapshot(&key).ok_or_else(missing)?);
+        let asked = Asked {
+            snapshot: &snapshot.map_err(|why| Problem::internal(&why.to_string()))?,
+            view: &then,
+            subject: &subject.at(time_ms),
+            freshness: Freshness::Fresh,
+            recorder: None,
+            is_visible: &|_| true,
+        };
+        let mut explanation = explained(&caller, &asked, &flag, ignored);
+        let own =
+            [policy.sibling(Kind::Flag), policy.clone()].map(|object| Some(needed.get(&object)?.0));
+        explanation.evaluation.config_version =
+            own.into_iter().flatten().max().unwrap_or(Version::ZERO);
+        explanation.evaluation.snapshot_version = Some(earlier.version);
+        let record = earlier.get(&view, &policy.sibling(Kind::KillSwitch));
+        explanation.kill_switch =
+            record.and_then(|(_, text)| Some(KillSwitch::parse(&text).ok()?.to_string()));
+        Ok::<_, Problem>(json::text(&explanation))
+    });
+    Ok(Answer::json(
+        decided,
+        text.await.map_err(|why| Problem::internal(&why))??,
+    ))
 }
 
 /// Evaluates every flag that is not archived, by key.
@@ -163,15 +232,21 @@ async fn answer<T: Serialize>(
     call: Call,
     decide: impl FnOnce(Asked<'_>, Option<Vec<String>>) -> T + Send + 'static,
 ) -> Result<Answer, Problem> {
-    let limits = *call.core()?.view().limits();
-    let mut body = json::parse(&well_formed(&call.body))?;
-    let ignored = convert(&mut body).into_names();
-    let subject = subject(body, &limits).map_err(|faults| Problem::faults(&faults))?;
+    let (subject, ignored) = read_subject(&call)?;
     let (decided, text) = decided(&call, Consistency::Bounded, subject, |asked| {
         json::text(&decide(asked, ignored))
     })
     .await?;
     Ok(Answer::json(decided, text))
+}
+
+/// The subject in the body, and the names of what was ignored in it.
+fn read_subject(call: &Call) -> Result<(Subject, Option<Vec<String>>), Problem> {
+    let limits = *call.core()?.view().limits();
+    let mut body = json::parse(&well_formed(&call.body))?;
+    let ignored = convert(&mut body).into_names();
+    let subject = subject(body, &limits).map_err(|faults| Problem::faults(&faults))?;
+    Ok((subject, ignored))
 }
 
 /// Decides for somebody on a snapshot that is fresh enough.

@@ -177,6 +177,7 @@ pub(crate) fn origin(change: &Change) -> api::Origin {
         approved_by: origin.approval().map(|approval| approval.by),
         is_override: origin.approval().map(|approval| approval.is_override),
         from_files: origin.from_files(),
+        agreed: origin.agreed(),
         request_id: origin.request.as_ref().map(|id| id.key.to_string())
     })
 }
@@ -201,7 +202,12 @@ pub(crate) fn value(change: &Change) -> Option<Value> {
 
 /// Whether no change of an object after `at` can have been trimmed; so had the object been there at
 /// `at`, and gone since, a change would say so.
-fn is_whole(changes: &Changes, view: &View, extent: &Extent, at: Version) -> io::Result<bool> {
+pub(super) fn is_whole(
+    changes: &Changes,
+    view: &View,
+    extent: &Extent,
+    at: Version,
+) -> io::Result<bool> {
     let keep = view.retention();
     // Before the last change of what is kept, other figures held.
     let setting = ObjectId::setting(Setting::History.as_str());
@@ -220,7 +226,7 @@ const ELSEWHERE: &str =
     "Use a backup from that time; the setting `history` (/v1/settings/history) controls retention";
 
 /// What is known of an object at a version.
-enum AsOf {
+pub(super) enum AsOf {
     /// It was there.
     There(Version, api::Object),
     /// This change had deleted it.
@@ -232,7 +238,12 @@ enum AsOf {
 }
 
 impl AsOf {
-    fn find(changes: &Changes, view: &View, object: &ObjectId, at: Version) -> io::Result<Self> {
+    pub(super) fn find(
+        changes: &Changes,
+        view: &View,
+        object: &ObjectId,
+        at: Version,
+    ) -> io::Result<Self> {
         // An object loses its oldest changes first: the newest kept one is the newest there was.
         if let Some(change) = changes.of(object, at.checked_add(1), 1)?.pop() {
             return Ok(match as_of(&change) {
@@ -264,8 +275,15 @@ impl AsOf {
     }
 
     fn answer(self, object: &ObjectId, at: Version) -> Result<(Version, api::Object), Problem> {
+        match self {
+            Self::There(version, value) => Ok((version, value)),
+            absent => Err(absent.problem(object, at)),
+        }
+    }
+
+    /// Why there is no value.
+    pub(super) fn problem(self, object: &ObjectId, at: Version) -> Problem {
         let (slug, detail) = match &self {
-            Self::There(version, value) => return Ok((*version, value.clone())),
             Self::Deleted(change) => (
                 Slug::NotFound,
                 format!(
@@ -273,7 +291,7 @@ impl AsOf {
                     change.origin.actor, change.version
                 ),
             ),
-            Self::Never => (
+            Self::There(..) | Self::Never => (
                 Slug::NotFound,
                 format!("{object} did not exist at version {at}"),
             ),
@@ -297,13 +315,13 @@ impl AsOf {
             absent.deleted_version = Some(change.version);
             absent.deleted_by = Some(change.origin.actor.to_string());
         }
-        Err(match self {
+        match self {
             Self::NotRetained(oldest_version) => problem.with(build!(api::NotRetainedProblem {
                 at,
                 object: named(object),
                 oldest_version
             })),
             _ => problem.with(absent),
-        })
+        }
     }
 }

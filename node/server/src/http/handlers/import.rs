@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use clap::ValueEnum;
 use http::StatusCode;
 use pennon_client::api;
-use pennon_editing::bookkeeping;
 use pennon_editing::edits::import::{
     Existing, HISTORY_MAX, Import, ImportError, Options, Plan, Write,
 };
-use pennon_editing::projects;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, Version};
 use pennon_import::ReadError;
@@ -17,7 +15,7 @@ use pennon_raft_store::command::{Change, Expected, ObjectId, Origin, Refusal};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
 
 use super::write::{self, Submitted};
-use super::{changes, pending, receipts};
+use super::{changes, pending, preview, receipts};
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -58,12 +56,15 @@ pub(crate) async fn post(mut call: Call) -> Result<Answer, Problem> {
     let import = import.await.map_err(|why| Problem::internal(&why))?;
     let import = import.map_err(|why| unreadable(&why))?;
     let reasons = [import.switch_reason(), import.reason()];
+    if let Some(base) = import.base() {
+        call.set_param("base", base.to_string());
+    }
     let (decided, mut plan) = plan(&call, import).await?;
     if call.param("at").is_some() {
         plan.join();
     }
     let mut report = plan.report();
-    let affected = review_projects(&call, &plan)?;
+    let affected = review(&call, &plan).await?;
     report.warnings.extend(affected);
     if request.dry_run == Some(true) || report.changes.is_empty() {
         return Ok(Answer::json(decided, json::text(&report)));
@@ -79,7 +80,7 @@ pub(crate) async fn post(mut call: Call) -> Result<Answer, Problem> {
         Some(given) => format!("{start}: {given}"),
         None => start,
     });
-    call.set_reason(reason);
+    call.set_param("reason", reason);
     if !plan.switches.is_empty() {
         let decided = switch_off(&call, &mut plan, switch_reason, &mut report).await?;
         if plan.writes.is_empty() {
@@ -165,23 +166,33 @@ async fn plan(call: &Call, import: Import) -> Result<(Decided, Plan), Problem> {
     Ok((read.decided, plan.map_err(|why| Problem::internal(&why))?))
 }
 
-/// Refuses the whole plan if the leader would refuse a part for its project, and names the other projects that it affects.
-fn review_projects(call: &Call, plan: &Plan) -> Result<Vec<Warning>, Problem> {
+/// Refuses the whole plan if the leader would refuse a part for its project. Returns the warnings that are about no value.
+async fn review(call: &Call, plan: &Plan) -> Result<Vec<Warning>, Problem> {
     let view = call.core()?.view();
     let all = plan.switches.iter().chain(&plan.writes);
-    if !call.caller.has_limited_roles() {
-        let written = all.filter(|write| {
-            let text = write.value.as_ref().map(ToString::to_string);
-            !text.is_some_and(|text| bookkeeping::is_put(&view, &write.object, &text))
-        });
-        let written = written.map(|write| &write.object);
-        return Ok(projects::dependents(&view, &call.caller, written));
-    }
-    let mut writes = requested(call, &plan.switches)?;
-    writes.extend(requested(call, &plan.writes)?);
-    let request = Request::new(writes, write::origin(call)?);
-    projects::review(&view, &call.caller, request)
-        .map_err(|why| Problem::refusal(&why.into(), false))
+    let last = BTreeMap::from_iter(all.map(|write| (&write.object, unconditional(write))));
+    let request = Request::new(last.into_values().collect(), write::origin(call)?);
+    preview::check_projects(call, view.clone(), &request)?;
+    // A refusal for its values is left to the write, which locates it.
+    let reviewed = preview::summary(call, view, request).await;
+    let warnings = reviewed.into_iter().flat_map(|preview| preview.warnings);
+    let codes = [
+        Code::Forbidden,
+        Code::OtherProject,
+        Code::LeavesProject,
+        Code::TurnsOn,
+    ];
+    Ok(warnings
+        .filter(|one| codes.iter().any(|code| one.is(*code)))
+        .collect())
+}
+
+fn unconditional(write: &Write) -> RequestedWrite {
+    let operation = match &write.value {
+        Some(value) => Operation::Put(value.to_string().into()),
+        None => Operation::Delete,
+    };
+    RequestedWrite::new(write.object.clone(), operation, Expected::Any)
 }
 
 /// The writes as one change set, if the caller may make it.
@@ -207,16 +218,10 @@ fn requested(call: &Call, writes: &[Write]) -> Result<Vec<RequestedWrite>, Probl
         ));
     }
     let requested = writes.iter().map(|write| {
-        let operation = match &write.value {
-            Some(value) => Operation::Put(value.to_string().into()),
-            None => Operation::Delete,
-        };
         let version = Version::new(write.version).filter(|_| !write.is_new);
-        RequestedWrite::new(
-            write.object.clone(),
-            operation,
-            version.map_or(Expected::Absent, Expected::At),
-        ) // I2
+        let mut requested = unconditional(write);
+        requested.expected = version.map_or(Expected::Absent, Expected::At); // I2
+        requested
     });
     Ok(requested.collect())
 }

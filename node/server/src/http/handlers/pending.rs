@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
-use pennon_editing::bookkeeping;
 use pennon_editing::projects;
 use pennon_editing::releases::consequences;
 use pennon_editing::releases::review::Review;
@@ -13,11 +12,12 @@ use pennon_editing::stored;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, TokenRole, Version};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal};
-use pennon_raft_store::level::GUARDS;
+use pennon_raft_store::level::{GUARDS, KILL_SWITCHES};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{
-    Author, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp, StoredValue,
+    Author, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp, Shortcut,
+    StoredValue,
 };
 use serde_json::Value;
 
@@ -32,11 +32,9 @@ use crate::http::framework::read::{self, Consistency, Read};
 use crate::releases::guard::{self, GuardVerdict};
 
 /// How far in the past a scheduled time may be, for clocks that differ.
-const SKEW_MAX_MS: u64 = 60_000;
+pub(super) const SKEW_MAX_MS: u64 = 60_000;
 /// How long a response waits for a step that is due at once.
 const STEP_WAIT: Duration = Duration::from_secs(2);
-/// How long a response waits for this node to have a write, to say what it did to pending changes.
-const VIEW_WAIT: Duration = Duration::from_secs(1);
 
 /// Whether the request asks for a pending change instead of a write.
 pub(super) fn is_deferred(call: &Call) -> bool {
@@ -61,7 +59,7 @@ pub(super) async fn defer_edits(
     defer(call, writes, bases, true).await
 }
 
-async fn require_level(call: &Call, needs: u32) -> Result<(), Problem> {
+pub(super) async fn require_level(call: &Call, needs: u32) -> Result<(), Problem> {
     let core = call.core()?;
     if core.view().level() >= needs {
         return Ok(());
@@ -140,7 +138,7 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
     let ramp =
         Ramp::parse(&json::compact(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
     let object = ObjectId::policy(call.environment()?, call.flag()?.shared());
-    write::authorize(&call, std::slice::from_ref(&object)).await?;
+    write::authorize(&call, &any_writes(std::slice::from_ref(&object))).await?;
     // An older leader could not read the request.
     require_level(&call, ramp.level()).await?;
     let notes = try_queries(&call, &ramp).await?;
@@ -153,6 +151,29 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
         .map(|expected| RequestedWrite::new(object, Operation::Rely, expected));
     let writes = creation(&call, change, Vec::from_iter(precondition))?;
     respond(&call, writes, false, notes, StatusCode::OK).await
+}
+
+/// Advances the rollout of a flag, or with `keeps` ends it where it is.
+pub(crate) async fn take_shortcut(call: Call, keeps: bool) -> Result<Answer, Problem> {
+    let object = ObjectId::policy(call.environment()?, call.flag()?.shared());
+    write::authorize(&call, &any_writes(std::slice::from_ref(&object))).await?;
+    require_level(&call, KILL_SWITCHES).await?;
+    let change = build!(PendingChange {
+        writes: vec![PendingWrite::new(&object, PendingOp::Put, Value::Null)],
+        shortcut: Some(build!(Shortcut { keeps }))
+    });
+    let precondition = call
+        .expected()?
+        .map(|expected| RequestedWrite::new(object, Operation::Rely, expected));
+    let writes = creation(&call, change, Vec::from_iter(precondition))?;
+    respond(&call, writes, false, Vec::new(), StatusCode::OK).await
+}
+
+/// Stands for writes of these objects where only the roles for them are checked.
+fn any_writes(objects: &[ObjectId]) -> Vec<RequestedWrite> {
+    let write =
+        |object: &ObjectId| RequestedWrite::new(object.clone(), Operation::Rely, Expected::Any);
+    objects.iter().map(write).collect()
 }
 
 /// Refuses a query that can never guard anything. After an outage of Prometheus, the first step waits instead.
@@ -178,33 +199,6 @@ async fn try_queries(call: &Call, ramp: &Ramp) -> Result<Vec<Warning>, Problem> 
     Ok(notes)
 }
 
-/// What a committed write did to pending changes. `implied` are those that it rewrote, and `breaking` its objects that one
-/// may need.
-pub(super) async fn interference(
-    call: &Call,
-    version: Version,
-    implied: Vec<ObjectId>,
-    breaking: Vec<ObjectId>,
-) -> Vec<Warning> {
-    let (Ok(core), caller) = (call.core(), call.caller.clone()) else {
-        return Vec::new();
-    };
-    if implied.is_empty() && (breaking.is_empty() || core.view().unfinished().next().is_none()) {
-        return Vec::new();
-    }
-    let view = core
-        .at_least(version, VIEW_WAIT)
-        .await
-        .unwrap_or_else(|_| core.view());
-    // A kill switch must not wait for a blocking thread.
-    let mut found = consequences::interrupted(&view, &caller, version, &implied);
-    if !breaking.is_empty() {
-        let broken = core.compute(move || consequences::broken(&view, &caller, &breaking));
-        found.extend(broken.await.unwrap_or_default());
-    }
-    found
-}
-
 fn author(call: &Call) -> Result<Author, Problem> {
     Ok(Author {
         id: call.caller.holder(call.header("Pennon-Actor")?),
@@ -228,7 +222,7 @@ fn creation(
         let time = text.parse::<jiff::Timestamp>().map_err(|_| {
             Problem::parameter(
                 "at",
-                "must be an RFC 3339 time with its time zone, such as 2027-01-05T09:00:00Z",
+                "must be an RFC 3339 time with its time zone, such as 2026-11-22T10:00:00Z",
             )
         })?;
         let at_ms = u64::try_from(time.as_millisecond()).unwrap_or(0);
@@ -296,14 +290,19 @@ async fn commit(
             .filter(|other| *other != id);
         let ended =
             consequences::interrupted(&view, &caller, decided.version, &Vec::from_iter(rivals));
-        // The review of an open change names them itself.
-        let was_applied = !change.state.is_open() && change.step > 0;
-        let changed = bookkeeping::other_objects(&before, &change);
-        let applied = changed.iter().filter(|_| was_applied);
-        let affected = projects::dependents(&view, &caller, applied);
-        let untargeted = was_applied.then(|| consequences::untargeted(&before, id.key()));
+        // A change that was applied at once is reviewed as it was until then.
+        let waited = before
+            .pending(id.key())
+            .filter(|_| !change.state.is_open() && change.step > 0);
+        let (view, change) = match waited.filter(|earlier| earlier.step == 0) {
+            Some(earlier) => (&before, PendingChange::clone(earlier)),
+            None => (&view, change),
+        };
+        let is_applied_unseen = !change.state.is_open() && change.step > 0;
+        let affected =
+            projects::dependents(view, &caller, objects.iter().filter(|_| is_applied_unseen));
         let review = Review {
-            view: &view,
+            view,
             caller: &caller,
             key: id.key(),
             change: &change,
@@ -311,8 +310,13 @@ async fn commit(
         };
         Some(
             [
-                review.warnings(),
-                untargeted.unwrap_or_default(),
+                review
+                    .warnings()
+                    .into_iter()
+                    .filter(|one| {
+                        waited.is_none() || one.is(Code::TurnsOn) || one.is(Code::OtherProject)
+                    })
+                    .collect(),
                 events_deleted_by(&node, &change),
                 ended,
                 affected,
@@ -404,7 +408,7 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
                     access::described(caller)
                 ))); // I12
             }
-            write::authorize(&call, &objects).await?;
+            write::authorize(&call, &any_writes(&objects)).await?;
             match verb {
                 Some("cancel") => PendingAction::Cancel,
                 Some("pause") => PendingAction::Pause,
@@ -432,6 +436,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
         json::text(&build!(api::PendingReview {
             summary: change.summary(),
             diffs: review.diffs(),
+            differences: review.differences(),
             warnings: [review.warnings(), deleted].concat()
         }))
     });

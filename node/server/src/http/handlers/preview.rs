@@ -5,6 +5,7 @@ use pennon_client::api;
 use pennon_editing::edits::EditError;
 use pennon_editing::edits::review::Editor;
 use pennon_editing::present;
+use pennon_editing::warnings::Naming;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject, Version};
 use pennon_raft_store::command::{Change, Expected, ObjectId};
@@ -12,7 +13,7 @@ use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::Request;
 
 use super::warnings::deleted_events;
-use super::{changes, evaluate, history, objects};
+use super::{changes, earlier, evaluate, history, objects};
 use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::framework::answer::{Answer, Decided};
@@ -55,6 +56,17 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         .map(|one| evaluate::subject(one, read.view.limits()))
         .collect::<Result<_, _>>()
         .map_err(|faults| Problem::faults(&faults))?;
+    let is_forced = request
+        .undo
+        .as_ref()
+        .is_some_and(|undo| undo.force == Some(true));
+    let period = match request.undo_since {
+        Some(since) => Some((
+            earlier::before_period(&call, &read.view, &since).await?,
+            since.project,
+        )),
+        None => None,
+    };
     let undone = match request.undo {
         Some(undo) => Some(changes_at(core, call.caller.clone(), undo).await?),
         None => None,
@@ -69,15 +81,25 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let editor = editor(&call, read.view, subjects)?;
     let text = core.compute(move || {
         let (draft, drafts) = (request.draft, request.drafts);
-        let preview = match (draft, drafts, request.members, request.promote, undone) {
-            (Some(edit), None, None, None, None) => editor.draft(edit),
-            (None, Some(edits), None, None, None) => editor.drafts(edits),
-            (None, None, Some(edit), None, None) => editor.members(&edit),
-            (None, None, None, Some(edit), None) => editor.promote(&edit),
-            (None, None, None, None, Some(changes)) => editor.undo(changes),
+        let preview = match (
+            draft,
+            drafts,
+            request.members,
+            request.promote,
+            undone,
+            period,
+        ) {
+            (Some(edit), None, None, None, None, None) => editor.draft(edit),
+            (None, Some(edits), None, None, None, None) => editor.drafts(edits),
+            (None, None, Some(edit), None, None, None) => editor.members(&edit),
+            (None, None, None, Some(edit), None, None) => editor.promote(&edit),
+            (None, None, None, None, Some(changes), None) => editor.undo(changes, is_forced),
+            (None, None, None, None, None, Some((earlier, project))) => {
+                editor.undo_since(&earlier, project.as_deref())
+            }
             _ => {
                 return Err(invalid(
-                    "give exactly one of draft, drafts, members, promote and undo",
+                    "give exactly one of draft, drafts, members, promote, undo and undo_since",
                 ));
             }
         };
@@ -110,27 +132,39 @@ pub(super) async fn dry_run(
 ) -> Result<Answer, Problem> {
     let read = read::global(call, Consistency::Linearizable).await?;
     let (decided, editor) = (read.decided, editor(call, read.view, Vec::new())?);
-    let reviewed = call.core()?.compute(move || match editor.request(request) {
-        Err(EditError::Refused(refusal)) => Err(Problem::refusal(&refusal, in_list)),
-        other => other.map_err(|why| problem(&editor, &why)),
-    });
+    let naming = if in_list { Naming::Index } else { Naming::None };
+    let reviewed = call
+        .core()?
+        .compute(move || match editor.request(request, naming) {
+            Err(EditError::Refused(refusal)) => Err(Problem::refusal(&refusal, in_list)),
+            other => other.map_err(|why| problem(&editor, &why)),
+        });
     let reviewed = reviewed.await.map_err(|why| Problem::internal(&why))?;
     let mut preview = reviewed.map_err(|problem| problem.decided(decided))?;
     preview.warnings.extend(notes);
     Ok(of_dry_run(decided, &preview))
 }
 
-/// What a request would find missing of approvals, and what it would do to pending changes.
-pub(super) async fn release_warnings(
+/// The verdicts and warnings of a list of writes, without its diffs and effects.
+pub(super) async fn summary(
     call: &Call,
     view: View,
     request: Request,
-) -> Result<Vec<Warning>, Problem> {
+) -> Result<api::Preview, Problem> {
     let editor = editor(call, view, Vec::new())?;
-    let found = call
-        .core()?
-        .compute(move || editor.release_warnings(request));
-    found.await.map_err(|why| Problem::internal(&why))
+    let reviewed = call.core()?.compute(move || match editor.summary(request) {
+        Err(EditError::Refused(refusal)) => Err(Problem::refusal(&refusal, true)),
+        other => other.map_err(|why| problem(&editor, &why)),
+    });
+    reviewed.await.map_err(|why| Problem::internal(&why))?
+}
+
+/// Fails as the leader would for a limited role.
+pub(super) fn check_projects(call: &Call, view: View, request: &Request) -> Result<(), Problem> {
+    let editor = editor(call, view, Vec::new())?;
+    editor
+        .check_projects(request)
+        .map_err(|why| problem(&editor, &why))
 }
 
 /// Its own status keeps this body apart from that of the route's real response.

@@ -3,24 +3,27 @@
 //! The node that took the request computes them after the commit. They cost the leader nothing and
 //! cannot fail the write; a node that lags for more than [`WAIT_MAX`] may miss some.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_editing::lint;
-use pennon_editing::managed::{self, Owner};
+use pennon_editing::releases::consequences;
+use pennon_editing::warnings::{ChangeSet, Naming, Outcome};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Version, document};
 use pennon_raft_store::command::{Kind, ObjectId, WriteResult};
 use pennon_raft_store::level::GUARDS;
-use pennon_raft_store::machine::Object;
-use pennon_raft_store::plan::{Operation, RequestedWrite};
+use pennon_raft_store::machine::View;
+use pennon_raft_store::plan::{Operation, Request};
 use pennon_raft_store::values::{PendingChange, PendingOp};
 
+use crate::auth::Caller;
 use crate::core::Core;
+use crate::http::framework::call::Call;
+use crate::http::framework::problem::Problem;
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
-const WARNINGS_MAX: usize = 100;
 /// Larger writes are checked on a blocking thread.
 const INLINE_BYTES_MAX: usize = 4096;
 
@@ -54,165 +57,142 @@ pub(super) fn events_deleted_by(core: &Core, change: &PendingChange) -> Vec<Warn
     Vec::from_iter(deletions.filter_map(|one| deleted_events(core, &one.object()?)))
 }
 
-/// The values that a change set writes.
+/// A change set on its way to the leader.
 pub(super) struct Review {
-    puts: Vec<Put>,
-    /// The objects that it may archive or delete, with their values so far.
-    retired: Vec<(ObjectId, Arc<Object>)>,
-    /// The policies that it disables.
-    disabled: Vec<ObjectId>,
-}
-
-struct Put {
-    index: usize,
-    object: ObjectId,
-    value: Arc<str>,
-    replaced: Option<Arc<Object>>,
-    rollout: Option<Owner>,
-}
-
-impl Put {
-    /// Whether its warnings can depend on other objects or on the previous value.
-    fn needs_context(&self) -> bool {
-        if self.object.stored_kind() == Kind::Flag {
-            let mut texts = self
-                .replaced
-                .iter()
-                .map(|old| &old.value)
-                .chain([&self.value]);
-            return texts.any(|text| text.contains("server_only") || text.contains("\\u"));
-        }
-        self.object.stored_kind().is_scoped()
-            && self.replaced.as_ref().is_none_or(|old| {
-                document::may_split_or_depend(&old.value)
-                    || document::may_split_or_depend(&self.value)
-            })
-    }
-
-    async fn previous(&self, core: &Core, version: Option<Version>) -> Option<Arc<str>> {
-        let is_compared = matches!(self.object.stored_kind(), Kind::Policy | Kind::Flag);
-        let version = version.filter(|_| is_compared && self.needs_context())?;
-        if let Some(replaced) = self.replaced.as_ref().filter(|one| one.version == version) {
-            return Some(replaced.value.clone());
-        }
-        let history = core.history(&self.object, version.checked_add(1), 1);
-        tokio::time::timeout(WAIT_MAX, history)
-            .await
-            .ok()?
-            .ok()?
-            .pop()?
-            .value
-    }
+    core: Arc<Core>,
+    before: View,
+    caller: Caller,
+    request: Request,
+    naming: Naming,
 }
 
 impl Review {
-    /// Call before the write.
-    pub(super) fn begin(core: &Core, writes: &[RequestedWrite]) -> Review {
-        let view = core.view();
-        let puts = writes
-            .iter()
-            .enumerate()
-            .filter_map(|(index, write)| match &write.operation {
-                Operation::Put(value) => Some(Put {
-                    index,
-                    object: write.object.clone(),
-                    value: value.clone(),
-                    replaced: view.object(&write.object).cloned(),
-                    rollout: managed::rollout(&view, &write.object),
-                }),
-                _ => None,
-            });
-        let disabled = writes
-            .iter()
-            .filter(|write| write.operation == Operation::Enable(false));
-        Review {
-            puts: puts.collect(),
-            retired: lint::retired(&view, writes),
-            disabled: disabled.map(|write| write.object.clone()).collect(),
-        }
+    /// Call before the write. `in_list`: pointers lead into a change set.
+    pub(super) fn begin(call: &Call, request: &Request, in_list: bool) -> Result<Self, Problem> {
+        let core = call.core()?.clone();
+        Ok(Self {
+            before: core.view(),
+            core,
+            caller: call.caller.clone(),
+            request: request.clone(),
+            naming: if in_list { Naming::Index } else { Naming::None },
+        })
     }
 
-    /// Call after the commit. `in_list`: pointers lead into a change set.
-    pub(super) async fn finish(
-        self,
-        core: &Arc<Core>,
-        version: Version,
-        results: &[WriteResult],
-        in_list: bool,
-    ) -> Vec<Warning> {
-        let Review {
-            puts,
-            retired,
-            disabled,
-        } = self;
-        let may_withhold = core.view().has_extended_states()
-            || puts
+    fn puts(&self) -> impl Iterator<Item = (&ObjectId, &str)> {
+        self.request
+            .writes
+            .iter()
+            .filter_map(|write| match &write.operation {
+                Operation::Put(text) => Some((&write.object, &**text)),
+                _ => None,
+            })
+    }
+
+    /// Whether the warnings of a value can depend on other objects or on the previous value.
+    fn needs_context(&self, object: &ObjectId, value: &str) -> bool {
+        let old = self.before.object(object).map(|found| &*found.value);
+        if object.stored_kind() == Kind::Flag {
+            let mut texts = old.into_iter().chain([value]);
+            return texts.any(|text| text.contains("server_only") || text.contains("\\u"));
+        }
+        object.stored_kind().is_scoped()
+            && old.is_none_or(|old| [old, value].into_iter().any(document::may_split_or_depend))
+    }
+
+    /// Whether the warnings need the state after the write, and may take long.
+    fn is_involved(&self) -> bool {
+        let writes = &self.request.writes;
+        let may_break = self.before.unfinished().next().is_some()
+            && writes
                 .iter()
-                .any(|put| document::may_need_format_2(&put.value));
-        let needs_context =
-            may_withhold || !retired.is_empty() || puts.iter().any(Put::needs_context);
-        let scopes: BTreeSet<_> = results
-            .iter()
-            .map(|one| one.object.environment().cloned())
-            .collect();
-        if needs_context && core.at_least(version, WAIT_MAX).await.is_err() {
-            return Vec::new();
+                .any(|write| consequences::can_break(&self.before, write));
+        may_break
+            || self.before.has_extended_states()
+            || !lint::retired(&self.before, writes).is_empty()
+            || self.puts().any(|(object, text)| {
+                document::may_need_format_2(text) || self.needs_context(object, text)
+            })
+    }
+
+    /// The replaced values that this node did not have yet.
+    async fn replaced(&self, results: &[WriteResult]) -> BTreeMap<ObjectId, Arc<str>> {
+        let mut replaced = BTreeMap::new();
+        for WriteResult {
+            object, previous, ..
+        } in results
+        {
+            let known = self.before.object(object).map(|found| found.version);
+            let is_compared = matches!(object.stored_kind(), Kind::Policy | Kind::Flag);
+            let Some(version) = previous.filter(|version| is_compared && Some(*version) != known)
+            else {
+                continue;
+            };
+            let history = self.core.history(object, version.checked_add(1), 1);
+            if let Ok(Ok(mut changes)) = tokio::time::timeout(WAIT_MAX, history).await {
+                replaced.extend(
+                    changes
+                        .pop()
+                        .and_then(|change| Some((change.object, change.value?))),
+                );
+            }
         }
-        let replaced: BTreeMap<_, _> = results
+        replaced
+    }
+
+    /// Call after the commit.
+    pub(super) async fn finish(self, version: Version, results: &[WriteResult]) -> Vec<Warning> {
+        let is_involved = self.is_involved();
+        let interrupts = results
             .iter()
-            .filter_map(|one| Some((&one.object, one.previous?)))
-            .collect();
-        let mut previous = Vec::with_capacity(puts.len());
-        for put in &puts {
-            previous.push(put.previous(core, replaced.get(&put.object).copied()).await);
-        }
-        let bytes: usize = puts.iter().map(|put| put.value.len()).sum();
-        let view = core.view();
-        let node = core.clone();
-        let check = move || {
-            let all = puts.iter().zip(previous).flat_map(|(put, previous)| {
-                let write = lint::Write {
-                    object: &put.object,
-                    value: &put.value,
-                    previous: previous.as_deref(),
-                    // If this node lagged, it has only now learned of the rollout.
-                    rollout: put
-                        .rollout
-                        .clone()
-                        .or_else(|| managed::rollout(&view, &put.object)),
-                };
-                let mut found = write.warnings(&*view);
-                for warning in found.iter_mut().filter(|_| in_list) {
-                    warning.pointer = format!("/{}/value{}", put.index, warning.pointer);
-                }
-                found
-            });
-            let environments = view.environments().filter(|key| {
-                scopes
-                    .iter()
-                    .any(|scope| scope.as_ref().is_none_or(|scope| scope == *key))
-            });
-            environments
-                .filter_map(|key| {
-                    lint::withheld(&view, key, version)
-                        .filter(|_| node.may_have_format_1_clients(key))
-                })
-                .chain(
-                    retired
-                        .iter()
-                        .flat_map(|(id, old)| lint::left_running(&view, id, &old.value)),
-                )
-                .chain(
-                    disabled
-                        .iter()
-                        .take(WARNINGS_MAX)
-                        .filter_map(|policy| lint::off_is_caller_default(&view, policy)),
-                )
-                .chain(all)
-                .take(WARNINGS_MAX)
-                .collect()
+            .any(|one| one.object.stored_kind() == Kind::Pending);
+        // A project's editor must also learn of a dependency that was added just before the write.
+        let is_limited = self.caller.has_limited_roles();
+        let core = self.core.clone();
+        let view = match is_involved || interrupts || is_limited {
+            true => core
+                .at_least(version, WAIT_MAX)
+                .await
+                .unwrap_or_else(|_| core.view()),
+            false => core.view(),
         };
-        match needs_context || bytes > INLINE_BYTES_MAX {
+        let after = Some(view).filter(|view| view.version() >= version);
+        let lag = (is_limited && after.is_none()).then(|| {
+            Code::OtherProject.warning(
+                "this node lags, so it may not name every project that this affects".into(),
+            )
+        });
+        let replaced = match is_involved && after.is_some() {
+            true => self.replaced(results).await,
+            false => BTreeMap::new(),
+        };
+        let written = results
+            .iter()
+            .filter(|one| one.version == version && one.previous != Some(version));
+        let written = Vec::from_iter(written.map(|one| one.object.clone()));
+        let bytes: usize = self.puts().map(|(_, text)| text.len()).sum();
+        // A kill switch must not wait for a blocking thread.
+        let is_slow = (is_involved || bytes > INLINE_BYTES_MAX) && !self.request.is_kill_switch();
+        let check = move || {
+            let set = ChangeSet {
+                before: &self.before,
+                caller: &self.caller,
+                writes: &self.request.writes,
+                is_restore: self.request.onto.is_some(),
+                pending: None,
+                naming: self.naming,
+            };
+            let mut warnings = set.warnings(Some(&Outcome {
+                after: after.as_deref(),
+                version,
+                written: &written,
+                replaced,
+                has_old_clients: &|key| self.core.may_have_format_1_clients(key),
+            }));
+            warnings.extend(lag);
+            warnings
+        };
+        match is_slow {
             true => core.compute(check).await.unwrap_or_default(),
             false => check(),
         }

@@ -5,21 +5,15 @@
 //! preconditions, body), so that the same key with another request is noticed; an outcome that is
 //! not known is said to be unknown.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::api;
-use pennon_editing::bookkeeping;
-use pennon_editing::projects;
-use pennon_editing::releases::consequences;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, Digest, Token, TokenRole, Version};
+use pennon_evaluator::{Digest, Token, TokenRole, Version};
 use pennon_raft_store::command::{
     Expected, Kind, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
 use pennon_raft_store::level::RELEASES;
-use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{StoredValue, Webhook};
 use tokio::time::Instant;
@@ -27,7 +21,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::receipts;
 use super::warnings::{Review, deleted_events};
-use super::{objects, pending, preview, shape};
+use super::{kill_switch, objects, pending, preview, shape};
 use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::framework::access;
@@ -43,8 +37,6 @@ pub(crate) const KEY_LEN_MAX: usize = 255;
 pub(crate) const REASON_LEN_MAX: usize = 1_000;
 /// The longest name of who writes, in bytes.
 pub(crate) const ACTOR_LEN_MAX: usize = 255;
-
-const WARNINGS_MAX: usize = 100;
 
 /// Who writes when nobody says so.
 const ANONYMOUS: &str = "anonymous";
@@ -80,7 +72,8 @@ pub(crate) async fn one(
         .await?
         .map_or(expected, Expected::At);
     let asked = RequestedWrite::new(object.clone(), operation, expected);
-    let done = match submit(call, vec![asked], None, false).await? {
+    let notes = kill_switch::check_hold(call)?;
+    let done = match submit_noting(call, vec![asked], None, false, notes).await? {
         Submitted::Done(done) => *done,
         Submitted::Deferred(answer) => return Ok(answer),
     };
@@ -157,33 +150,18 @@ pub(crate) async fn submit_noting(
             )),
         };
     }
-    let review = onto.is_none().then(|| Review::begin(core, &writes));
-    let before = core.view();
-    let mut foreseen = consequences::foreseen(&before, &call.caller, &writes);
-    if onto.is_some() {
-        foreseen.extend(consequences::restored(&before, &writes));
-    }
-    if onto.is_some() || writes.len() > consequences::REVIEWED_WRITES_MAX {
-        foreseen.extend(consequences::enabled_in_bulk(&before, &writes));
-    }
-    let left = writes.iter().filter_map(|one| projects::left(&before, one));
-    foreseen.extend(left.take(WARNINGS_MAX));
     let deletions = writes
         .iter()
         .filter(|write| write.operation == Operation::Delete);
-    foreseen.extend(deletions.filter_map(|write| deleted_events(core, &write.object)));
-    foreseen.extend(notes);
-    let breaking = writes
-        .iter()
-        .filter(|write| consequences::can_break(&before, write));
-    let breaking = Vec::from_iter(breaking.map(|write| write.object.clone()));
-    let puts = writes.iter().filter_map(|one| match &one.operation {
-        Operation::Put(text) => Some((one.object.clone(), text.clone())),
-        _ => None,
-    });
-    let puts = BTreeMap::from_iter(puts);
+    let deleted = deletions.filter_map(|write| deleted_events(core, &write.object));
+    let notes = Vec::from_iter(deleted.chain(notes));
     let mut request = Request::new(writes, origin(call)?);
     request.onto = onto;
+    if onto.is_some() {
+        request
+            .origin
+            .set_ends_restore(call.param("continues") != Some("true"));
+    }
     request.overrides_approval = is_override(call) && core.view().level() >= RELEASES;
     if request.overrides_approval {
         request
@@ -191,9 +169,10 @@ pub(crate) async fn submit_noting(
             .set_approval(request.origin.actor.to_string(), true);
     }
     if call.is_dry_run() {
-        let answer = preview::dry_run(call, request, in_list, foreseen).await?;
+        let answer = preview::dry_run(call, request, in_list, notes).await?;
         return Ok(Submitted::Deferred(answer));
     }
+    let review = Review::begin(call, &request, in_list)?;
     let (decided, results) = decide(call, request, in_list).await?;
     if onto.is_some() {
         super::backup::note_missing_events(core, &results);
@@ -201,22 +180,8 @@ pub(crate) async fn submit_noting(
     let left = deadline.saturating_duration_since(Instant::now());
     let delivery =
         receipts::waited(core, receipts::ack(call), &written, decided.version, left).await;
-    let mut warnings = match review {
-        Some(review) => {
-            review
-                .finish(core, decided.version, &results, in_list)
-                .await
-        }
-        None => Vec::new(),
-    };
-    warnings.extend(foreseen);
-    let caller = &call.caller;
-    warnings.extend(other_projects(core, &before, &puts, caller, decided.version, &results).await);
-    let implied = results.iter().map(|result| &result.object);
-    let implied =
-        implied.filter(|object| object.stored_kind() == Kind::Pending && !written.contains(object));
-    let implied = Vec::from_iter(implied.cloned());
-    warnings.extend(pending::interference(call, decided.version, implied, breaking).await);
+    let mut warnings = review.finish(decided.version, &results).await;
+    warnings.extend(notes);
     Ok(Submitted::Done(Box::new(Done {
         decided,
         results,
@@ -225,54 +190,18 @@ pub(crate) async fn submit_noting(
     })))
 }
 
-/// Names the other projects that depend on what was written at `version`.
-async fn other_projects(
-    core: &Core,
-    before: &Machine,
-    puts: &BTreeMap<ObjectId, Arc<str>>,
-    caller: &Caller,
-    version: Version,
-    results: &[WriteResult],
-) -> Vec<Warning> {
-    let mut warnings = Vec::new();
-    // A project's editor must also learn of a dependency that was added just before the write.
-    if caller.has_limited_roles() && core.at_least(version, CURRENT_WAIT_MAX).await.is_err() {
-        let message = "this node lags, so it may not name every project that this affects";
-        warnings.push(Code::OtherProject.warning(message.into()));
-    }
-    let is_bookkeeping = |result: &WriteResult| {
-        let object = &result.object;
-        before.object(object).map(|found| found.version) == result.previous
-            && (puts.get(object)).is_some_and(|text| bookkeeping::is_put(before, object, text))
-    };
-    let view = core.view();
-    // In this order, because the comparison parses both values and few objects have users.
-    let written = results
-        .iter()
-        .filter(|result| result.version == version && projects::is_used(&view, &result.object))
-        .filter(|result| !is_bookkeeping(result));
-    let written = written.map(|result| &result.object);
-    warnings.extend(projects::dependents(&view, caller, written));
-    warnings
-}
-
 /// Checks what the leader does not.
 pub(super) async fn check(
     call: &Call,
     writes: &[RequestedWrite],
     in_list: bool,
 ) -> Result<(), Problem> {
-    authorize(
-        call,
-        &Vec::from_iter(writes.iter().map(|write| write.object.clone())),
-    )
-    .await?;
+    authorize(call, writes).await?;
     check_shapes(call, writes, in_list).await?;
-    check_limits(call, writes).await?;
     check_webhooks(call, writes)
 }
 
-async fn check_shapes(
+pub(super) async fn check_shapes(
     call: &Call,
     writes: &[RequestedWrite],
     in_list: bool,
@@ -298,69 +227,31 @@ pub(super) fn is_override(call: &Call) -> bool {
 }
 
 /// Checks what the route's permission cannot: the role for an override, and the environments that shared objects reach.
-pub(super) async fn authorize(call: &Call, objects: &[ObjectId]) -> Result<(), Problem> {
+pub(super) async fn authorize(call: &Call, writes: &[RequestedWrite]) -> Result<(), Problem> {
     let caller = &call.caller;
-    let is_admin = |object: &ObjectId| {
-        object.environment().map_or(caller.is_admin(), |key| {
+    let is_admin = |write: &RequestedWrite| {
+        write.object.environment().map_or(caller.is_admin(), |key| {
             caller.role(key.as_str()) == Some(TokenRole::Admin)
         })
     };
-    if is_override(call) && !objects.iter().all(is_admin) {
+    if is_override(call) && !writes.iter().all(is_admin) {
         return Err(Problem::forbidden(
             "an override needs the admin role in every affected environment".into(),
         )); // I13
     }
-    let shared: Vec<&ObjectId> = objects
-        .iter()
-        .filter(|object| matches!(object.stored_kind(), Kind::Flag | Kind::Application))
-        .collect();
-    // For limited roles the leader checks this, with the project.
-    let has_roles = caller.token().is_some_and(Token::has_roles) && !caller.has_limited_roles();
-    if has_roles && !shared.is_empty() {
-        let view = call
-            .core()?
-            .confirmed(call.wait()?)
-            .await
-            .map_err(|why| Problem::read(&why))?;
-        for object in shared {
-            if let Some(environment) = view
-                .served_by(object)
-                .iter()
-                .find(|key| !caller.is_editor(key.as_str()))
-            {
-                return Err(Problem::forbidden(format!(
-                    "the {object} is in use in {environment}, so changing it needs the editor role there"
-                ))); // I12
-            }
-        }
+    let is_shared = |write: &RequestedWrite| !write.object.stored_kind().is_scoped();
+    if !caller.token().is_some_and(Token::has_roles) || !writes.iter().any(is_shared) {
+        return Ok(());
     }
-    Ok(())
-}
-
-/// Lower limits for subjects fail evaluations in every environment, so they need the editor role in each.
-async fn check_limits(call: &Call, writes: &[RequestedWrite]) -> Result<(), Problem> {
-    let has_roles = call.caller.token().is_some_and(Token::has_roles);
-    for write in writes
-        .iter()
-        .filter(|write| has_roles && write.object.stored_kind() == Kind::Setting)
-    {
-        let view = call
-            .core()?
-            .confirmed(call.wait()?)
-            .await
-            .map_err(|why| Problem::read(&why))?;
+    let confirmed = call.core()?.confirmed(call.wait()?).await;
+    let view = confirmed.map_err(|why| Problem::read(&why))?;
+    for write in writes {
         let value = match &write.operation {
             Operation::Put(text) => Some(&**text),
             _ => None,
         };
-        let reached = view.reached_by(&write.object, value);
-        if let Some(environment) = reached
-            .iter()
-            .find(|key| !call.caller.is_editor(key.as_str()))
-        {
-            return Err(Problem::forbidden(format!(
-                "lower limits for subjects can fail evaluations in {environment}, so they need the editor role there"
-            ))); // I12
+        if let Some(why) = caller.lacks_reach(&view, &write.object, value) {
+            return Err(Problem::forbidden(why)); // I12
         }
     }
     Ok(())
@@ -497,6 +388,18 @@ pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
         let invalid = |_| Problem::in_header(FROM_FILES, "must be true or false");
         origin.set_from_files(from_files.parse().map_err(invalid)?);
     }
+    if call.param("hold") == Some("true") {
+        origin.set_hold();
+    }
+    if let Some(base) = call.version("base")? {
+        origin.set_base(base.get());
+    }
+    if let Some(marks) = call.param("agreed") {
+        let marks: Result<_, _> = marks.split(',').map(str::parse).collect();
+        origin.set_agreed(marks.map_err(|_| {
+            Problem::parameter("agreed", "must be 32-bit numbers, separated by commas")
+        })?);
+    }
     Ok(origin)
 }
 
@@ -569,7 +472,7 @@ fn fingerprint(call: &Call) -> Result<u128, Problem> {
     for version in call.alternatives()? {
         hasher.update(&version.get().to_le_bytes());
     }
-    for value in ["at", "approval"]
+    for value in ["at", "approval", "hold"]
         .into_iter()
         .filter_map(|name| call.param(name))
     {

@@ -1,6 +1,6 @@
 //! The routes of previews, imports, flag usage and connected clients.
 
-use super::params::{FLAG_FILTER, READ, RESTORE_ERRORS, WRITE, WRITE_ERRORS};
+use super::params::{FLAG_FILTER, PREVIEW_ERRORS, READ, RESTORE_ERRORS, WRITE, WRITE_ERRORS};
 use super::rows::{MIB, derived, sdk_post, switch};
 use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
 use crate::http::handlers::{changes, import, preview, usage};
@@ -19,7 +19,7 @@ pub(super) const ROUTES: &[Route] = &[
         permission: Permission::WriteEach,
         tag: "changes",
         conditions: Conditions::Nothing,
-        errors: WRITE_ERRORS,
+        errors: PREVIEW_ERRORS,
         ..derived(
             ops::PreviewChanges::SPEC,
             "Turn an edit into a change set and show its effects, without writing.",
@@ -36,6 +36,17 @@ pub(super) const ROUTES: &[Route] = &[
             ops::CheckChanges::SPEC,
             "Check the roles for a change set, and name the projects that it affects.",
             |call| Box::pin(changes::check(call)),
+        )
+        .body_max(64 * MIB)
+    },
+    Route {
+        tag: "changes",
+        conditions: Conditions::Nothing,
+        errors: WRITE_ERRORS,
+        ..derived(
+            ops::ReviewChanges::SPEC,
+            "Validate a change set of any size, and say whether the caller may make it. A viewer may send 1 MiB.",
+            |call| Box::pin(changes::review(call)),
         )
         .body_max(64 * MIB)
     },

@@ -16,7 +16,8 @@ pub(super) fn path(kind: &KindSpec, operation: &Spec) -> String {
 
 /// List, get, put, delete and history. Called once per process: the names are leaked.
 pub(super) fn routes(spec: &'static KindSpec) -> Vec<Route> {
-    let (name, title, one) = (spec.name(), spec.title(), spec.with_article());
+    let (title, one) = (spec.title(), spec.with_article());
+    let name = &format!("{}{}", &spec.name()[..1], &title[1..]);
     let scoped = spec.kind.is_scoped();
     let (read, write) = match spec.is_admin_only() {
         true => (Permission::Admin, Permission::Admin),

@@ -74,11 +74,24 @@ static OTHER_ROUTES: &[Route] = &[
          two-variant flag, otherwise the off variant.",
         |call| Box::pin(objects::set_enabled(call, true)),
     ),
-    switch(
-        ops::DisableFlag::SPEC,
-        "Disable a flag, so that it serves its off variant (kill switch). Idempotent.",
-        |call| Box::pin(objects::set_enabled(call, false)),
-    ),
+    Route {
+        query: &[WRITE, HOLD, DRY_RUN],
+        ..switch(
+            ops::DisableFlag::SPEC,
+            "Disable a flag, so that it serves its off variant (kill switch). Idempotent.",
+            |call| Box::pin(objects::set_enabled(call, false)),
+        )
+    },
+    Route {
+        query: &[WRITE, HOLD, DRY_RUN],
+        conditions: Conditions::WriteInBody,
+        ..switch(
+            ops::DisableFlags::SPEC,
+            "Disable several flags in one version, by key, tag or project.",
+            |call| Box::pin(super::handlers::kill_switch::disable_all(call)),
+        )
+        .etag(false)
+    },
     Route {
         query: &[CHANGES, WRITE, DRY_RUN],
         conditions: Conditions::WriteInBody,
@@ -205,6 +218,8 @@ static OTHER_ROUTES: &[Route] = &[
     Route {
         permission: Permission::Read,
         summary: "Evaluate a flag and return the trace.",
+        query: &[READ, AS_OF],
+        errors: HISTORY_ERRORS,
         ..evaluation(ops::ExplainFlag::SPEC, |call| {
             Box::pin(evaluate::explain(call))
         })

@@ -141,7 +141,7 @@ pub(super) const AUDIT: &[Param] = &[
     param(
         "environment",
         ParamKind::Text { max: 256 },
-        "Only policies and segments of this environment, and the environment itself.",
+        "Only this environment, its objects, and the definitions of the flags that had a policy in it.",
     ),
     param(
         "key",
@@ -347,16 +347,57 @@ pub(super) const WRITE_ERRORS: &[Slug] = &[
     Slug::Forbidden,
 ];
 
+/// Those of a write, and an undo beyond the history.
+pub(super) const PREVIEW_ERRORS: &[Slug] = &{
+    let mut all = [Slug::NotRetained; WRITE_ERRORS.len() + 1];
+    all.split_at_mut(WRITE_ERRORS.len())
+        .0
+        .copy_from_slice(WRITE_ERRORS);
+    all
+};
+
 /// The longest body of a restore, in bytes.
 pub(super) const RESTORE_LEN_MAX: usize = 256 << 20;
 
-pub(super) const CHANGES: &[Param] = &[param(
-    "restore",
-    ParamKind::Word(&["true", "false"]),
-    "Accept the values as a restore does: with their salts and experiment phases, whatever the limits are now. Requires an admin token.",
+const BOOLEAN: ParamKind = ParamKind::Word(&["true", "false"]);
+
+pub(super) const HOLD: &[Param] = &[param(
+    "hold",
+    BOOLEAN,
+    "Refuse every write that would undo this disable, until an explicit enable.",
 )];
 
+pub(super) const AS_OF: &[Param] = &[param(
+    "as_of",
+    ParamKind::Text { max: 64 },
+    "Use the configuration and the clock of this time: RFC 3339 or Unix milliseconds.",
+)];
+
+pub(super) const CHANGES: &[Param] = &[
+    param(
+        "restore",
+        BOOLEAN,
+        "Accept the values as a restore does: with their salts and experiment phases, whatever the limits are now. Requires an admin token.",
+    ),
+    param(
+        "continues",
+        BOOLEAN,
+        "With `restore`: more change sets of this restore follow.",
+    ),
+    param(
+        "base",
+        ParamKind::Version,
+        "Refuse the change set if it lifts a kill switch that is newer than this version.",
+    ),
+    param(
+        "agreed",
+        ParamKind::Text { max: 2_000 },
+        "For pennon apply: the `agreed` to record in the history, separated by commas.",
+    ),
+];
+
 pub(super) const RESTORE: &[Param] = &[
+    param("force", BOOLEAN, "Skip only held flags."),
     param(
         "dry_run",
         ParamKind::Word(&["true", "false"]),

@@ -30,7 +30,7 @@ fn sign_in_step(spec: Spec, summary: &'static str, handler: Handler) -> Route {
     }
 }
 
-pub(super) fn routes() -> [Route; 12] {
+pub(super) fn routes() -> [Route; 14] {
     let kind = Some(KindSpec::of(Kind::Pending));
     let action = |spec, summary| Route {
         permission: Permission::WriteEach,
@@ -48,6 +48,24 @@ pub(super) fn routes() -> [Route; 12] {
                 |call| Box::pin(pending::start_rollout(call)),
             )
             .body_max(BODY_LEN_MAX)
+            .etag(false)
+        },
+        Route {
+            tag: "pending-changes",
+            ..switch(
+                ops::AdvanceRollout::SPEC,
+                "Take the next step of a rollout now, whatever its guards say.",
+                |call| Box::pin(pending::take_shortcut(call, false)),
+            )
+            .etag(false)
+        },
+        Route {
+            tag: "pending-changes",
+            ..switch(
+                ops::KeepRollout::SPEC,
+                "End a rollout at its current percentage.",
+                |call| Box::pin(pending::take_shortcut(call, true)),
+            )
             .etag(false)
         },
         Route {

@@ -1,0 +1,140 @@
+//! Reads from the history what an environment was at a time. What may have been trimmed is refused, never guessed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use pennon_client::api;
+use pennon_editing::earlier::{Earlier, concerns};
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::changes::Changes;
+use pennon_raft_store::command::{Change, ObjectId};
+use pennon_raft_store::level::KILL_SWITCHES;
+use pennon_raft_store::machine::View;
+
+use super::history::{AsOf, is_whole};
+use super::pending::require_level;
+use super::preview::invalid;
+use crate::http::framework::call::Call;
+use crate::http::framework::parse;
+use crate::http::framework::problem::Problem;
+
+/// Lines of the history that are read at a time.
+const CHUNK: usize = 1_000;
+
+/// A point in the history.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Point {
+    /// In Unix milliseconds, by the leader's clock.
+    Time(u64),
+    Version(Version),
+}
+
+/// The environment before the period that is to be undone.
+pub(super) async fn before_period(
+    call: &Call,
+    view: &View,
+    since: &api::UndoSinceEdit,
+) -> Result<Earlier, Problem> {
+    let environment = EnvironmentKey::try_from(since.environment.as_str()).map_err(invalid)?;
+    let settings = ObjectId::environment_object(environment.shared());
+    if !call.caller.may_see(&settings) {
+        return Err(Problem::forbidden(format!(
+            "the token does not cover {environment}"
+        ))); // I12
+    }
+    view.object(&settings)
+        .ok_or_else(|| Problem::missing(&settings))?;
+    // Without records, it could not tell kill switches from other changes.
+    require_level(call, KILL_SWITCHES).await?;
+    let point = match (&since.time, since.version.and_then(Version::new)) {
+        (Some(time), None) => Point::Time(parse::moment(time).map_err(invalid)?),
+        (None, Some(version)) => Point::Version(version),
+        _ => return Err(invalid("give either a time or a version")),
+    };
+    at(call, view, environment, point).await
+}
+
+/// The environment at a point.
+pub(super) async fn at(
+    call: &Call,
+    view: &View,
+    environment: EnvironmentKey,
+    point: Point,
+) -> Result<Earlier, Problem> {
+    let core = call.core()?;
+    let is_future = match point {
+        Point::Time(ms) => ms > core.sharing.time_ms() + super::pending::SKEW_MAX_MS,
+        Point::Version(version) => version > view.version(),
+    };
+    if is_future {
+        return Err(invalid("that time or version is in the future"));
+    }
+    let view = view.clone();
+    let found = core.consult(move |changes| read(changes, &view, environment, point));
+    found.await.map_err(|why| Problem::unread(&why))?
+}
+
+fn read(
+    changes: &Changes,
+    view: &View,
+    environment: EnvironmentKey,
+    point: Point,
+) -> io::Result<Result<Earlier, Problem>> {
+    let mut written = BTreeSet::new();
+    let reached = walk_back(changes, view, point, |change| {
+        written.extend(concerns(&change.object, &environment).then(|| change.object.clone()));
+    })?;
+    let settings = ObjectId::environment_object(environment.shared());
+    let version = match (point, reached) {
+        (Point::Version(version), _) | (_, Some(version)) => version,
+        (Point::Time(_), None) => Version::ZERO,
+    };
+    if reached.is_none() && !is_whole(changes, view, &changes.extent(&settings)?, version)? {
+        let refused = AsOf::NotRetained(None).problem(&settings, version);
+        return Ok(Err(refused.reworded(
+            "the history does not reach back that far; the setting `history` controls retention"
+                .into(),
+        )));
+    }
+    let mut changed = BTreeMap::new();
+    for object in written {
+        let then = match AsOf::find(changes, view, &object, version)? {
+            AsOf::There(written_at, then) => Some((written_at, then.value.to_string().into())),
+            AsOf::Deleted(_) | AsOf::Never => None,
+            missing @ AsOf::NotRetained(_) => return Ok(Err(missing.problem(&object, version))),
+        };
+        changed.insert(object, then);
+    }
+    Ok(Ok(Earlier {
+        environment,
+        version,
+        changed,
+    }))
+}
+
+/// Visits the changes after a point. Returns the version of the last one before it, if that is retained.
+fn walk_back(
+    changes: &Changes,
+    view: &View,
+    point: Point,
+    mut visit: impl FnMut(&Change),
+) -> io::Result<Option<Version>> {
+    let mut below = view.version().checked_add(1);
+    loop {
+        let lines = changes.lines(None, below, CHUNK)?;
+        if lines.is_empty() {
+            return Ok(None);
+        }
+        for change in lines.iter().map(|line| &line.change) {
+            let is_before = match point {
+                Point::Time(ms) => change.time_ms <= ms,
+                Point::Version(version) => change.version <= version,
+            };
+            if is_before {
+                return Ok(Some(change.version));
+            }
+            visit(change);
+            below = Some(change.version);
+        }
+    }
+}
