@@ -8,7 +8,8 @@ use pennon_client::api::ObjectName;
 use pennon_client::api::{Change, ChangesWritten, DryRun, PendingWritten, ops};
 use pennon_editing::present::named;
 use pennon_editing::stored::segments_named;
-use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::document::{Document, Flag, Policy};
+use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, DEPTH_MAX, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::plan::WRITES_MAX;
@@ -25,9 +26,6 @@ const SINGLE_BYTES_MAX: usize = 15 << 20;
 /// The size of one of several change sets. The leader decides nothing else meanwhile, so they are small.
 const PART_WRITES: usize = 2_000;
 const PART_BYTES: usize = 2 << 20;
-
-const RESTORE_AGAIN: &str = "Restoring again overwrites what was changed meanwhile, \
-    including kill switches. Check with --dry-run first.";
 
 /// One conditional write.
 pub struct Write<'a> {
@@ -66,8 +64,14 @@ impl<'a> ChangeSets<'a> {
             };
         }
         let depths = [depths(&writes, false), depths(&writes, true)];
+        let leaders = leaders(&writes, &depths[0]);
         let place = |at: &usize| {
             let (node, deletes) = (node(writes[*at].object), writes[*at].after.is_none());
+            let node = leaders
+                .get(&node)
+                .filter(|_| !deletes)
+                .copied()
+                .unwrap_or(node);
             let depth = depths[usize::from(deletes)].get(&node).copied();
             let sign = if deletes { -1 } else { 1 };
             let order = [node.0, depth.unwrap_or(0)].map(|rank| sign * i16::from(rank));
@@ -132,17 +136,19 @@ impl<'a> ChangeSets<'a> {
                 why.committed()
             };
             let post = ops::PostChanges::new(&self.body(set)).restore(restores.then_some(true));
+            // Only a cluster that takes a base knows that parameter.
+            let continues = restores && !is_last && why.base.is_some();
+            let post = post.base(why.base).continues(continues.then_some(true));
             let sent = why.send(asking, post).await;
             let response = match sent.map_err(|failure| failure.with_places(relocated)) {
                 Ok(response) => response,
                 Err(failure) if done == 0 => return Err(failure),
                 Err(failure) => {
-                    let rest = match restores {
-                        true => RESTORE_AGAIN,
-                        false if failure.exit() == Exit::Failure => {
+                    let rest = match failure.exit() {
+                        Exit::Failure => {
                             "Correct the error, then run the command again for the rest."
                         }
-                        false => "Run the command again for the rest.",
+                        _ => "Run the command again for the rest.",
                     };
                     return Err(failure.hint(format!(
                         "{done} of {} change sets were written before this one. {rest}",
@@ -187,41 +193,57 @@ impl<'a> ChangeSets<'a> {
         })
     }
 
-    /// Names the other projects that the writes affect, and fails if a limited role does not allow them.
-    /// A dry run also fails where the first change set would.
+    /// Shows the node's review, and fails if a limited role does not allow the writes. A dry run also fails where they would.
     ///
-    /// With `is_agreed`, nobody waits for these warnings. The writes return them too, so they are not sent twice.
+    /// With `is_agreed`, nobody waits for the warnings. The writes return them too, so they are not sent twice.
     pub(crate) async fn check(
         &self,
         asking: &Asking,
         why: &WriteArgs,
         is_agreed: bool,
     ) -> Result<(), Failure> {
-        let mut all = Vec::new();
-        let session = asking.call(ops::GetSession::new()).await;
-        let is_limited = session
-            .as_ref()
-            .is_ok_and(|one| one.limited_roles.is_some());
-        if is_agreed && !why.is_dry_run() && session.is_ok() && !is_limited {
+        if self.writes.is_empty() {
             return Ok(());
         }
-        for set in self.sets.iter().filter(|set| !set.is_empty()) {
-            let check = ops::CheckChanges::new(&self.body(set));
-            match asking.question(check).await {
-                Ok(checked) => all.extend(checked.into_inner().warnings),
-                Err(failure) if is_limited => return Err(failure),
-                // An older node has no projects, and a viewer may still see a dry run.
-                Err(_) => break,
+        let session = asking.call(ops::GetSession::new()).await;
+        if session.is_ok_and(|one| one.limited_roles.is_some()) {
+            for set in &self.sets {
+                asking
+                    .question(ops::CheckChanges::new(&self.body(set)))
+                    .await?;
             }
+        } else if is_agreed && self.is_atomic() && !why.is_dry_run() {
+            return Ok(());
         }
-        if why.is_dry_run() {
-            self.validate(asking, why).await?;
+        self.check_deferrable(why)?;
+        let all = Vec::from_iter(0..self.writes.len());
+        let mut warnings = match asking
+            .question(ops::ReviewChanges::new(&self.body(&all)))
+            .await
+        {
+            Ok(preview) => preview.into_inner().warnings,
+            Err(failure)
+                if failure.exit() == Exit::Denied
+                    || failure.is(Code::TooLarge)
+                    || failure.is(Code::UnknownPath) =>
+            {
+                let text = format!(
+                    "the changes were not validated: {}",
+                    failure.refusal().detail
+                );
+                Vec::from_iter(why.is_dry_run().then(|| Code::Validation.warning(text)))
+            }
+            Err(failure) => return Err(failure),
+        };
+        let is_allowed = !warnings.iter().any(|one| one.is(Code::Forbidden));
+        if why.is_dry_run() && (why.is_override || why.is_deferred() && is_allowed) {
+            warnings.extend(self.try_options(asking, why).await?);
         }
-        all.retain(|one| !why.is_override || !one.is(Code::ApprovalRequired));
+        warnings.retain(|one| !why.is_override || !one.is(Code::ApprovalRequired));
         if !why.is_dry_run() || why.is_deferred() {
-            all.retain(|one| !one.is(Code::ApprovalRequired) && !one.is(Code::PendingChange));
+            warnings.retain(|one| !one.is(Code::ApprovalRequired) && !one.is(Code::PendingChange));
         }
-        warnings::report(&asking.terminal, &all);
+        warnings::report_general(&asking.terminal, &warnings);
         Ok(())
     }
 
@@ -233,29 +255,17 @@ impl<'a> ChangeSets<'a> {
         Ok(())
     }
 
-    /// Has the node plan the first change set. The others can depend on it.
-    async fn validate(&self, asking: &Asking, why: &WriteArgs) -> Result<(), Failure> {
-        self.check_deferrable(why)?;
-        let Some(first) = self.sets.first().filter(|set| !set.is_empty()) else {
-            return Ok(());
-        };
+    /// Has the node check a time, a request or an override. Returns the conflicts with other pending changes.
+    async fn try_options(&self, asking: &Asking, why: &WriteArgs) -> Result<Vec<Warning>, Failure> {
+        let first = &self.sets[0];
         let post = why.on(ops::PostChanges::new(&self.body(first)));
         let previewed = asking.question(DryRun::new(post)).await;
-        if let Ok(preview) = &previewed {
-            let all = preview.warnings.iter();
-            let conflicts = all.filter(|one| one.is(Code::PendingConflict));
-            warnings::report(&asking.terminal, conflicts);
-        }
-        let unchecked = match previewed {
-            Ok(_) if self.is_atomic() => return Ok(()),
-            Ok(_) => "only the first change set was validated",
-            Err(failure) if failure.exit() == Exit::Denied && !why.is_override => {
-                "this token may not make these changes, so they were not validated"
-            }
-            Err(failure) => return Err(failure.with_places(|pointer| relocated(first, pointer))),
-        };
-        asking.terminal.note(format!("warning: {unchecked}"));
-        Ok(())
+        let preview = previewed
+            .map_err(|failure| failure.with_places(|pointer| relocated(first, pointer)))?;
+        let warnings = preview.into_inner().warnings.into_iter();
+        Ok(warnings
+            .filter(|one| one.is(Code::PendingConflict))
+            .collect())
     }
 
     fn body(&self, set: &[usize]) -> Value {
@@ -299,6 +309,73 @@ fn node(object: &ObjectId) -> Node<'_> {
         Kind::Experiment => (FLAGS + 1, None, object.key()),
         _ => (1, None, object.key()),
     }
+}
+
+/// Groups a flag that loses a variant with the flags that stop requiring it, because those writes are valid only together.
+/// Each member maps to the deepest one, which is written last.
+fn leaders<'a>(
+    writes: &[Write<'a>],
+    depths: &BTreeMap<Node<'a>, u8>,
+) -> BTreeMap<Node<'a>, Node<'a>> {
+    let loses_variant = |write: &&Write<'a>| match [&write.before, &write.after]
+        .map(|side| Flag::parse(side.as_ref()?).ok())
+    {
+        [Some(old), Some(new)] => old
+            .variants
+            .keys()
+            .any(|name| !new.variants.contains_key(name)),
+        _ => false,
+    };
+    let flags = writes
+        .iter()
+        .filter(|write| write.object.stored_kind() == Kind::Flag);
+    let mut groups = BTreeMap::from_iter(
+        flags
+            .filter(loses_variant)
+            .map(|write| (write.object.key(), vec![node(write.object)])),
+    );
+    for write in writes
+        .iter()
+        .filter(|write| write.object.stored_kind() == Kind::Policy)
+    {
+        let before = write
+            .before
+            .as_ref()
+            .filter(|text| !groups.is_empty() && text.contains("prerequisites"));
+        for required in before
+            .and_then(|text| Policy::parse(text).ok())
+            .into_iter()
+            .flat_map(|policy| policy.prerequisites)
+        {
+            if let Some(group) = groups.get_mut(required.flag.as_str()) {
+                group.push(node(write.object));
+            }
+        }
+    }
+    let mut leaders = BTreeMap::new();
+    for group in groups.values() {
+        let joined = Vec::from_iter(
+            group
+                .iter()
+                .map(|member| leaders.get(member).copied().unwrap_or(*member)),
+        );
+        let leader = joined
+            .iter()
+            .copied()
+            .max_by_key(|member| depths.get(member));
+        for (member, former) in leaders
+            .iter_mut()
+            .filter(|(_, former)| joined.contains(former))
+        {
+            *former = leader.unwrap_or(*member);
+        }
+        leaders.extend(
+            group
+                .iter()
+                .map(|member| (*member, leader.unwrap_or(*member))),
+        );
+    }
+    leaders
 }
 
 /// The length of the longest chain of prerequisites or segments below each node that is put, or that is deleted.

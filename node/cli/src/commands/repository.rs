@@ -9,8 +9,10 @@
 //! at (I2), and what fits into one change set is applied at one version or not at all.
 //!
 //! `files.rs` is what is where in the directory, `cluster.rs` reads what is in the cluster and what became of it,
-//! `plan.rs` compares the two, `export.rs` goes the other way.
+//! `plan.rs` compares the two, `apply.rs` writes the result, `export.rs` goes the other way.
 
+mod adopted;
+mod apply;
 mod cluster;
 pub mod export;
 mod files;
@@ -21,17 +23,13 @@ mod yaml;
 use std::path::PathBuf;
 
 use clap::Args;
-use pennon_client::api::Origin;
-use pennon_raft_store::plan::has_applied_reason;
 
 use self::export::export_to;
 use self::plan::Plan;
-use crate::commands::change_sets::Posted;
-use crate::commands::delivery;
-use crate::commands::write::{DRY_RUN, WriteArgs};
+use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
-use crate::output::terminal::agree;
-use crate::output::warnings::{self, Configuration};
+use crate::output::terminal::counted;
+use crate::output::warnings::Configuration;
 use crate::remote::connection::Asking;
 
 /// Histories that are asked for at a time.
@@ -65,8 +63,8 @@ pub struct CompareCommand {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  pennon apply -f flags                 preview, confirm and apply
-  pennon apply -f flags --yes --keep    in CI: apply, but keep manual changes
+  pennon apply -f flags                          preview, confirm and apply
+  pennon apply -f flags --yes --keep --strict    in CI: merge with manual changes, and fail on a conflict
 
 Up to 10,000 changes or 15 MiB are applied atomically; more need several change sets, which the
 preview says. Overwriting a manual change made since the export is a conflict (exit code 4) unless
@@ -75,11 +73,15 @@ pub struct ApplyCommand {
     #[command(flatten)]
     scope: ScopeArgs,
 
-    /// Keep manual changes made in the cluster, and apply the rest
+    /// Keep manual changes made in the cluster, and apply every edit that does not conflict with one
     #[arg(long, conflicts_with = "force")]
     keep: bool,
 
-    /// Overwrite manual changes made in the cluster
+    /// With --keep, exit with 4 if an edit in the files was not applied
+    #[arg(long, requires = "keep")]
+    strict: bool,
+
+    /// Overwrite manual changes made in the cluster, and kill switches that are not held
     #[arg(long)]
     force: bool,
 
@@ -103,7 +105,7 @@ struct ScopeArgs {
     #[command(flatten)]
     directory: DirectoryArgs,
 
-    /// Also delete objects that have no file, if their folder has other files. Never deletes
+    /// Also delete objects that have no file, if their folder has other files or pennon.json owns it. Never deletes
     /// environments. Use only if this directory is the sole source of configuration
     #[arg(long)]
     prune: bool,
@@ -116,7 +118,7 @@ pub async fn export(command: ExportCommand, asking: Asking) -> Result<(), Failur
 
 /// `pennon diff`.
 pub async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Failure> {
-    let plan = Plan::make(&asking, &command.scope.directory.path, command.scope.prune).await?;
+    let plan = Plan::make(&asking, &command.scope, false).await?;
     plan.show(&asking)?;
     plan.change_sets().announce(&asking);
     match plan.is_empty() {
@@ -127,66 +129,37 @@ pub async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Fail
 
 /// `pennon apply`.
 pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure> {
-    let mut plan = Plan::make(&asking, &command.scope.directory.path, command.scope.prune).await?;
+    let mut plan = Plan::make(&asking, &command.scope, true).await?;
     if command.keep {
         plan.keep();
     }
     // Also what is not asked about is in the log of whoever did it.
-    let is_table = asking.terminal.is_table();
-    if is_table || plan.is_empty() || command.why.is_dry_run() {
+    if asking.terminal.is_table() || plan.is_empty() || command.why.is_dry_run() {
         plan.show(&asking)?;
     }
     if let (Some(conflict), false) = (plan.conflict(), command.force) {
         return Err(conflict);
     }
-    if plan.is_empty() {
-        return Ok(());
+    let why = command
+        .why
+        .applying_files()
+        .with_base(plan.base.filter(|_| !command.force));
+    apply::write(&asking, &mut plan, &why, command.yes).await?;
+    match plan.not_applied.len() {
+        count @ 1.. if command.strict => {
+            let text = format!(
+                "{} not applied, as named above; any others were",
+                counted(count, "edit")
+            );
+            Err(Failure::new(Exit::Conflict, text)
+                .hint("To merge the cluster's changes into the files: pennon export."))
+        }
+        _ => Ok(()),
     }
-    let sets = plan.change_sets();
-    sets.announce(&asking);
-    let checked = sets.check(&asking, &command.why, command.yes).await;
-    checked.map_err(|failure| plan.explained(failure))?;
-    if command.why.is_dry_run() {
-        asking.terminal.note(DRY_RUN);
-        return Ok(());
-    }
-    if !command.yes {
-        agree("Apply?", "use --yes to apply or pennon diff to preview")?;
-    }
-    let why = command.why.applying_files();
-    let Posted {
-        written,
-        pending,
-        mut json,
-    } = sets
-        .post(&asking, &why, false)
-        .await
-        .map_err(|failure| plan.explained(failure))?;
-    if let Some(pending) = pending {
-        return super::pending::report(&asking, &json, &pending).await;
-    }
-    if is_table {
-        asking
-            .terminal
-            .line(format!("applied as version {}", written.version))?;
-        warnings::report_general(&asking.terminal, &written.warnings);
-    } else {
-        json["kept"] = plan.kept.clone().into();
-        json.as_object_mut().map(|all| all.shift_remove("results"));
-        asking.terminal.list("results", &written.results, &json)?;
-    }
-    delivery::report(&asking, written.delivery)
 }
 
 /// Reads everything that the token may see.
 pub async fn configuration(asking: &Asking) -> Result<Configuration, Failure> {
     let cluster = cluster::Cluster::read(asking, &files::Files::default()).await?;
     Ok(cluster.configuration())
-}
-
-/// Whether a change came from files.
-fn is_applied(origin: &Origin) -> bool {
-    origin
-        .from_files
-        .unwrap_or_else(|| has_applied_reason(origin.reason.as_deref()))
 }

@@ -3,29 +3,26 @@
 //! What must hold: a value comes with the version that it has; what the history does not have any more is never taken for
 //! something that did not happen.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pennon_client::api::{HistoryLine, Object, ops};
-use pennon_editing::edits::list;
+use pennon_editing::edits::files::{Past, is_applied};
 use pennon_editing::managed::Owner;
 use pennon_editing::present::named;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::level::{EXPERIMENTS, Features};
-use pennon_raft_store::values::Ramp;
-use serde_json::{Map, Value};
+use pennon_raft_store::level::{EXPERIMENTS, Features, KILL_SWITCHES};
+use pennon_raft_store::values::{KillSwitch, Ramp};
 
 use super::files::{Files, exported_kinds, object_of};
-use super::is_applied;
-use super::plan::differing;
 use crate::commands::change_sets::id_of;
 use crate::commands::objects::lists::moment;
 use crate::compact::Compact;
 use crate::failure::{Exit, Failure};
 use crate::output::warnings::Configuration;
-use crate::remote::connection::Asking;
+use crate::remote::connection::{Asking, decode};
 use crate::remote::describe;
 
 /// Changes read at a time.
@@ -36,6 +33,8 @@ pub(super) struct Cluster {
     pub(super) id: String,
     pub(super) feature_level: u32,
     pub(super) objects: BTreeMap<ObjectId, Held>,
+    /// By policy.
+    pub(super) kill_switches: BTreeMap<ObjectId, KillSwitch>,
 }
 
 /// What is at a place now.
@@ -43,17 +42,6 @@ pub(super) struct Cluster {
 pub(super) struct Held {
     pub(super) version: u64,
     pub(super) value: Compact,
-}
-
-/// What became of an object after a version.
-#[derive(Debug, Default)]
-pub(super) struct Past {
-    /// Its changes, from the newest, each also as the node sent it.
-    pub(super) changes: Vec<(HistoryLine, Value)>,
-    /// Whether there were no others.
-    pub(super) is_whole: bool,
-    /// What the object was at that version, if it had that version and that is kept.
-    pub(super) began_as: Option<Value>,
 }
 
 impl Cluster {
@@ -64,6 +52,7 @@ impl Cluster {
             id: status.cluster_id,
             feature_level: status.feature_level,
             objects: BTreeMap::new(),
+            kill_switches: BTreeMap::new(),
         };
         for spec in exported_kinds(false) {
             cluster.add(asking, files, spec.kind, None).await?;
@@ -76,8 +65,23 @@ impl Cluster {
             for spec in exported_kinds(true) {
                 cluster.add(asking, files, spec.kind, Some(&within)).await?;
             }
+            if cluster.feature_level >= KILL_SWITCHES {
+                let records = asking.list(Kind::KillSwitch, Some(within.as_str())).await?;
+                for record in records.into_inner().items {
+                    cluster.kill_switches.insert(
+                        ObjectId::policy(within.clone(), record.key),
+                        decode(&record.value)?,
+                    );
+                }
+            }
         }
         Ok(cluster)
+    }
+
+    /// The version that a current file of an object names. Disabling a flag that is off raises it too.
+    pub(super) fn file_version(&self, object: &ObjectId, held: &Held) -> u64 {
+        let record = self.kill_switches.get(object);
+        record.map_or(held.version, |record| record.version.max(held.version))
     }
 
     /// The values alone.
@@ -118,85 +122,80 @@ impl Cluster {
     }
 }
 
-/// The objects that were deleted by hand, as far as the history goes. `None` if that takes more than `lines_max` to find out.
-pub(super) async fn deleted_by_hand(asking: &Asking, lines_max: u64) -> Option<BTreeSet<ObjectId>> {
-    let (mut deleted, mut read) = (BTreeSet::new(), 0);
+/// The latest version at which each object was changed by hand, as far as the history goes. `None` if that takes more than
+/// `lines_max` to find out.
+pub(super) async fn changed_by_hand(
+    asking: &Asking,
+    lines_max: u64,
+) -> Option<BTreeMap<ObjectId, u64>> {
+    let (mut changed, mut read) = (BTreeMap::new(), 0);
     let mut pages = asking
         .admin
         .call_pages(ops::ListAudit::new().values("small"));
     while read < lines_max {
         let Some(page) = pages.next().await.ok()? else {
-            return Some(deleted);
+            return Some(changed);
         };
         read += page.scanned.max(page.items.len() as u64);
-        let lines = page
-            .items
-            .iter()
-            .filter(|line| line.op == "delete" && !is_applied(&line.origin));
-        for line in lines {
-            deleted.insert(id_of(&line.object).ok()?);
+        for line in page.items.iter().filter(|line| !is_applied(&line.origin)) {
+            changed
+                .entry(id_of(&line.object).ok()?)
+                .or_insert(line.version.get());
         }
     }
     None
 }
 
-impl Past {
-    /// What files said last that the cluster had, too, field by field. An export is the first to say something.
-    pub(super) fn said_by_files(&self) -> Map<String, Value> {
-        let mut known = match &self.began_as {
-            Some(Value::Object(fields)) => fields.clone(),
-            _ => Map::new(),
+/// Reads what became of an object after the version of its file; all of it when it never had that one.
+pub(super) async fn past_of(
+    asking: &Asking,
+    object: &ObjectId,
+    since: u64,
+) -> Result<Past, Failure> {
+    let mut past = Past::default();
+    let mut before: Option<String> = None;
+    loop {
+        let read = ops::ListHistory::new(&named(object)).limit(PAGE);
+        let page = match asking.call(read.before(before.as_deref())).await {
+            Err(failure) if failure.exit() == Exit::NotFound => break,
+            page => page?.into_inner(),
         };
-        let changes = self.changes.iter().rev().map(|(change, _)| change);
-        for change in changes.filter(|change| is_applied(&change.origin)) {
-            let after = change.value.as_ref();
-            for field in differing(change.before.value(), after) {
-                match after.and_then(|value| value.get(&field)) {
-                    Some(value) => known.insert(field, value.clone()),
-                    None => known.shift_remove(&field),
-                };
+        for line in page.items {
+            let version = line.version.get();
+            let is_first_older = version < since
+                && past
+                    .changes
+                    .last()
+                    .is_none_or(|newer| newer.version.get() > since);
+            if version == since || is_first_older && was_disabled_at(asking, object, since).await {
+                past.began_as = line.value;
+                past.is_whole = true;
+                return Ok(past);
             }
+            past.changes.push(line);
         }
-        known
+        before = page.next;
+        if before.is_none() {
+            break;
+        }
     }
+    past.is_whole = match past.changes.last() {
+        Some(oldest) => oldest
+            .previous_version
+            .is_none_or(|before| before.get() == since),
+        None => was_missing(asking, object, since).await?,
+    };
+    Ok(past)
+}
 
-    /// Reads what became of an object after a version that it had; all of it when it never had that one.
-    pub(super) async fn of(
-        asking: &Asking,
-        object: &ObjectId,
-        since: u64,
-    ) -> Result<Past, Failure> {
-        let mut past = Past::default();
-        let mut before: Option<String> = None;
-        loop {
-            let read = ops::ListHistory::new(&named(object)).limit(PAGE);
-            let page = match asking.call(read.before(before.as_deref())).await {
-                Err(failure) if failure.exit() == Exit::NotFound => break,
-                page => page?,
-            };
-            let json = page.json();
-            let page = page.into_inner();
-            for (line, json) in page.items.into_iter().zip(list(&json["items"])) {
-                if line.version.get() == since {
-                    past.began_as = line.value;
-                    past.is_whole = true;
-                    return Ok(past);
-                }
-                past.changes.push((line, json.clone()));
-            }
-            before = page.next;
-            if before.is_none() {
-                break;
-            }
-        }
-        past.is_whole = match past.changes.last() {
-            Some((oldest, _)) => oldest
-                .previous_version
-                .is_none_or(|before| before.get() == since),
-            None => was_missing(asking, object, since).await?,
-        };
-        Ok(past)
-    }
+/// Whether a policy's kill switch was written at this version. If that is unknown, its file counts as a copy.
+async fn was_disabled_at(asking: &Asking, object: &ObjectId, at: u64) -> bool {
+    let (Kind::Policy, Some(at)) = (object.stored_kind(), Version::new(at)) else {
+        return false;
+    };
+    let get = ops::GetObjectAt::new(&named(&object.sibling(Kind::KillSwitch)), at);
+    let found = asking.call(get.wait(Duration::from_millis(1))).await;
+    found.is_ok_and(|record| record.version == at)
 }
 
 /// The rollout that manages an object. The node is asked only about a policy with a rule that a rollout wrote.

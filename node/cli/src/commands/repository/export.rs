@@ -10,12 +10,11 @@ use std::path::Path;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use pennon_raft_store::command::ObjectId;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use super::ASKED_MAX;
-use super::cluster::{Cluster, Held, Past};
+use super::cluster::{Cluster, Held, past_of};
 use super::files::{Exported, File, Files, Step, write};
-use super::plan::{by_hand, differing};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{Paint, SHOWN_MAX, counted, shown};
 use crate::remote::connection::Asking;
@@ -48,7 +47,7 @@ pub(super) async fn export_to(asking: &Asking, root: &Path, force: bool) -> Resu
         let (file, held) = (files.objects.get(object), cluster.objects.get(object));
         let fate = match (foreign, held) {
             (true, None) => (Step::Remove, Word::Nothing),
-            _ => fate(asking, object, file, held, force).await?,
+            _ => fate(asking, &cluster, object, file, force).await?,
         };
         Ok::<_, Failure>((object.clone(), fate))
     });
@@ -83,43 +82,47 @@ fn of_another(root: &Path, known: &str, this: &str) -> Failure {
 
 async fn fate(
     asking: &Asking,
+    cluster: &Cluster,
     object: &ObjectId,
     file: Option<&File>,
-    held: Option<&Held>,
     force: bool,
 ) -> Result<(Step, Word), Failure> {
-    let saved = |held: &Held| Step::Save(held.value.clone(), held.version);
-    let (file, held) = match (file, held) {
+    let saved = |held: &Held| Step::Save(held.value.clone(), cluster.file_version(object, held));
+    let (file, held) = match (file, cluster.objects.get(object)) {
         (Some(file), Some(held)) => (file, held),
         (Some(file), None) => return gone(asking, object, file, force).await,
         (None, held) => return Ok((held.map_or(Step::Stay, saved), Word::Nothing)),
     };
-    match (file.value == held.value, file.version == held.version) {
+    let version = cluster.file_version(object, held);
+    match (file.value == held.value, file.version == version) {
         (true, true) => return Ok((Step::Stay, Word::Nothing)),
-        (true, false) => return Ok((Step::Know(held.version), Word::Nothing)),
+        (true, false) => return Ok((Step::Know(version), Word::Nothing)),
         _ if force => return Ok((saved(held), Word::Nothing)),
         (false, true) => return Ok((Step::Stay, Word::Own)),
         (false, false) => {}
     }
-    let mut past = Past::of(asking, object, file.version).await?;
+    let mut past = past_of(asking, object, file.version).await?;
     // What came after it was read is for the next time.
     past.changes
-        .retain(|(change, _)| change.version.get() <= held.version);
-    // With a hole in the history nobody knows what came from files.
-    let known = past.is_whole.then(|| past.said_by_files());
+        .retain(|change| change.version.get() <= held.version);
     let (mine, theirs) = (file.value.value(), held.value.value());
-    let (merged, both) = merged(&mine, &theirs, known.as_ref());
-    // A switch that was flipped there and back is as it was, and still somebody flipped it.
-    if both || !by_hand(Some(&theirs), Some(&merged), &past).is_empty() {
+    let merged = past.merge(object, &mine, file.version > 0, &theirs);
+    // With the new version, an edit that the author made before a kill switch would lift it.
+    let is_newer = cluster
+        .kill_switches
+        .get(object)
+        .is_some_and(|record| record.version > file.version);
+    if merged.has_conflict() || is_newer && merged.value["enabled"] == true {
         return Ok((Step::Stay, Word::Both));
     }
+    let merged = merged.value;
     let word = match merged == theirs {
         true => Word::Nothing,
         false => Word::Own,
     };
     let step = match merged == mine {
-        true => Step::Know(held.version),
-        false => Step::Save(merged.into(), held.version),
+        true => Step::Know(version),
+        false => Step::Save(merged.into(), version),
     };
     Ok((step, word))
 }
@@ -131,39 +134,18 @@ async fn gone(
     file: &File,
     force: bool,
 ) -> Result<(Step, Word), Failure> {
-    let past = match Past::of(asking, object, file.version).await {
+    let past = match past_of(asking, object, file.version).await {
         // Whatever is there, this token may not see it.
         Err(failure) if failure.exit() == Exit::Denied => return Ok((Step::Stay, Word::Own)),
         past => past?,
     };
     Ok(match past.changes.first() {
         None if past.is_whole => (Step::Stay, Word::Own),
-        Some((deleted, _)) if force || deleted.before.value() == Some(&file.value.value()) => {
+        Some(deleted) if force || deleted.before.value() == Some(&file.value.value()) => {
             (Step::Remove, Word::Nothing)
         }
         _ => (Step::Stay, Word::Both),
     })
-}
-
-/// What a file says once it has what was changed in the cluster; and whether both changed the same field, which the
-/// file keeps. `known` is what files said last that was in the cluster, too.
-fn merged(file: &Value, held: &Value, known: Option<&Map<String, Value>>) -> (Value, bool) {
-    let (Value::Object(mine), Value::Object(theirs), Some(known)) = (file, held, known) else {
-        return (file.clone(), true);
-    };
-    let (mut merged, mut both) = (mine.clone(), false);
-    for field in differing(Some(file), Some(held)) {
-        let (was, is) = (known.get(&field), theirs.get(&field));
-        if was == mine.get(&field) {
-            match is {
-                Some(value) => merged.insert(field, value.clone()),
-                None => merged.shift_remove(&field),
-            };
-        } else if was != is {
-            both = true;
-        }
-    }
-    (Value::Object(merged), both)
 }
 
 fn report(
@@ -221,53 +203,4 @@ fn report(
          pennon apply --force. To keep the cluster's: pennon export --force, which \
          overwrites all files.",
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_changed_there_comes_in_beside_what_was_written_here() {
-        let merged =
-            |here: &Value, there: &Value, known: &Value| merged(here, there, known.as_object());
-        let known = json!({"enabled": true, "rules": 1, "note": "x"});
-        let here = json!({"enabled": true, "rules": 2, "note": "x"});
-        let there = json!({"enabled": false, "rules": 1, "targets": []});
-        let both = json!({"enabled": false, "rules": 2, "targets": []});
-        assert_eq!(merged(&here, &there, &known), (both, false));
-        let other = json!({"enabled": true, "rules": 3, "note": "x"});
-        assert_eq!(merged(&here, &other, &known), (here.clone(), true));
-        assert_eq!(merged(&here, &other, &Value::Null), (here.clone(), true));
-    }
-
-    #[test]
-    fn what_came_from_files_since_is_known_too() {
-        let value = |enabled: bool, rules: u64| json!({"enabled": enabled, "rules": rules});
-        let change = |reason: &str, before: Value, value: Value| {
-            let json = json!({"version": 1, "updated_at": "t", "updated_by": "ana",
-                "reason": reason, "before": before, "value": value});
-            (serde_json::from_value(json.clone()).unwrap(), json)
-        };
-        let past = Past {
-            changes: vec![
-                change("incident", value(true, 2), value(false, 2)),
-                change("applied from files: x", value(false, 1), value(true, 2)),
-            ],
-            is_whole: true,
-            began_as: Some(value(false, 1)),
-        };
-        let known = past.said_by_files();
-        assert_eq!(Value::from(known.clone()), value(true, 2));
-        // It is on by files, and somebody switched it off.
-        assert_eq!(
-            merged(&value(true, 2), &value(false, 2), Some(&known)),
-            (value(false, 2), false)
-        );
-        // It was on by files, and somebody wrote that it is to be off.
-        assert_eq!(
-            merged(&value(false, 2), &value(true, 2), Some(&known)),
-            (value(false, 2), false)
-        );
-    }
 }

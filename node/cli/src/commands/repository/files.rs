@@ -33,6 +33,7 @@ use crate::output::replacement::Replacement;
 use crate::output::terminal::pretty;
 
 const EXPORTED: &str = "pennon.json";
+const OWNS: &str = "owns";
 const ENVIRONMENTS: &str = "environments";
 const ENVIRONMENT: &str = "environment.json";
 
@@ -57,6 +58,8 @@ pub(crate) struct Files {
     pub(crate) exported: Option<Exported>,
     /// The folders with something in them.
     folders: BTreeSet<(Kind, Option<EnvironmentKey>)>,
+    /// The folders that `pennon.json` declares as the repository's own, also while they are empty.
+    owned: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -82,6 +85,9 @@ pub(crate) enum Step {
 impl Exported {
     fn save(&self, root: &Path) -> Result<(), Failure> {
         let mut said = json!({"cluster": self.cluster});
+        if let owned @ [_, ..] = &read_owned(root)?[..] {
+            said[OWNS] = json!(owned);
+        }
         if !self.is_whole {
             said["unfinished"] = true.into();
         }
@@ -107,6 +113,46 @@ impl Exported {
     }
 }
 
+/// A folder as `pennon.json` names it. `environment` replaces that of the object.
+fn folder_of(object: &ObjectId, environment: Option<&str>) -> String {
+    let plural = KindSpec::of(object.stored_kind()).plural;
+    match object.environment() {
+        Some(own) => format!(
+            "{ENVIRONMENTS}/{}/{plural}",
+            environment.unwrap_or(own.as_str())
+        ),
+        None => plural.into(),
+    }
+}
+
+fn read_owned(root: &Path) -> Result<Vec<String>, Failure> {
+    let path = root.join(EXPORTED);
+    if !path.exists() {
+        return Ok(Vec::new());
+    }
+    let is_folder = |name: &String| {
+        let scoped = name
+            .strip_prefix("environments/")
+            .and_then(|rest| rest.rsplit_once('/'));
+        let mut kinds =
+            exported_kinds(scoped.is_some()).filter(|spec| spec.kind != Kind::Environment);
+        kinds.any(|spec| spec.plural == scoped.map_or(name.as_str(), |(_, folder)| folder))
+    };
+    let owned =
+        Option::<Vec<String>>::deserialize(&read_file(&path)?[OWNS]).map(Option::unwrap_or_default);
+    let owned = owned.map(|names| {
+        Vec::from_iter(
+            names
+                .iter()
+                .map(|name| name.trim_end_matches('/').to_owned()),
+        )
+    });
+    owned.ok().filter(|names| names.iter().all(is_folder)).ok_or_else(|| {
+        let text = format!("{OWNS:?} in {} must list folders, such as \"flags\" or \"environments/*/segments\"", path.display());
+        Failure::usage(text)
+    })
+}
+
 impl Files {
     /// Reads every file in the folders of objects.
     pub(crate) fn read(root: &Path) -> Result<Files, Failure> {
@@ -116,6 +162,7 @@ impl Files {
         }
         let mut files = Files {
             exported: Exported::read(root)?,
+            owned: read_owned(root)?,
             ..Files::default()
         };
         for spec in exported_kinds(false).filter(|spec| spec.kind != Kind::Environment) {
@@ -157,7 +204,20 @@ impl Files {
     /// Whether an object without a file would have one, had it not been removed.
     pub(crate) fn miss(&self, object: &ObjectId) -> bool {
         let folder = (object.stored_kind(), object.environment().cloned());
-        self.folders.contains(&folder) && !self.objects.contains_key(object)
+        let is_owned = || {
+            [None, Some("*")]
+                .into_iter()
+                .any(|any| self.owned.contains(&folder_of(object, any)))
+        };
+        !self.objects.contains_key(object) && (self.folders.contains(&folder) || is_owned())
+    }
+
+    /// The folder of an object that has no file, and stays only because that folder is empty and not declared.
+    pub(crate) fn undeclared(&self, object: &ObjectId) -> Option<String> {
+        let stays = object.stored_kind() != Kind::Environment
+            && !self.objects.contains_key(object)
+            && !self.miss(object);
+        stays.then(|| folder_of(object, None))
     }
 
     fn read_environment(

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use pennon_client::Version;
 use pennon_client::api::{ImportReport, ops};
 use pennon_editing::edits::import::{
     Existing, HISTORY_MAX, Import, ImportError, Options, Plan, Write,
@@ -16,7 +17,7 @@ use pennon_editing::edits::import::{
 use pennon_editing::present::named;
 use pennon_import::{ReadError, Sdk, Vendor};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::level::{FEATURE_LEVEL, RELEASES};
+use pennon_raft_store::level::{FEATURE_LEVEL, KILL_SWITCHES, RELEASES};
 use serde_json::{Value, json};
 
 use super::ASKED_MAX;
@@ -73,7 +74,7 @@ pub struct ImportCommand {
     /// Write files for pennon apply, without contacting a cluster
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Overwrite local edits, kill switches and the objects of other sources
+    /// Overwrite local edits, kill switches that are not held, and the objects of other sources
     #[arg(long)]
     force: bool,
     /// Do not ask for confirmation
@@ -84,7 +85,7 @@ pub struct ImportCommand {
 }
 
 impl ImportCommand {
-    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+    pub async fn run(mut self, asking: &Asking) -> Result<(), Failure> {
         let mut import = self.read()?;
         let files = match &self.out {
             Some(root) if root.join("environments").exists() || root.join("flags").exists() => {
@@ -96,6 +97,8 @@ impl ImportCommand {
             Some(_) => in_files(&files, &import),
             None => in_cluster(asking, &import).await?,
         };
+        let base = import.base().filter(|_| existing.level >= KILL_SWITCHES);
+        self.why = self.why.with_base(base.and_then(Version::new));
         let mut plan = import.plan(&existing);
         drop(existing);
         if self.out.is_some() || self.why.is_scheduled() {
@@ -272,6 +275,12 @@ async fn in_cluster(asking: &Asking, import: &Import) -> Result<Existing, Failur
         let open = pending::find(asking, |change| change.state.is_open()).await?;
         existing.pending =
             BTreeMap::from_iter(open.into_iter().map(|(one, change)| (one.key, change)));
+    }
+    for (policy, record) in &cluster.kill_switches {
+        existing.objects.insert(
+            policy.sibling(Kind::KillSwitch),
+            (record.version, json!(record)),
+        );
     }
     for (object, held) in cluster.objects {
         if object.stored_kind() == Kind::Policy

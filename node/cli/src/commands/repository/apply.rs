@@ -1,0 +1,269 @@
+//! Writes a plan: the flags that it turns off at once, the rest now or as a pending change.
+
+use std::collections::BTreeMap;
+
+use pennon_client::api::{PendingWritten, ops};
+use pennon_evaluator::Code;
+use pennon_evaluator::document::{is_enabled, with_enabled};
+use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::merge::merge;
+use pennon_raft_store::plan::has_applied_reason;
+use pennon_raft_store::values::{PendingChange, PendingOp, PendingState, PendingWrite};
+use serde_json::{Value, json};
+
+use super::cluster::Held;
+use super::plan::{Difference, Plan};
+use crate::commands::change_sets::{ChangeSets, Posted, Write};
+use crate::commands::write::{DRY_RUN, WriteArgs};
+use crate::commands::{delivery, pending};
+use crate::compact::Compact;
+use crate::failure::Failure;
+use crate::output::terminal::{SHOWN_MAX, agree, shown, some_of};
+use crate::output::warnings;
+use crate::remote::connection::Asking;
+
+pub(super) async fn write(
+    asking: &Asking,
+    plan: &mut Plan,
+    why: &WriteArgs,
+    yes: bool,
+) -> Result<(), Failure> {
+    let sets = plan.change_sets();
+    sets.announce(asking);
+    let checked = sets.check(asking, why, yes).await;
+    checked.map_err(|failure| plan.explained(failure))?;
+    if why.is_dry_run() {
+        if !plan.is_empty() {
+            asking.terminal.note(DRY_RUN);
+        }
+        return Ok(());
+    }
+    if !yes && !plan.is_empty() {
+        agree("Apply?", "use --yes to apply or pennon diff to preview")?;
+    }
+    // The plan was the output if it is empty.
+    let is_empty = plan.is_empty();
+    let mut posted = None;
+    if why.request_approval && !why.is_scheduled() {
+        posted = switch_off(asking, plan, why).await?;
+    }
+    let existing = match why.is_deferred() {
+        true => replace_requests(asking, plan, why).await?,
+        false => None,
+    };
+    if existing.is_some() {
+        posted = existing;
+    } else if !plan.is_empty() {
+        posted = Some(post(asking, plan, why).await?);
+    }
+    plan.adopted.record(asking).await;
+    match posted.filter(|_| !is_empty) {
+        Some(posted) => report(asking, plan, posted).await,
+        None => Ok(()),
+    }
+}
+
+async fn post(asking: &Asking, plan: &mut Plan, why: &WriteArgs) -> Result<Posted, Failure> {
+    let failure = match plan.change_sets().post(asking, why, false).await {
+        Ok(posted) => {
+            if posted.pending.is_none() {
+                plan.adopted.note_written(
+                    plan.differences.iter().map(Difference::write),
+                    &posted.written,
+                );
+            }
+            return Ok(posted);
+        }
+        Err(failure) => plan.explained(failure),
+    };
+    if failure.is(Code::ApprovalRequired) && switch_off(asking, plan, why).await?.is_some() {
+        return Err(failure.reworded(
+            "only the flags that the files turn off were changed; the rest needs approval".into(),
+        ));
+    }
+    Err(failure)
+}
+
+/// Commits the edits from on to off, which need no approval, and names what still waits.
+async fn switch_off(
+    asking: &Asking,
+    plan: &mut Plan,
+    why: &WriteArgs,
+) -> Result<Option<Posted>, Failure> {
+    let switches = plan.differences.iter().filter_map(|one| {
+        let (now, then) = (one.now.as_ref()?, one.then.as_ref()?);
+        let turns_off = one.object.stored_kind() == Kind::Policy
+            && is_enabled(&now.value)?
+            && !is_enabled(then)?;
+        let off = serde_json::from_str::<Value>(&with_enabled(&now.value, false)).ok();
+        Some((
+            one.object.clone(),
+            (now.version, Compact::from(off.filter(|_| turns_off)?)),
+        ))
+    });
+    let switches = BTreeMap::from_iter(switches);
+    if switches.is_empty() {
+        return Ok(None);
+    }
+    let writes = || {
+        switches.iter().map(|(object, (version, value))| Write {
+            object,
+            version: *version,
+            before: None,
+            after: Some(value.clone()),
+        })
+    };
+    let posted = ChangeSets::new(writes().collect())
+        .post(asking, &why.unapproved(), false)
+        .await?;
+    plan.adopted.note_written(writes(), &posted.written);
+    let results = posted.written.results.iter();
+    let versions = BTreeMap::from_iter(results.map(|one| {
+        (
+            (one.object.environment.as_deref(), &*one.object.key),
+            one.version.get(),
+        )
+    }));
+    for one in &mut plan.differences {
+        let version = versions.get(&(
+            one.object.environment().map(|key| key.as_str()),
+            one.object.key(),
+        ));
+        if let Some(((_, value), version)) = switches.get(&one.object).zip(version) {
+            one.now = Some(Held {
+                version: *version,
+                value: value.clone(),
+            });
+        }
+    }
+    plan.differences.retain(Difference::is_some);
+    if !plan.is_empty() {
+        let names = |objects: Vec<&ObjectId>| {
+            shown(&some_of(
+                &Vec::from_iter(objects.iter().map(ToString::to_string)),
+                SHOWN_MAX,
+            ))
+        };
+        let terminal = &asking.terminal;
+        terminal.note(format!(
+            "turned off at version {}: {}",
+            posted.written.version,
+            names(switches.keys().collect())
+        ));
+        terminal.note(format!(
+            "waits for approval: {}",
+            names(plan.differences.iter().map(|one| &one.object).collect())
+        ));
+        warnings::report_general(terminal, &posted.written.warnings);
+    }
+    Ok(Some(posted))
+}
+
+/// Cancels the open changes of earlier applies that the files have overtaken. Returns one that is identical to the plan.
+async fn replace_requests(
+    asking: &Asking,
+    plan: &Plan,
+    why: &WriteArgs,
+) -> Result<Option<Posted>, Failure> {
+    let is_applied = |change: &PendingChange| {
+        change
+            .from_files
+            .unwrap_or_else(|| has_applied_reason(change.reason.as_deref()))
+    };
+    let open = pending::find(asking, |change| {
+        change.state.is_open() && is_applied(change)
+    })
+    .await?;
+    let differences = BTreeMap::from_iter(plan.differences.iter().map(|one| (&one.object, one)));
+    let holder = asking.call(ops::GetSession::new()).await?.into_inner().id;
+    let mut identical = None;
+    for (object, change) in open {
+        let is_same = |write: &PendingWrite| {
+            write
+                .object()
+                .and_then(|object| differences.get(&object))
+                .is_some_and(|one| has_same_result(write, one))
+        };
+        let is_identical = change.state != PendingState::Suspended
+            && change.at_ms == why.at_ms()
+            && (change.needs_approval || !why.request_approval)
+            && change.writes.len() == differences.len()
+            && change.writes.iter().all(is_same);
+        if is_identical && identical.is_none() {
+            let written = build!(PendingWritten {
+                version: object.version,
+                pending: object.key,
+                change: Some(object.value)
+            });
+            identical = Some(Posted {
+                written: Default::default(),
+                json: json!(written),
+                pending: Some(written),
+            });
+            continue;
+        }
+        // A reverted creation leaves no file, so only its author tells it from that of another repository.
+        let is_own = change
+            .authors
+            .first()
+            .is_some_and(|author| author.id == holder || author.id.starts_with("name/"));
+        let is_reverted = |write: &PendingWrite| {
+            let is_creation = write.op == PendingOp::Put && write.before.is_null();
+            is_own && is_creation
+                || write
+                    .object()
+                    .is_some_and(|object| plan.files.contains_key(&object))
+        };
+        let is_replaced = change
+            .objects()
+            .any(|object| differences.contains_key(&object));
+        if is_replaced
+            || change.at_ms.is_some() == why.is_scheduled() && change.writes.iter().any(is_reverted)
+        {
+            let reason = if is_replaced {
+                "replaced by a later apply"
+            } else {
+                "the files no longer have this change"
+            };
+            asking
+                .call(ops::CancelPending::new(&object.key).reason(reason))
+                .await?;
+            asking.terminal.note(shown(&format!(
+                "cancelled {} ({}): {reason}",
+                object.key,
+                change.summary()
+            )));
+        }
+    }
+    Ok(identical)
+}
+
+fn has_same_result(write: &PendingWrite, difference: &Difference) -> bool {
+    let [now, then] = difference.values().map(Option::unwrap_or_default);
+    merge(&write.before, &write.value, &now) == Some(then)
+}
+
+async fn report(
+    asking: &Asking,
+    plan: &Plan,
+    Posted {
+        written,
+        pending,
+        mut json,
+    }: Posted,
+) -> Result<(), Failure> {
+    json["kept"] = plan.kept.clone().into();
+    json["not_applied"] = plan.not_applied.clone().into();
+    if let Some(pending) = pending {
+        return pending::report(asking, &json, &pending).await;
+    }
+    let terminal = &asking.terminal;
+    if terminal.is_table() {
+        terminal.line(format!("applied as version {}", written.version))?;
+        warnings::report_general(terminal, &written.warnings);
+    } else {
+        json.as_object_mut().map(|all| all.shift_remove("results"));
+        terminal.list("results", &written.results, &json)?;
+    }
+    delivery::report(asking, written.delivery)
+}

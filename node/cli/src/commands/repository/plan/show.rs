@@ -1,0 +1,135 @@
+//! A plan on the terminal.
+
+use pennon_editing::edits::files::{Cause, Kept};
+use pennon_editing::present::named;
+use pennon_evaluator::lint::Warning;
+use serde_json::{Value, json};
+
+use super::{Difference, Plan};
+use crate::commands::repository::cluster::who;
+use crate::compact::Compact;
+use crate::failure::Failure;
+use crate::output::differ::{self, print_lines};
+use crate::output::terminal::{Paint, SHOWN_MAX, shown};
+use crate::output::warnings::describe;
+use crate::remote::connection::Asking;
+
+/// Why a part stays as it is.
+pub(super) fn in_words(kept: &Kept) -> String {
+    let cause = match &kept.cause {
+        Cause::Manual(line) => who(line),
+        Cause::Unknown => "changed by an unknown actor (history no longer retained)".into(),
+        Cause::KillSwitch(record) => record.to_string(),
+        Cause::Incomplete => "not enabled without the other edits in its file".into(),
+    };
+    match kept.fields.is_empty() {
+        true => cause,
+        false => format!("{cause} ({})", kept.fields.join(", ")),
+    }
+}
+
+impl Plan {
+    fn warnings(&self, one: &Difference) -> Vec<Warning> {
+        let previous = one.now.as_ref().map(|held| &*held.value);
+        let rollout = self.rollouts.get(&one.object).cloned();
+        self.after.warnings(&one.object, previous, rollout)
+    }
+
+    /// Prints it.
+    pub(in crate::commands::repository) fn show(&self, asking: &Asking) -> Result<(), Failure> {
+        let terminal = &asking.terminal;
+        if !terminal.is_table() {
+            let objects = Vec::from_iter(self.differences.iter().map(|one| self.json(one)));
+            let rest = json!({"same": self.same, "without_file": self.only_there, "kept": self.kept, "not_applied": self.not_applied});
+            return terminal.list("objects", &objects, &rest);
+        }
+        for kept in self
+            .kept
+            .iter()
+            .filter(|kept| !self.not_applied.contains(kept))
+        {
+            let kept = format!("{} {}", terminal.paint("keep", Paint::Warn), shown(kept));
+            terminal.line(kept)?;
+        }
+        for edit in &self.not_applied {
+            terminal.line(format!(
+                "{} {}",
+                terminal.paint("not applied", Paint::Bad),
+                shown(edit)
+            ))?;
+        }
+        for (n, one) in self.differences.iter().enumerate() {
+            // By hand is never too much to say.
+            if n >= SHOWN_MAX && one.kept.is_empty() {
+                terminal.line(format!("… and {} more", self.differences.len() - n))?;
+                break;
+            }
+            let (op, paint) = match one.op() {
+                "create" => ("create", Paint::Good),
+                "delete" => ("delete", Paint::Bad),
+                op => (op, Paint::Bold),
+            };
+            let object = shown(&one.object.to_string());
+            terminal.line(format!("{} {object}", terminal.paint(op, paint)))?;
+            let when = match one.path {
+                Some(_) => "since the export",
+                None => "last",
+            };
+            for kept in &one.kept {
+                let text = format!("  {when} {}", shown(&in_words(kept)));
+                terminal.line(terminal.paint(text, Paint::Warn))?;
+            }
+            if let [Some(now), Some(then)] = one.values() {
+                print_lines(terminal, "  ", &differ::lines(Some(&now), Some(&then)))?;
+            }
+        }
+        for one in &self.differences {
+            for warning in self.warnings(one) {
+                let label = terminal.paint("warning:", Paint::Warn);
+                terminal.line(format!(
+                    "{label} {}: {}",
+                    shown(&one.object.to_string()),
+                    describe(&warning)
+                ))?;
+            }
+        }
+        let only_there = match self.only_there {
+            0 => String::new(),
+            n => format!("; {n} without a file (--prune deletes them)"),
+        };
+        let same = format!("{} unchanged{only_there}", self.same);
+        if self.differences.is_empty() {
+            let word = if self.kept.is_empty() && self.not_applied.is_empty() {
+                "no differences"
+            } else {
+                "nothing to apply"
+            };
+            return terminal.line(format!("{word}: {same}"));
+        }
+        let counts = ["create", "change", "delete"].map(|op| {
+            let count = self.differences.iter().filter(|one| one.op() == op).count();
+            format!("{count} to {op}")
+        });
+        terminal.line(format!("{}; {same}", counts.join(", ")))
+    }
+
+    fn json(&self, one: &Difference) -> Compact {
+        let mut line = json!(named(&one.object));
+        line["op"] = one.op().into();
+        line["file"] = json!(one.path);
+        line["version"] = json!(one.now.as_ref().map(|held| held.version));
+        let [now, then] = one.values();
+        line["changes"] = differ::pointers(now.as_ref(), then.as_ref()).into();
+        let by_hand = one.kept.iter();
+        let by_hand = by_hand.map(|kept| {
+            let change = match &kept.cause {
+                Cause::Manual(line) => json!(line),
+                _ => Value::Null,
+            };
+            json!({"fields": kept.fields, "change": change, "text": in_words(kept), "conflicts": kept.is_conflict})
+        });
+        line["by_hand"] = by_hand.collect();
+        line["warnings"] = json!(self.warnings(one));
+        line.into()
+    }
+}
