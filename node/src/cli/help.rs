@@ -6,7 +6,10 @@ use clap::Command;
 const GROUPS: [(&str, &str); 7] = [
     ("Flags", "flag rule segment policy env undo"),
     ("Releases", "rollout pending experiment metric events"),
-    ("Checking", "eval explain status watch clients audit"),
+    (
+        "Checking",
+        "eval explain status watch clients audit kill-switch",
+    ),
     (
         "Files and migration",
         "export diff apply change import replay schema",

@@ -11,7 +11,9 @@ use pennon_raft_store::command::Kind;
 
 use crate::commands::objects::lists::{moment, print_rows};
 use crate::failure::Failure;
-use crate::output::terminal::{Cell, Paint, object_name};
+use crate::input::values::past_time;
+use crate::output::differ::print_lines;
+use crate::output::terminal::{Cell, Paint, Terminal, object_name, shown};
 use crate::remote::connection::Asking;
 
 #[derive(Args, Debug)]
@@ -19,6 +21,7 @@ use crate::remote::connection::Asking;
 Examples:
   pennon audit --env production --actor alice
   pennon audit --key checkout.new-ui --since 1200
+  pennon audit --env production --from 2h
   pennon audit --from 2026-11-22T10:00:00Z --to 2026-11-22T11:00:00Z -o json
 
 To see one change in detail:  pennon flag diff KEY --to VERSION")]
@@ -36,7 +39,7 @@ pub struct AuditCommand {
         value_parser = PossibleValuesParser::new(Kind::ALL.map(Kind::as_str)))]
     kind: Option<String>,
 
-    /// Filter by environment, including changes to the environment itself
+    /// Every change to what this environment serves, flag definitions included, in words
     #[arg(short, long, value_name = "ENV")]
     env: Option<String>,
 
@@ -44,20 +47,20 @@ pub struct AuditCommand {
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
 
-    /// Only changes after this version
-    #[arg(long, value_name = "VERSION")]
-    since: Option<Version>,
+    /// Only changes after this version, or since this time
+    #[arg(long, value_name = "VERSION", value_parser = past_time)]
+    since: Option<String>,
 
     /// Only changes before this version
     #[arg(long, value_name = "VERSION")]
     before: Option<Version>,
 
-    /// Only changes at or after this time (RFC 3339)
-    #[arg(long, value_name = "TIME")]
+    /// Only changes at or after this time: RFC 3339, or relative, such as 2h
+    #[arg(long, value_name = "TIME", value_parser = any_time)]
     from: Option<String>,
 
-    /// Only changes before this time (RFC 3339)
-    #[arg(long, value_name = "TIME")]
+    /// Only changes before this time
+    #[arg(long, value_name = "TIME", value_parser = any_time)]
     to: Option<String>,
 
     /// Number of changes to show. JSON and YAML output also has the rest of the last change set
@@ -65,18 +68,30 @@ pub struct AuditCommand {
     limit: u32,
 }
 
+/// The node refuses what is no time.
+fn any_time(text: &str) -> Result<String, std::convert::Infallible> {
+    Ok(past_time(text).unwrap_or_else(|_| text.into()))
+}
+
 impl AuditCommand {
     /// Lists the changes, from the newest.
     pub async fn run(&self, asking: Asking) -> Result<(), Failure> {
         let before = self.before.map(|version| version.to_string());
+        let since_version = self
+            .since
+            .as_ref()
+            .and_then(|text| Version::new(text.parse().ok()?));
+        let since_time = self.since.as_deref().filter(|_| since_version.is_none());
+        let in_words = self.env.is_some() && asking.terminal.is_table();
         let list = ops::ListAudit::new()
+            .diff(in_words.then_some("lines"))
             .search(self.search.as_deref())
             .actor(self.actor.as_deref())
             .kind(self.kind.as_deref())
             .environment(self.env.as_deref())
             .key(self.key.as_deref())
-            .since_version(self.since)
-            .from(self.from.as_deref())
+            .since_version(since_version)
+            .from(self.from.as_deref().or(since_time))
             .to(self.to.as_deref())
             .before(before.as_deref())
             .values(asking.values());
@@ -95,7 +110,12 @@ impl AuditCommand {
             ..
         } = audit.into_inner();
         let rest = lines.split_off(lines.len().min(self.limit as usize));
-        print_rows(&asking, &header, lines.into_iter().map(row))?;
+        match in_words && !lines.is_empty() {
+            true => lines
+                .into_iter()
+                .try_for_each(|line| print_in_words(&asking.terminal, line))?,
+            false => print_rows(&asking, &header, lines.into_iter().map(row))?,
+        }
         if let Some(version) = rest.first().map(|line| line.version.get()) {
             asking.terminal.note(format!(
                 "{} more in version {version}: --since {} --before {} --limit 10000",
@@ -119,6 +139,37 @@ pub(crate) fn who(origin: &Origin) -> String {
         (Some(approver), _) => format!("{actor}, approved by {approver}"),
         (None, _) => actor.clone(),
     }
+}
+
+/// Prints a change with its changed lines, which do not fit into a table.
+fn print_in_words(terminal: &Terminal, line: AuditLine) -> Result<(), Failure> {
+    let head = format!(
+        "{}  {}  {} {}",
+        line.version,
+        moment(&line.origin.updated_at),
+        line.op,
+        object_name(&line.object)
+    );
+    let reason = line
+        .origin
+        .reason
+        .iter()
+        .map(|reason| format!(": {reason}"));
+    let by = String::from_iter(
+        [format!("  by {}", who(&line.origin))]
+            .into_iter()
+            .chain(reason),
+    );
+    terminal.line(terminal.paint(shown(&head), Paint::Bold) + &shown(&by))?;
+    let mut changed = match (line.object.kind == Kind::KillSwitch.as_str(), line.lines) {
+        (true, _) => return terminal.line("    disabled while it was already off"),
+        (_, Some(lines)) => lines,
+        (_, None) => {
+            return terminal.line("    the value is too large to show; see it with -o json");
+        }
+    };
+    changed.retain(|line| !line.starts_with(' '));
+    print_lines(terminal, "    ", &changed)
 }
 
 fn row(line: AuditLine) -> Vec<Cell> {

@@ -5,31 +5,31 @@ pub(crate) mod flag;
 pub mod rule;
 mod scheduled;
 pub(crate) mod segment;
+mod undo;
 
 use std::collections::BTreeMap;
 
 use clap::Args;
 use pennon_client::api::{
-    Change, DraftEdit, EvaluationRequest, HistoryLine, ObjectName, Preview, PreviewRequest,
-    UndoEdit, ops,
+    Change, DraftEdit, EvaluationRequest, HistoryLine, ObjectName, Preview, PreviewRequest, ops,
 };
 use pennon_editing::edits::EditError;
 use pennon_editing::edits::ids::read_edit;
 use pennon_editing::edits::targeting::{Edit, Targeting, initial_policy};
 use pennon_editing::managed::Owner;
-use pennon_evaluator::Code;
-use pennon_evaluator::document::{Document, Flag, Policy, Rule, Segment};
+use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, Version};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::plan::RuleShare;
 use serde_json::{Value, json};
 
-use super::delivery;
+pub use self::undo::UndoCommand;
 use super::write::{self, DRY_RUN, WriteArgs};
+use super::{delivery, review};
 use crate::failure::{Exit, Failure};
 use crate::input::values::{AttributeArgs, EnvArgs};
-use crate::output::differ::print_diff;
-use crate::output::terminal::{Terminal, agree, ask_reason, is_interactive, object_name, shown};
+use crate::output::terminal::is_interactive;
 use crate::output::warnings;
 use crate::remote::connection::Asking;
 use crate::remote::describe;
@@ -70,10 +70,15 @@ impl ReviewArgs {
             let mut body = response.json();
             let mut preview = response.into_inner();
             preview.warnings.extend_from_slice(notes);
-            let missing = self.missing_approval(asking, &preview).await;
-            let mut why = self.why.clone();
-            why.request_approval |= missing.is_some() && !why.is_dry_run();
-            preview.warnings.extend(missing);
+            let why = self.why.with_base(preview.base.and_then(Version::new));
+            if review::lacks_approval(&why, &preview)
+                && (why.is_dry_run() || !self.yes && is_interactive())
+            {
+                let text = "this needs an approval, and is refused unless one is requested";
+                preview
+                    .warnings
+                    .push(Code::ApprovalRequired.warning(text.into()));
+            }
             if why.is_deferred() {
                 self.defer(&request, &mut preview)?;
             }
@@ -82,7 +87,7 @@ impl ReviewArgs {
                 if self.why.is_scheduled() && !preview.diffs.is_empty() {
                     terminal.line("If it were applied now:")?;
                 }
-                print_review(terminal, &preview)?;
+                review::print(terminal, &preview)?;
             }
             if preview.changes.is_empty() {
                 return terminal.result(&body, "nothing to change");
@@ -91,8 +96,12 @@ impl ReviewArgs {
                 self.why.check_override(asking, &body["changes"]).await?;
                 return terminal.result(&body, DRY_RUN);
             }
-            let why = self.confirm(why, &preview, request.promote.is_some())?;
-            let why = why.or(summary.into());
+            let always = request.promote.is_some() || request.undo_since.is_some();
+            let mut why = review::confirm(&why, &preview, self.yes, always)?.or(summary.into());
+            if why.request_approval && !self.why.is_deferred() {
+                why = why.committed();
+                self.defer(&request, &mut preview)?;
+            }
             let written = match write::post(asking, &preview.changes.into(), &why).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
                     continue;
@@ -136,44 +145,6 @@ impl ReviewArgs {
         Ok(())
     }
 
-    /// The warning that an approval is needed, for a dry run or for a person who can be asked to request one.
-    async fn missing_approval(&self, asking: &Asking, preview: &Preview) -> Option<Warning> {
-        let is_asked = self.why.is_dry_run() || (!self.yes && is_interactive());
-        if !is_asked || self.why.is_deferred() || self.why.is_override {
-            return None;
-        }
-        let checked = asking.question(ops::CheckChanges::new(&json!(preview.changes)));
-        let mut warnings = checked.await.ok()?.into_inner().warnings.into_iter();
-        warnings.find(|one| one.is(Code::ApprovalRequired))
-    }
-
-    fn confirm(
-        &self,
-        why: WriteArgs,
-        preview: &Preview,
-        always: bool,
-    ) -> Result<WriteArgs, Failure> {
-        let is_protected = !preview.protected.is_empty() && is_interactive();
-        let requests = why.request_approval && !self.why.request_approval;
-        if self.yes || !(always || is_protected || requests) {
-            return Ok(why);
-        }
-        let mut question = if requests {
-            "Request approval?"
-        } else {
-            "Save?"
-        }
-        .to_owned();
-        if is_protected {
-            question = format!("{} is protected. {question}", preview.protected.join(", "));
-        }
-        agree(&question, "nothing was changed; use --yes to save")?;
-        match is_protected && why.reason.is_none() {
-            true => Ok(why.or(ask_reason()?)),
-            false => Ok(why),
-        }
-    }
-
     /// Applies an edit to a flag's policy, and saves the result as a draft.
     async fn edit(
         &self,
@@ -214,17 +185,7 @@ impl ReviewArgs {
         if !base.is_null() && !targeting.policy.enabled && targeting.serves_on_by_default_only() {
             targeting.is_unlaunched = policy.was_never_enabled(asking).await?;
         }
-        let ignoring_case = |policy: &Policy| {
-            let ignores = |rule: &&Rule| rule.when.iter().any(|clause| clause.ignore_case);
-            policy.rules.iter().filter(ignores).count()
-        };
-        let is_change = matches!(edit, Edit::ChangeRule { .. });
-        let before = ignoring_case(&targeting.policy);
         notes.extend(targeting.apply(edit).map_err(|why| policy.failure(why))?);
-        if is_change && ignoring_case(&targeting.policy) < before {
-            let text = "the rule no longer ignores case; to keep that, add --ignore-case";
-            notes.push(Code::Note.warning(text.to_owned()));
-        }
         if let Some(expected) = expected {
             let values = [targeting.policy.to_json_like(&expected), expected];
             return self.schedule(asking, policy, values, summary, notes).await;
@@ -342,57 +303,5 @@ impl PolicyArgs {
             _ => return Failure::other(message),
         };
         Failure::other(message).hint(format!("Run: {hint}"))
-    }
-}
-
-pub(super) fn print_review(terminal: &Terminal, preview: &Preview) -> Result<(), Failure> {
-    if let Some(summary) = &preview.summary {
-        terminal.line(shown(summary))?;
-    }
-    for diff in &preview.diffs {
-        print_diff(terminal, &object_name(&diff.object), &diff.lines)?;
-    }
-    for effect in &preview.effects {
-        terminal.line(terminal.wrap(&shown(&effect.lines.join("\n  "))))?;
-        for one in &effect.subjects {
-            let [before, after] = [&one.before, &one.after]
-                .map(|variant| variant.as_deref().unwrap_or("default in code"));
-            terminal.line(shown(&format!(
-                "  {}: {before} -> {after}",
-                one.subject_key
-            )))?;
-        }
-    }
-    if let more @ 1.. = preview.effects_total.saturating_sub(preview.effects.len()) {
-        terminal.line(format!("{more} more flags are affected"))?;
-    }
-    warnings::report(terminal, &preview.warnings);
-    Ok(())
-}
-
-#[derive(Args, Debug)]
-pub struct UndoCommand {
-    /// Version of the change, from pennon audit
-    version: u64,
-    /// Only the objects with this key
-    #[arg(long)]
-    key: Option<String>,
-    /// Only the objects in this environment
-    #[arg(short, long)]
-    env: Option<String>,
-    #[command(flatten)]
-    review: ReviewArgs,
-}
-
-impl UndoCommand {
-    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        let undo = build!(UndoEdit {
-            version: self.version,
-            key: self.key,
-            environment: self.env
-        });
-        let request = build!(PreviewRequest { undo: Some(undo) });
-        let summary = format!("undo version {}", self.version);
-        self.review.save(asking, request, &summary, &[]).await
     }
 }

@@ -11,7 +11,8 @@ use pennon_client::api::{Evaluation, Explanation, TraceLine, ops};
 use pennon_editing::present::explanation::tree;
 
 use crate::commands::evaluate::{self, SubjectArgs, reason, served};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
+use crate::input::values::past_time;
 use crate::output::terminal::{Paint, Terminal, brief, cut, or_dash, shown};
 use crate::remote::connection::Asking;
 use crate::remote::hints;
@@ -34,21 +35,41 @@ pub struct ExplainCommand {
 
     #[command(flatten)]
     subject: SubjectArgs,
+
+    /// Use the configuration of this time: RFC 3339, or relative, such as 2h
+    #[arg(long, value_name = "TIME", value_parser = past_time)]
+    as_of: Option<String>,
 }
 
 /// Explains one flag.
 pub async fn run(command: ExplainCommand, asking: Asking) -> Result<(), Failure> {
     let (flag, (env, subject)) = (&command.flag, command.subject.read(&asking)?);
-    let found = asking.question(ops::ExplainFlag::new(env, flag, &subject).trial());
+    let explain = ops::ExplainFlag::new(env, flag, &subject).as_of(command.as_of.as_deref());
+    let found = asking.question(explain.trial());
     let found = hints::in_environment(&asking, env, found.await).await?;
+    if command.as_of.is_some() && found.evaluation.reason == "FLAG_NOT_FOUND" {
+        if !asking.terminal.is_table() {
+            asking.terminal.value(&found.json())?;
+        }
+        let text = format!(
+            "{flag} was not served in {env} at that time, so callers got the default in their code"
+        );
+        return Err(Failure::new(Exit::NotFound, text));
+    }
     evaluate::check(&asking, flag, env, &found.evaluation, &found.json()).await?;
     match asking.terminal.is_table() {
-        true => show(&asking, flag, env, &found),
+        true => show(&asking, flag, env, &found, command.as_of.is_some()),
         false => Ok(()),
     }
 }
 
-fn show(asking: &Asking, flag: &str, env: &str, explanation: &Explanation) -> Result<(), Failure> {
+fn show(
+    asking: &Asking,
+    flag: &str,
+    env: &str,
+    explanation: &Explanation,
+    is_earlier: bool,
+) -> Result<(), Failure> {
     let evaluation = &explanation.evaluation;
     let terminal = &asking.terminal;
     let value = cut(&shown(&brief(served(evaluation))), VALUE_CHARS_MAX);
@@ -60,14 +81,23 @@ fn show(asking: &Asking, flag: &str, env: &str, explanation: &Explanation) -> Re
         reason(evaluation, None),
         evaluation.config_version,
         or_dash(evaluation.snapshot_version),
-        shown(evaluation.freshness.as_deref().unwrap_or("?"))
+        shown(if is_earlier {
+            "as of that time"
+        } else {
+            evaluation.freshness.as_deref().unwrap_or("?")
+        })
     ))?;
     terminal.line("")?;
     let tree = tree(&explanation.trace, evaluation.variant.as_deref());
     for line in &tree.lines {
         terminal.line(step(terminal, line))?;
     }
-    if tree.lines.is_empty() {
+    if let Some(record) = &explanation.kill_switch {
+        terminal.line(format!(
+            "  Every subject gets the off variant. The flag was {}",
+            shown(record)
+        ))?;
+    } else if tree.lines.is_empty() {
         terminal.line(format!("  {}", without_steps(flag, env, evaluation)))?;
     }
     evaluate::suggest_text(asking, &tree);

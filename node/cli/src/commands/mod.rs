@@ -15,6 +15,8 @@ pub mod pending;
 mod projects;
 pub mod replay;
 pub mod repository;
+mod review;
+mod switch;
 pub(crate) mod token;
 pub mod usage;
 pub mod watch;

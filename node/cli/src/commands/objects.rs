@@ -68,13 +68,25 @@ async fn generic(
                 .note(format!("{text}:\n  pennon flag {}", shown(&command)));
         }
     };
+    let note_settings_only = |key: &str, command: &str| {
+        if kind == Kind::Environment {
+            let text =
+                "note: this covers only the environment's settings. For its flags and segments:";
+            asking
+                .terminal
+                .note(format!("{text}\n  pennon {command} {}", shown(key)));
+        }
+    };
     match verb {
         Verb::List => lists::run(asking, kind, env).await,
         Verb::Get(args) if kind == Kind::Setting => setting::get(asking, &place(&args.key)).await,
         Verb::Get(args) => get(asking, &place(&args.key)).await,
         Verb::Put(command) => command.run(asking, &place(&command.key)).await,
         Verb::Delete(command) => command.run(asking, &place(&command.key)).await,
-        Verb::Diff(command) => command.run(asking, &place(&command.key)).await,
+        Verb::Diff(command) => {
+            note_settings_only(&command.key, "audit --env");
+            command.run(asking, &place(&command.key)).await
+        }
         Verb::History { args, limit } => {
             lists::history(asking, &place(&args.key), limit).await?;
             suggest_policy(
@@ -84,6 +96,7 @@ async fn generic(
             Ok(())
         }
         Verb::Undo(command) => {
+            note_settings_only(&command.key, &format!("undo --since {} --env", command.to));
             command.run(asking, &place(&command.key)).await?;
             suggest_policy(
                 "Targeting policies were not changed. To take one back",

@@ -5,17 +5,23 @@ mod start;
 
 use clap::{Args, Subcommand, ValueEnum};
 use pennon_client::Version;
-use pennon_client::api::ops::{ApprovePending, CancelPending, PausePending, ResumePending};
-use pennon_client::api::{Approval, Expected, Object, Operation, PendingWritten};
+use pennon_client::api::ops::{
+    AdvanceRollout, ApprovePending, CancelPending, KeepRollout, PausePending, ResumePending,
+    ReviewPending,
+};
+use pennon_client::api::{Approval, Expected, Object, Operation, PendingWritten, WriteOperation};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{PendingChange, PendingState};
 
 pub(crate) use self::print::{now_ms, report};
 use self::start::StartArgs;
 
-use super::{edit::PolicyArgs, write::DryRunArgs};
+use super::edit::PolicyArgs;
+use super::review::Review;
+use super::write::{DryRunArgs, WriteArgs};
 use crate::failure::{Exit, Failure};
-use crate::output::terminal::{agree, is_interactive};
+use crate::output::differ::print_diff;
+use crate::output::terminal::{Terminal, agree, is_interactive, object_name};
 use crate::remote::connection::{Asking, decode};
 
 #[derive(Args, Debug)]
@@ -55,7 +61,7 @@ pub enum PendingKind {
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:
-  pennon flag enable new-search --env production --at 2027-01-05T09:00:00Z
+  pennon flag enable new-search --env production --at +7d
   pennon flag enable new-search --env production --request-approval
   pennon pending approve production-42      (as another person)")]
 pub enum PendingVerb {
@@ -90,7 +96,7 @@ pub enum PendingVerb {
     /// Hold back a change
     Pause(ActionArgs<IdArgs>),
     /// Resume a paused or suspended change
-    Resume(ActionArgs<IdArgs>),
+    Resume(ResumeArgs<IdArgs>),
 }
 
 #[derive(Debug, Subcommand)]
@@ -112,10 +118,86 @@ pub enum RolloutCommand {
     /// Hold back further steps; the guard keeps watching
     Pause(ActionArgs<PolicyArgs>),
     /// Resume a paused or suspended rollout
-    Resume(ActionArgs<PolicyArgs>),
+    Resume(ResumeArgs<PolicyArgs>),
+    /// Take the next step now, whatever the guards say
+    Advance {
+        #[command(flatten)]
+        target: PolicyArgs,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+        #[command(flatten)]
+        why: WriteArgs,
+    },
     /// Stop a rollout and take it back
     #[command(alias = "abort")]
-    Cancel(ActionArgs<PolicyArgs>),
+    Cancel(CancelArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct CancelArgs {
+    #[command(flatten)]
+    action: ActionArgs<PolicyArgs>,
+    /// Keep the current percentage, without guards or further steps
+    #[arg(long)]
+    keep: bool,
+    /// With --keep: end it once another person approves
+    #[arg(long, requires = "keep", conflicts_with = "is_override")]
+    request_approval: bool,
+    /// With --keep: as an admin, skip a required approval; audited
+    #[arg(long = "override", requires_all = ["keep", "reason"])]
+    is_override: bool,
+}
+
+#[derive(Args, Debug)]
+pub struct ResumeArgs<T: Args> {
+    #[command(flatten)]
+    action: ActionArgs<T>,
+    /// Do not ask for confirmation if the change would now do something else
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl<T: Args> ResumeArgs<T> {
+    /// Shows how the change differs from what it showed, and resumes it.
+    async fn run(&self, asking: &Asking, id: &str) -> Result<(), Failure> {
+        // If this fails, so does the action, which says more.
+        let review = asking.call(ReviewPending::new(id)).await;
+        let differences = review
+            .map(|review| review.into_inner().differences)
+            .unwrap_or_default();
+        if !differences.is_empty() {
+            let aside = Terminal::aside();
+            aside.line("This differs from what the change showed:")?;
+            for diff in &differences {
+                print_diff(&aside, &object_name(&diff.object), &diff.lines)?;
+            }
+            if is_interactive() && !self.yes && !self.action.dry.dry_run {
+                agree("Resume?", "use --yes to resume")?;
+            }
+        }
+        self.action.act(asking, id, Action::Resume).await
+    }
+}
+
+/// Advances a rollout or ends it where it is, as a pending change of its own.
+async fn take_shortcut(
+    asking: &Asking,
+    operation: impl WriteOperation<Response = PendingWritten> + Clone,
+    why: &WriteArgs,
+) -> Result<(), Failure> {
+    let written = why.send(asking, operation).await?;
+    report(asking, &written.json(), &written).await?;
+    let change = written
+        .change
+        .as_ref()
+        .and_then(|change| decode::<PendingChange>(change).ok());
+    let applied =
+        change.filter(|change| change.state == PendingState::Applied && asking.terminal.is_table());
+    match applied.and_then(|change| change.shortcut) {
+        Some(shortcut) => print::status_of(asking, &shortcut.rollout).await,
+        None => Ok(()),
+    }
 }
 
 /// The matching changes, oldest first.
@@ -211,7 +293,7 @@ impl PendingVerb {
         let (args, action) = match self {
             Self::Cancel(args) => (args, Action::Cancel),
             Self::Pause(args) => (args, Action::Pause),
-            Self::Resume(args) => (args, Action::Resume),
+            Self::Resume(args) => return args.run(asking, &args.action.target.id).await,
             Self::List { args, kind } => return args.run(asking, kind.or(own)).await,
             Self::Get(IdArgs { id }) => return print::show(asking, &id).await.map(drop),
             Self::Approve {
@@ -244,9 +326,33 @@ impl PendingVerb {
 impl RolloutCommand {
     pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
         let (args, action) = match self {
-            Self::Cancel(args) => (args, Action::Cancel),
+            Self::Cancel(args) if args.keep => {
+                let ActionArgs {
+                    target,
+                    reason,
+                    dry,
+                } = args.action;
+                let mut why = WriteArgs::immediate(reason, dry);
+                why.request_approval = args.request_approval;
+                why.is_override = args.is_override;
+                return take_shortcut(
+                    asking,
+                    KeepRollout::new(&target.scope.env, &target.flag),
+                    &why,
+                )
+                .await;
+            }
+            Self::Advance { target, yes, why } => {
+                let advance = AdvanceRollout::new(&target.scope.env, &target.flag);
+                return take_shortcut(asking, advance, &why.with_review(Review::Ask { yes })).await;
+            }
+            Self::Cancel(args) => (args.action, Action::Cancel),
             Self::Pause(args) => (args, Action::Pause),
-            Self::Resume(args) => (args, Action::Resume),
+            Self::Resume(args) => {
+                return args
+                    .run(asking, &args.action.target.rollout(asking).await?)
+                    .await;
+            }
             Self::Start(args) => return args.run(asking).await,
             Self::List(args) => return args.run(asking, Some(PendingKind::Rollout)).await,
             Self::Get(args) => {

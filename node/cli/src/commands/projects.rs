@@ -26,9 +26,16 @@ pub(crate) struct LabelArgs {
     /// Person or team to ask about the flag; '' for none
     #[arg(long, value_name = "TEXT")]
     owner: Option<String>,
-    /// Date after which the flag is overdue, such as 2027-03-31; '' for none
-    #[arg(long, value_name = "DATE")]
+    /// Date after which the flag is overdue, as YYYY-MM-DD or relative, such as +90d; '' for none
+    #[arg(long, value_name = "DATE", value_parser = date)]
     remove_by: Option<String>,
+}
+
+/// The node checks a date that is not relative.
+fn date(text: &str) -> Result<String, std::convert::Infallible> {
+    let relative = pennon_editing::duration::parse(text.trim_start_matches('+')).ok();
+    let time = relative.and_then(|amount| jiff::Timestamp::now().checked_add(amount).ok());
+    Ok(time.map_or(text.into(), |time| time.strftime("%Y-%m-%d").to_string()))
 }
 
 impl LabelArgs {

@@ -111,7 +111,7 @@ fn parse_expiry(text: &str) -> Result<String, &'static str> {
         .parse()
         .ok()
         .or_else(|| Timestamp::from_second(now + i64::from(seconds(text).ok()?)).ok());
-    match time.ok_or("expected a duration such as 90d, or a time such as 2027-01-05T09:00:00Z")? {
+    match time.ok_or("expected a duration such as 90d, or a time with its time zone")? {
         time if time.as_second() <= now => Err("this time has passed"),
         time => Ok(time.to_string()),
     }

@@ -20,14 +20,15 @@ use pennon_raft_store::command::Kind;
 use pennon_raft_store::plan::APPLIED_REASON;
 use serde_json::{Value, json};
 
-use crate::commands::{delivery, edit};
+use crate::commands::delivery;
+use crate::commands::review::{self, Review};
 use crate::failure::{Exit, Failure};
 use crate::input::document::read_file;
-use crate::input::values::InputArgs;
-use crate::output::terminal::{Paint, object_name, shown};
+use crate::input::values::{InputArgs, future_time};
+use crate::output::terminal::{object_name, shown};
 use crate::output::warnings;
 use crate::remote::connection::Asking;
-use crate::remote::{describe, hints};
+use crate::remote::hints;
 
 pub(crate) const DRY_RUN: &str = "dry run: nothing was changed";
 
@@ -99,8 +100,8 @@ pub struct WriteArgs {
     )]
     ack: Ack,
 
-    /// Apply the change at this time, with its time zone: 2027-01-05T09:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "ack")]
+    /// Apply the change at this time: relative, such as +7d, or with its time zone, as YYYY-MM-DDThh:mm+hh:mm
+    #[arg(long, value_name = "TIME", value_parser = future_time, conflicts_with = "ack")]
     at: Option<String>,
 
     /// Apply the change once another person approves it
@@ -113,6 +114,13 @@ pub struct WriteArgs {
 
     #[arg(skip)]
     from_files: bool,
+
+    /// The version up to which a change set may lift kill switches.
+    #[arg(skip)]
+    pub(super) base: Option<Version>,
+
+    #[arg(skip)]
+    review: Review,
 }
 
 #[derive(Args, Clone, Copy, Debug, Default)]
@@ -134,19 +142,11 @@ impl DryRunArgs {
         }
         let preview = asking.question(DryRun::new(operation)).await?;
         if asking.terminal.is_table() {
-            edit::print_review(&asking.terminal, &preview)?;
+            review::print(&asking.terminal, &preview)?;
         }
         asking.print(&preview, DRY_RUN.into())?;
         Err(Failure::finished())
     }
-}
-
-fn time(text: &str) -> Result<String, &'static str> {
-    let time = text.parse::<jiff::Timestamp>().map_err(|_| {
-        "expected a time with its time zone, such as 2027-01-05T09:00:00Z or \
-         2027-01-05T10:00+01:00"
-    })?;
-    Ok(time.to_string())
 }
 
 /// What a write waits for.
@@ -177,7 +177,7 @@ pub struct ChangeCommand {
 impl PutCommand {
     /// Creates or replaces the object.
     pub async fn run(&self, asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
-        let value = self.input.read()?;
+        let (value, read_at) = self.input.read()?;
         let given = &self.precondition;
         let precondition = match given.if_version {
             Some(version) => Some(Expected::At(version)),
@@ -185,9 +185,25 @@ impl PutCommand {
             None if given.force => None,
             None => Some(current(asking, place).await?),
         };
-        put(asking, place, &value, precondition, &self.why)
-            .await
-            .map_err(|failure| again(failure, place, "put"))
+        if let (Some(read_at), Some(Expected::At(current)), None) =
+            (read_at, precondition, given.if_version)
+            && read_at < current.get()
+        {
+            let message = format!(
+                "the file is from version {read_at}, so this replaces the changes up to version {current}; \
+                 to refuse that, add --if-version {read_at}"
+            );
+            warnings::report(&asking.terminal, [&Code::OutdatedVersion.warning(message)]);
+        }
+        put(
+            asking,
+            place,
+            &value,
+            precondition,
+            &self.why.with_review(Review::Print),
+        )
+        .await
+        .map_err(|failure| again(failure, place, "put"))
     }
 }
 
@@ -199,7 +215,8 @@ impl DeleteCommand {
             (false, Some(version)) => Expected::At(version),
             (false, None) => Expected::At(asking.get(place).await?.version),
         };
-        let answer = self.why.write(asking, place, None, precondition).await;
+        let why = self.why.with_review(Review::Print);
+        let answer = why.write(asking, place, None, precondition).await;
         let answer = answer.map_err(|failure| again(failure, place, "delete"))?;
         report(asking, &place.key, &answer, |versions| match versions {
             (Some(previous), new) => format!("deleted, version {previous} -> {new}"),
@@ -277,65 +294,13 @@ pub(crate) async fn current(asking: &Asking, place: &ObjectName) -> Result<Expec
     Ok(found.map_or(Expected::Absent, |object| Expected::At(object.version)))
 }
 
-/// Switches a flag on or off in an environment.
-pub(crate) async fn switch(
-    asking: &Asking,
-    environment: &str,
-    flag: &str,
-    on: bool,
-    why: &WriteArgs,
-) -> Result<(), Failure> {
-    let policy = ObjectName::policy(environment, flag);
-    let sent = match on {
-        true => send(asking, ops::EnableFlag::new(environment, flag), why).await,
-        false => send(asking, ops::DisableFlag::new(environment, flag), why).await,
-    };
-    let answer = hints::at(asking, &policy, sent).await?;
-    let state = match on {
-        true => asking.terminal.paint("enabled", Paint::Good),
-        false => asking.terminal.paint("disabled", Paint::Warn),
-    };
-    let place = shown(environment);
-    report(asking, flag, &answer, |versions| match versions {
-        (Some(previous), new) if previous == new => {
-            format!("already {state} in {place}, version {new}")
-        }
-        (Some(previous), new) => format!("{state} in {place}, version {previous} -> {new}"),
-        (None, new) => format!("{state} in {place}, policy created at version {new}"),
-    })?;
-    if on && asking.terminal.is_table() && answer.previous_version != Some(answer.version) {
-        serves(asking, environment, flag).await;
-    }
-    Ok(())
-}
-
-/// Says what a flag serves that was just enabled without targeting, or in vain.
-async fn serves(asking: &Asking, environment: &str, flag: &str) {
-    // The write is done whether or not this read succeeds.
-    let described = describe::flags(asking, environment, &[flag.into()]).await;
-    for one in described.into_iter().flatten() {
-        let note = match one.state.as_str() {
-            "archived" => format!(
-                "the flag is archived, so callers still get the default in their code. To \
-                 restore it: pennon flag archive {flag} --restore"
-            ),
-            _ if one.summary == one.default => format!(
-                "the flag has no rules or targets, and serves {} to all subjects",
-                one.default
-            ),
-            _ => continue,
-        };
-        asking.terminal.note(shown(&note));
-    }
-}
-
 /// `pennon change`.
 pub async fn change(command: ChangeCommand, asking: Asking) -> Result<(), Failure> {
     post_and_report(&asking, &read_file(&command.file)?, &command.why).await
 }
 
 async fn post_and_report(asking: &Asking, changes: &Value, why: &WriteArgs) -> Result<(), Failure> {
-    let written = post(asking, changes, why).await?;
+    let written = post(asking, changes, &why.with_review(Review::Print)).await?;
     let terminal = &asking.terminal;
     if !terminal.is_table() {
         terminal.value(&written.json())?;
@@ -359,7 +324,7 @@ pub(crate) async fn post(
     changes: &Value,
     why: &WriteArgs,
 ) -> Result<Response<ChangesWritten>, Failure> {
-    send(asking, ops::PostChanges::new(changes), why).await
+    send(asking, ops::PostChanges::new(changes).base(why.base), why).await
 }
 
 /// Prints the outcome of a write to one object.
@@ -401,7 +366,7 @@ fn again(failure: Failure, place: &ObjectName, verb: &str) -> Failure {
 }
 
 /// Sends a write. If it becomes a pending change, this reports that and ends the command.
-pub async fn send<O: WriteOperation>(
+pub async fn send<O: WriteOperation + Clone>(
     asking: &Asking,
     operation: O,
     why: &WriteArgs,
@@ -420,6 +385,31 @@ impl WriteArgs {
         let mut why = self.clone();
         why.reason.get_or_insert(reason);
         why
+    }
+
+    /// The options of a write that takes effect as soon as it may.
+    pub(crate) fn immediate(reason: Option<String>, dry: DryRunArgs) -> Self {
+        Self {
+            reason,
+            dry,
+            ..Self::default()
+        }
+    }
+
+    /// The same, with a review before the write.
+    pub(crate) fn with_review(&self, review: Review) -> Self {
+        Self {
+            review,
+            ..self.clone()
+        }
+    }
+
+    /// The same, for change sets that must lift no kill switch after this version.
+    pub fn with_base(&self, base: Option<Version>) -> Self {
+        Self {
+            base,
+            ..self.clone()
+        }
     }
 
     /// The same, waiting only for the commit.
@@ -499,18 +489,19 @@ impl WriteArgs {
     }
 
     /// Sends a write with these options. The response may be a pending change.
-    pub(crate) async fn send<O: WriteOperation>(
+    pub(crate) async fn send<O: WriteOperation + Clone>(
         &self,
         asking: &Asking,
         operation: O,
     ) -> Result<Response<O::Response>, Failure> {
+        let why = self.review.run(asking, self, &operation).await?;
         let mut asking = asking.clone();
         asking.admin = match self.ack {
             Ack::Committed => asking.admin,
             Ack::Applied => asking.admin.with_ack(admin::Ack::Applied),
             Ack::Delivered => asking.admin.with_ack(admin::Ack::Delivered),
         };
-        self.dry.call(&asking, self.on(operation)).await
+        self.dry.call(&asking, why.on(operation)).await
     }
 
     /// Sends a conditional put, or without a value a delete.

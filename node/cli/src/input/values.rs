@@ -6,7 +6,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use jiff::Timestamp;
 use pennon_editing::host_values::well_formed;
+use pennon_editing::time::{self, Direction};
 use serde_json::{Map, Number, Value};
 
 use crate::failure::Failure;
@@ -33,13 +35,31 @@ pub(crate) struct InputArgs {
 }
 
 impl InputArgs {
-    /// Reads the value.
-    pub(crate) fn read(&self) -> Result<Value, Failure> {
-        match (&self.file, &self.value) {
-            (Some(file), _) => read_file(file).and_then(without_envelope),
-            (None, Some(text)) => parse("--value", text).and_then(without_envelope),
-            (None, None) => Err(Failure::usage("provide the value with --file or --value")),
-        }
+    /// Reads the value, and the version that `get` or `export` wrote beside it.
+    pub(crate) fn read(&self) -> Result<(Value, Option<u64>), Failure> {
+        let document = match (&self.file, &self.value) {
+            (Some(file), _) => read_file(file)?,
+            (None, Some(text)) => parse("--value", text)?,
+            (None, None) => return Err(Failure::usage("provide the value with --file or --value")),
+        };
+        let version = match document.get("value") {
+            Some(_) => document["version"].as_u64(),
+            None => document[super::document::EXPORTED_VERSION].as_u64(),
+        };
+        Ok((without_envelope(document)?, version))
+    }
+}
+
+/// Reads a time as RFC 3339. A bare duration is one from now.
+pub(crate) fn future_time(text: &str) -> Result<String, String> {
+    time::parse(text, Timestamp::now(), Direction::Future).map(|time| time.to_string())
+}
+
+/// Reads a time as RFC 3339. A bare duration is one before now, and a number stays as it is.
+pub(crate) fn past_time(text: &str) -> Result<String, String> {
+    match text.parse::<u64>() {
+        Ok(_) => Ok(text.into()),
+        Err(_) => time::parse(text, Timestamp::now(), Direction::Past).map(|time| time.to_string()),
     }
 }
 

@@ -116,6 +116,8 @@ pub struct Terminal {
     format: Format,
     colour: bool,
     width: Option<usize>,
+    /// Whether its lines go to stderr.
+    is_aside: bool,
 }
 
 impl Terminal {
@@ -125,6 +127,7 @@ impl Terminal {
         format: Format::Table,
         colour: false,
         width: None,
+        is_aside: false,
     };
 
     /// Looks at stdout and the environment.
@@ -133,6 +136,17 @@ impl Terminal {
             format,
             colour: io::stdout().is_terminal() && may_colour(),
             width: columns(io::stdout()),
+            is_aside: false,
+        }
+    }
+
+    /// For tables and text beside the result, on stderr.
+    pub(crate) fn aside() -> Terminal {
+        Terminal {
+            format: Format::Table,
+            colour: io::stderr().is_terminal() && may_colour(),
+            width: columns(io::stderr()),
+            is_aside: true,
         }
     }
 
@@ -157,6 +171,10 @@ impl Terminal {
     /// # Errors
     /// When stdout cannot be written; silent when its reader went away.
     pub fn line(&self, text: impl AsRef<str>) -> Result<(), Failure> {
+        if self.is_aside {
+            self.note(text);
+            return Ok(());
+        }
         let mut out = io::stdout().lock();
         out.write_all(text.as_ref().as_bytes())?;
         out.write_all(b"\n")?;

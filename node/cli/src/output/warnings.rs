@@ -16,9 +16,14 @@ use crate::output::terminal::{Terminal, shown};
 pub fn report<'a>(terminal: &Terminal, warnings: impl IntoIterator<Item = &'a Warning>) {
     static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
-    let all = warnings.into_iter().map(describe);
-    for text in all.filter(|text| printed.insert(text.clone())) {
-        terminal.note(terminal.wrap(&format!("warning: {text}")));
+    for warning in warnings {
+        let text = match warning.is(Code::Note) && warning.pointer.is_empty() {
+            true => format!("note: {}", shown(&warning.message)),
+            false => format!("warning: {}", describe(warning)),
+        };
+        if printed.insert(text.clone()) {
+            terminal.note(terminal.wrap(&text));
+        }
     }
 }
 
@@ -30,6 +35,7 @@ pub(crate) fn report_consequences(terminal: &Terminal, warnings: &[Warning]) {
         Code::DeletesEvents,
         Code::OtherProject,
         Code::LeavesProject,
+        Code::TurnsOn,
     ];
     let is_wanted = |one: &&Warning| codes.iter().any(|code| one.is(*code));
     report(terminal, warnings.iter().filter(is_wanted));

@@ -26,10 +26,12 @@ use pennon_client::api::{Restored, RestoredObject, ops};
 use pennon_editing::kinds::KindSpec;
 use pennon_editing::present::named;
 use pennon_editing::stored;
+use pennon_evaluator::Code;
 use pennon_raft_store::backup::{self, Backup, FirstNode, MAGIC, Recovered, Source};
 use pennon_raft_store::command::{ClusterId, Kind};
 use pennon_raft_store::disk::{Disk, RealDisk};
 use pennon_raft_store::identity::DirectoryLock;
+use pennon_raft_store::level::KILL_SWITCHES;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::raft::Member;
 use pennon_server::clock::{Clock, SystemClock};
@@ -78,7 +80,7 @@ Examples:
   pennon restore flags.backup               preview, confirm and restore
 
 Replaces all configuration except tokens, autopilot, webhooks and pending changes, and deletes
-objects that are not in the backup.
+objects that are not in the backup. Held flags are skipped and named.
 Up to 10,000 changes or 15 MiB are restored atomically; more need several change sets, which the
 preview says. The previous values remain in the history.
 A restore cannot be scheduled or approved, so --at and --request-approval are refused.")]
@@ -89,6 +91,10 @@ pub(crate) struct RestoreCommand {
     /// Skip the confirmation prompt
     #[arg(short, long, conflicts_with = "dry_run")]
     yes: bool,
+
+    /// Skip only held flags: lift the kill switches since a restore broke off, and bring back the rules of failed rollouts
+    #[arg(long)]
+    force: bool,
 
     #[command(flatten)]
     why: WriteArgs,
@@ -258,7 +264,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         item["value"] = stored::value(machine, id);
         Compact::of(&item)
     });
-    let restore = ops::Restore::of(&Vec::from_iter(wanted));
+    let restore = ops::Restore::of(&Vec::from_iter(wanted)).force(command.force.then_some(true));
     check_quorum(&asking).await?;
     let preview = asking.question(restore.clone().dry_run(true)).await?;
     let objects = &preview.objects;
@@ -292,10 +298,18 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         let done = send(&asking, restore.onto(preview.onto.as_str()), &command.why).await?;
         done.into_inner()
     } else {
-        let last = sets.post(&asking, &command.why, true).await?.written;
+        let has_records = asking.admin.cluster().await?.feature_level >= KILL_SWITCHES;
+        let base = has_records.then(|| preview.base.unwrap_or(preview.version));
+        let last = sets
+            .post(&asking, &command.why.with_base(base), true)
+            .await?
+            .written;
         let mut restored = preview.into_inner();
         (restored.version, restored.delivery) = (last.version, last.delivery);
-        restored.warnings = last.warnings;
+        restored
+            .warnings
+            .retain(|one| one.is(Code::KillSwitch) || one.is(Code::Rollout));
+        restored.warnings.extend(last.warnings);
         restored
     };
     report(&asking, &restored, false, sets.count())?;
@@ -329,6 +343,10 @@ fn report(
     } = restored;
     if *tokens_kept > 0 && is_preview {
         terminal.note("tokens are not restored; the cluster keeps its current tokens");
+    }
+    if all.is_empty() && !warnings.is_empty() {
+        warnings::report(terminal, warnings);
+        return terminal.line("nothing to restore: only the skipped flags differ");
     }
     if all.is_empty() {
         return terminal.line(format!(

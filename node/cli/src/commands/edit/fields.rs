@@ -83,6 +83,9 @@ pub struct EnvironmentFields {
     /// Require another person's approval for changes
     #[arg(long, value_name = "BOOL")]
     require_approval: Option<bool>,
+    /// Make every disable a hold, which only pennon flag enable lifts
+    #[arg(long, value_name = "BOOL")]
+    hold_disables: Option<bool>,
     /// Maximum lag at which clients report FRESH, from 1s to 10m
     #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse)]
     staleness_bound: Option<std::time::Duration>,
@@ -103,7 +106,8 @@ impl EnvironmentFields {
             .map(|bound| u64::try_from(bound.as_millis()).unwrap_or(u64::MAX));
         let given = json!({
             "name": self.name, "description": self.description, "protected": self.protected,
-            "require_approval": self.require_approval, "staleness_bound_ms": bound_ms,
+            "require_approval": self.require_approval, "hold_disables": self.hold_disables,
+            "staleness_bound_ms": bound_ms,
         });
         set_given(&mut value, &given);
         review

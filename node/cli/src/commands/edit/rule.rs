@@ -86,6 +86,12 @@ pub struct RuleFields {
     /// Compare text without regard to case
     #[arg(long, requires = "when")]
     ignore_case: bool,
+    /// Compare text exactly. Without either option, an edited condition stays as it was
+    #[arg(long, requires = "when", conflicts_with = "ignore_case")]
+    match_case: bool,
+    /// Accept more forms of times and versions, as new conditions do
+    #[arg(long, requires = "when", conflicts_with = "strict")]
+    lenient: bool,
     /// Accept only RFC 3339 times and semantic versions, as clients of state format 1 do
     #[arg(long, requires = "when")]
     strict: bool,
@@ -122,6 +128,10 @@ impl RuleCommand {
                 let edit = Edit::ChangeRule {
                     rule: target.rule,
                     when: Some(when).filter(|when| !when.is_empty()),
+                    options: values::GivenOptions {
+                        ignore_case: fields.ignore_case || fields.match_case,
+                        lenient: fields.lenient || fields.strict,
+                    },
                     serve,
                     id: fields.id,
                 };

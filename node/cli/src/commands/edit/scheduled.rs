@@ -9,10 +9,10 @@ use pennon_raft_store::merge::merge;
 use pennon_raft_store::values::{PendingChange, PendingWrite};
 use serde_json::{Value, json};
 
-use super::{PolicyArgs, ReviewArgs, print_review};
+use super::{PolicyArgs, ReviewArgs};
 use crate::commands::change_sets::id_of;
-use crate::commands::pending;
 use crate::commands::write::{self, DRY_RUN, WriteArgs};
+use crate::commands::{pending, review};
 use crate::failure::Failure;
 use crate::remote::connection::{Asking, decode};
 
@@ -64,7 +64,7 @@ impl ReviewArgs {
             warnings.push(unchanged());
             let preview = build!(Preview { warnings });
             if terminal.is_table() {
-                print_review(terminal, &preview)?;
+                review::print(terminal, &preview)?;
             }
             return terminal.result(&json!(preview), "nothing to change");
         }
@@ -88,12 +88,12 @@ impl ReviewArgs {
         });
         if terminal.is_table() {
             terminal.line("After the changes that are scheduled before it:")?;
-            print_review(terminal, &preview)?;
+            review::print(terminal, &preview)?;
         }
         if self.why.is_dry_run() {
             return terminal.result(&json!(preview), DRY_RUN);
         }
-        let why = self.confirm(self.why.clone(), &preview, false)?;
+        let why = review::confirm(&self.why, &preview, self.yes, false)?;
         let changes = preview.changes.into();
         write::post(asking, &changes, &why.or(summary.into()))
             .await

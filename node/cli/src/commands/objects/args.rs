@@ -134,7 +134,13 @@ fn kind_command(spec: &KindSpec) -> Command {
     let generic = Verb::augment_subcommands(empty()).mut_subcommands(|verb| specialize(verb, spec));
     let command = match spec.kind {
         Kind::Flag => FlagVerb::augment_subcommands(generic.mut_subcommands(with_flag_options)),
-        Kind::Environment => EnvironmentVerb::augment_subcommands(generic),
+        Kind::Environment => EnvironmentVerb::augment_subcommands(generic).mut_subcommand("undo", |undo| {
+            undo.about("Undo all changes to an environment's settings after a version. For its flags, use pennon undo --since")
+        }),
+        Kind::KillSwitch => {
+            let is_read = |verb: &&Command| matches!(verb.get_name(), "list" | "get" | "history");
+            empty().subcommands(generic.get_subcommands().filter(is_read).cloned())
+        }
         Kind::Policy => generic.mut_subcommand("put", |put| put.after_help(POLICY_HELP)),
         Kind::Application => generic.after_help(APPLICATION_HELP),
         Kind::Experiment => ExperimentVerb::augment_subcommands(generic),
@@ -264,7 +270,7 @@ mod tests {
         let verbs = "list,get k,put k --value {},delete k,history k,diff k,undo k --to 1";
         for spec in KINDS
             .iter()
-            .filter(|spec| !matches!(spec.kind, Kind::Token | Kind::Pending))
+            .filter(|spec| !matches!(spec.kind, Kind::Token | Kind::Pending | Kind::KillSwitch))
         {
             for verb in verbs.split(',') {
                 let scoped = spec.kind.is_scoped();

@@ -8,6 +8,7 @@ use pennon_client::api::{
 };
 use pennon_raft_store::command::Kind;
 
+use crate::commands::review::Review;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::input::values::{EnvArgs, percent, seconds};
@@ -28,6 +29,9 @@ pub enum ExperimentVerb {
         ending: Ending,
         /// The variant to serve
         variant: String,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Show the verdict, lift and intervals of an experiment
     Results {
@@ -123,6 +127,9 @@ pub struct Start {
     /// The hypothesis
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     why: WriteArgs,
 }
@@ -153,7 +160,7 @@ impl Target {
     async fn act(
         &self,
         asking: &Asking,
-        operation: impl WriteOperation<Response = Written>,
+        operation: impl WriteOperation<Response = Written> + Clone,
         why: &WriteArgs,
         done: &str,
     ) -> Result<(), Failure> {
@@ -201,7 +208,8 @@ impl ExperimentVerb {
                 });
                 let target = &start.target;
                 let operation = ops::StartExperiment::new(&target.env.env, &target.key, &body);
-                let started = target.act(asking, operation, &start.why, "started").await;
+                let why = start.why.with_review(Review::Ask { yes: start.yes });
+                let started = target.act(asking, operation, &why, "started").await;
                 if started
                     .as_ref()
                     .is_err_and(|one| one.exit() == Exit::Conflict)
@@ -221,13 +229,24 @@ impl ExperimentVerb {
                     .late(ending.late);
                 target.act(asking, stop, &ending.why, "stopped").await
             }
-            Self::Ship { ending, variant } => {
+            Self::Ship {
+                ending,
+                variant,
+                yes,
+            } => {
                 let (target, done) = (&ending.target, format!("shipped {variant}"));
                 let body = build!(ExperimentShip { variant });
                 let ship = ops::ShipExperiment::new(&target.env.env, &target.key, &body)
                     .backend(ending.backend.backend.as_deref())
                     .late(ending.late);
-                target.act(asking, ship, &ending.why, &done).await
+                target
+                    .act(
+                        asking,
+                        ship,
+                        &ending.why.with_review(Review::Ask { yes }),
+                        &done,
+                    )
+                    .await
             }
             Self::Results {
                 target,

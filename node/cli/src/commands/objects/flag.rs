@@ -1,4 +1,4 @@
-//! `pennon flag create`, `enable` and `disable`.
+//! The verbs of `pennon flag`, and `create`.
 
 use clap::{Args, Subcommand};
 
@@ -7,9 +7,9 @@ use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::Kind;
 use serde_json::{Map, Value, json};
 
-use crate::commands::edit::PolicyArgs;
 use crate::commands::edit::flag::EditVerb;
 use crate::commands::projects::{CleanupCommand, LabelArgs};
+use crate::commands::switch::{DisableCommand, EnableCommand};
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
 use crate::input::document;
@@ -21,22 +21,13 @@ pub enum FlagVerb {
     /// Create a flag from options
     Create(CreateCommand),
     /// Enable a flag in an environment
-    Enable(SwitchCommand),
-    /// Disable a flag in an environment, so that it serves its off variant
-    Disable(SwitchCommand),
+    Enable(EnableCommand),
+    /// Disable flags in an environment, so that they serve their off variant
+    Disable(DisableCommand),
     /// List the flags that are overdue, unused or fully rolled out in all environments
     Cleanup(CleanupCommand),
     #[command(flatten)]
     Edit(EditVerb),
-}
-
-#[derive(Args, Debug)]
-pub struct SwitchCommand {
-    #[command(flatten)]
-    policy: PolicyArgs,
-
-    #[command(flatten)]
-    why: WriteArgs,
 }
 
 #[derive(Args, Debug)]
@@ -83,7 +74,6 @@ pub struct CreateCommand {
 
 impl FlagVerb {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        let on = matches!(self, Self::Enable(_));
         match self {
             Self::Edit(verb) => verb.run(asking).await,
             Self::Cleanup(command) => command.run(asking).await,
@@ -91,10 +81,8 @@ impl FlagVerb {
                 let place = ObjectName::new(Kind::Flag.as_str(), None, &command.key);
                 write::create(asking, &place, &command.value()?, &command.why).await
             }
-            Self::Enable(args) | Self::Disable(args) => {
-                let PolicyArgs { flag, scope } = &args.policy;
-                write::switch(asking, &scope.env, flag, on, &args.why).await
-            }
+            Self::Enable(command) => command.run(asking).await,
+            Self::Disable(command) => command.run(asking).await,
         }
     }
 }

@@ -10,7 +10,7 @@ use pennon_editing::edits::list;
 use pennon_editing::present::diff;
 use pennon_evaluator::Setting;
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::values::ExperimentConfig;
+use pennon_raft_store::values::{ExperimentConfig, KillSwitch};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
@@ -161,6 +161,10 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
             VERSION,
             UPDATED,
         ],
+        Kind::KillSwitch => &[(
+            "RECORD",
+            Stored(|item| value::<KillSwitch>(item).to_string().into()),
+        )],
         Kind::Policy => &[STATE, VERSION, UPDATED, SERVES, ACTIVITY],
         _ => &[VERSION, UPDATED, ("VALUE", Stored(stored_value))],
     };
@@ -384,6 +388,7 @@ pub fn serves(flag: &FlagDescription) -> Cell {
 }
 
 fn activity(flag: &FlagDescription) -> Cell {
-    let all = flag.activity.iter().map(|one| one.text.as_str());
+    let activity = flag.activity.iter().map(|one| one.text.as_str());
+    let all = flag.kill_switch.as_deref().into_iter().chain(activity);
     Vec::from_iter(all).join("; ").into()
 }

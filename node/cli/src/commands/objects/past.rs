@@ -12,6 +12,7 @@ use pennon_client::Version;
 use pennon_client::api::{Expected, Object, ObjectName, Replaced, ops};
 use serde_json::{Value, json};
 
+use crate::commands::review::Review;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::differ::{self, print_lines};
@@ -43,7 +44,7 @@ pub struct RevertCommand {
 
     /// Version to go back to
     #[arg(long, value_name = "VERSION")]
-    to: Version,
+    pub to: Version,
 
     /// Fail unless the object is currently at this version
     #[arg(long, value_name = "VERSION")]
@@ -118,7 +119,10 @@ impl RevertCommand {
             None => write::current(asking, place).await?,
         };
         let value = then.value.unwrap_or_default();
-        let why = self.why.or(format!("revert to version {}", self.to));
+        let why = self
+            .why
+            .with_review(Review::Print)
+            .or(format!("revert to version {}", self.to));
         let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);
         let put = write::put(asking, place, &value, Some(precondition), &why).await;
         put.map_err(|failure| match failure.current_version() {

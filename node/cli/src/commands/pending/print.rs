@@ -87,8 +87,9 @@ fn reasons(change: &PendingChange, guards: Option<GuardStatuses>) -> Vec<String>
         return stored.into_iter().chain(evidence).collect();
     };
     // The current readings replace the stored ones, unless they do not explain the hold.
-    let is_explained =
-        change.state == PendingState::Active && items.iter().any(|one| one.verdict != "safe");
+    let is_explained = change.state == PendingState::Active
+        && !change.is_idle
+        && items.iter().any(|one| one.verdict != "safe");
     let lines = items.iter().map(|one| {
         format!(
             "Guard {} ({}): {}",
@@ -119,6 +120,19 @@ pub(super) fn list(asking: &Asking, found: &[(Object, PendingChange)]) -> Result
         Vec::from([object.key.clone(), status(change), change.summary(), author].map(Cell::from))
     });
     print_rows(asking, &["ID", "STATE", "CHANGE", "AUTHOR"], rows)
+}
+
+/// Prints where a change stands.
+pub(super) async fn status_of(asking: &Asking, id: &str) -> Result<(), Failure> {
+    let object = asking
+        .get(&ObjectName::new(Kind::Pending.as_str(), None, id))
+        .await?;
+    let change: PendingChange = decode(&object.value)?;
+    asking.terminal.line(shown(&format!(
+        "{id} ({}): {}",
+        change.summary(),
+        status(&change)
+    )))
 }
 
 /// Shows one change, and returns the version that was shown.
@@ -154,6 +168,12 @@ pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> 
         .diffs
         .iter()
         .try_for_each(|diff| print_diff(terminal, &object_name(&diff.object), &diff.lines))?;
+    if !review.differences.is_empty() {
+        terminal.line("\nThis differs from what it showed:")?;
+    }
+    for diff in &review.differences {
+        print_diff(terminal, &object_name(&diff.object), &diff.lines)?;
+    }
     warnings::report(terminal, &review.warnings);
     terminal.line("")?;
     let rows = change.timeline.iter().map(|event| {

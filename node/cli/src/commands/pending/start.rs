@@ -6,6 +6,7 @@ use pennon_raft_store::values::{Ramp, RolloutGuard};
 use serde_json::json;
 
 use super::{PolicyArgs, report};
+use crate::commands::review::Review;
 use crate::commands::write::WriteArgs;
 use crate::failure::Failure;
 use crate::input::values::{finite, percent, seconds};
@@ -48,6 +49,9 @@ pub struct StartArgs {
     /// Roll back if a step is held for this long [default: never]
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     hold_max: Option<u32>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     why: WriteArgs,
 }
@@ -201,7 +205,11 @@ impl StartArgs {
             name => Some(format!("--{}", name.replace('_', "-"))),
         };
         let start = ops::StartRollout::new(&scope.env, flag, &json!(self.ramp()?));
-        let started = self.why.send(asking, start).await;
+        let started = self
+            .why
+            .with_review(Review::Ask { yes: self.yes })
+            .send(asking, start)
+            .await;
         let started = started.map_err(|failure| failure.with_places(option))?;
         report(asking, &started.json(), &started).await
     }

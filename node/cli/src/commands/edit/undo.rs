@@ -1,0 +1,84 @@
+//! `pennon undo`.
+
+use clap::Args;
+use pennon_client::api::{PreviewRequest, UndoEdit, UndoSinceEdit};
+use pennon_evaluator::Code;
+
+use super::ReviewArgs;
+use crate::failure::Failure;
+use crate::input::values::past_time;
+use crate::remote::connection::Asking;
+
+#[derive(Args, Debug)]
+pub struct UndoCommand {
+    /// Version of the change, from pennon audit
+    #[arg(required_unless_present = "since")]
+    version: Option<u64>,
+    /// Only the objects with this key
+    #[arg(long)]
+    key: Option<String>,
+    /// Only the objects in this environment
+    #[arg(short, long)]
+    env: Option<String>,
+    /// Also lift the kill switches that came later, except holds
+    #[arg(long)]
+    force: bool,
+    /// Undo all changes to the environment's policies and segments after this time or version, such as 2h. Kill switches stay
+    #[arg(long, value_name = "TIME", value_parser = past_time, requires = "env", conflicts_with_all = ["version", "key", "force"])]
+    since: Option<String>,
+    /// With --since, only the flags and segments of this project
+    #[arg(
+        long,
+        value_name = "NAME",
+        requires = "since",
+        conflicts_with = "version"
+    )]
+    project: Option<String>,
+    #[command(flatten)]
+    review: ReviewArgs,
+}
+
+impl UndoCommand {
+    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        let Some(since) = self.since else {
+            let version = self.version.unwrap_or_default();
+            let undo = build!(UndoEdit {
+                version,
+                key: self.key,
+                environment: self.env,
+                force: self.force.then_some(true)
+            });
+            let request = build!(PreviewRequest { undo: Some(undo) });
+            let saved = self
+                .review
+                .save(asking, request, &format!("undo version {version}"), &[])
+                .await;
+            return saved.map_err(
+                |failure| match failure.is(Code::KillSwitch) && !self.force {
+                    true => failure.hint(
+                        "To lift it, run pennon flag enable or, unless it is held, add --force.",
+                    ),
+                    false => failure,
+                },
+            );
+        };
+        let version = since.parse().ok();
+        let summary = match version {
+            Some(version) => format!("undo all changes after version {version}"),
+            None => format!(
+                "undo all changes since {}Z",
+                since.split(['.', 'Z']).next().unwrap_or_default()
+            ),
+        };
+        let period = build!(UndoSinceEdit {
+            environment: self.env.unwrap_or_default(),
+            time: Some(since).filter(|_| version.is_none()),
+            version,
+            project: self.project
+        });
+        let request = build!(PreviewRequest {
+            undo_since: Some(period)
+        });
+        self.review.save(asking, request, &summary, &[]).await
+    }
+}

@@ -1,0 +1,139 @@
+//! Shows the node's review of a write, and asks whether to go on.
+
+use std::time::Duration;
+
+use pennon_client::api::{DryRun, Preview, WriteOperation};
+use pennon_evaluator::Code;
+use pennon_raft_store::command::Kind;
+
+use super::write::WriteArgs;
+use crate::failure::Failure;
+use crate::output::differ::print_diff;
+use crate::output::terminal::{Terminal, agree, ask_reason, is_interactive, object_name, shown};
+use crate::output::warnings;
+use crate::remote::connection::Asking;
+
+/// How long a command that does not ask waits for its review.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// What precedes a write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Review {
+    /// Nothing: the command has its own review, only creates something, or is a kill switch.
+    #[default]
+    None,
+    /// The review, on stderr.
+    Print,
+    /// On a terminal, the review and, unless `yes`, the question.
+    Ask { yes: bool },
+}
+
+impl Review {
+    /// Returns the options to write with.
+    pub(super) async fn run<O: WriteOperation + Clone>(
+        self,
+        asking: &Asking,
+        why: &WriteArgs,
+        operation: &O,
+    ) -> Result<WriteArgs, Failure> {
+        let is_wanted = match self {
+            Self::None => false,
+            Self::Print => asking.terminal.is_table(),
+            Self::Ask { .. } => is_interactive(),
+        };
+        if !is_wanted || why.is_dry_run() {
+            return Ok(why.clone());
+        }
+        let dry_run = asking.question(DryRun::new(why.on(operation.clone())));
+        let Self::Ask { yes } = self else {
+            match tokio::time::timeout(WAIT_MAX, dry_run).await {
+                Ok(Ok(preview)) => print_aside(preview.into_inner())?,
+                // The write fails in the same way, and says more.
+                Ok(Err(_)) => {}
+                Err(_) => asking
+                    .terminal
+                    .note("note: the review took too long, and is left out"),
+            }
+            return Ok(why.clone());
+        };
+        let preview = dry_run.await?.into_inner();
+        print_aside(preview.clone())?;
+        confirm(why, &preview, yes, false)
+    }
+}
+
+fn print_aside(mut preview: Preview) -> Result<(), Failure> {
+    preview.summary = None;
+    preview
+        .warnings
+        .retain(|one| !one.is(Code::ApprovalRequired));
+    // A webhook has a secret, which does not belong in the log of a job.
+    preview
+        .diffs
+        .retain(|diff| !diff.object.kind.parse().is_ok_and(Kind::is_operational));
+    print(&Terminal::aside(), &preview)
+}
+
+/// Asks in a protected environment, where an approval can be requested, or `always`. Returns the options to write with.
+pub(super) fn confirm(
+    why: &WriteArgs,
+    preview: &Preview,
+    yes: bool,
+    always: bool,
+) -> Result<WriteArgs, Failure> {
+    let mut why = why.clone();
+    // The write will say what is missing.
+    if yes || preview.allowed == Some(false) {
+        return Ok(why);
+    }
+    let is_protected = !preview.protected.is_empty() && is_interactive();
+    let requests = lacks_approval(&why, preview) && is_interactive();
+    if !(always || is_protected || requests) {
+        return Ok(why);
+    }
+    let mut question = if requests {
+        "Request approval?"
+    } else {
+        "Save?"
+    }
+    .to_owned();
+    if is_protected {
+        question = format!("{} is protected. {question}", preview.protected.join(", "));
+    }
+    agree(&question, "nothing was changed; use --yes to save")?;
+    why.request_approval |= requests;
+    match is_protected && why.reason.is_none() {
+        true => Ok(why.or(ask_reason()?)),
+        false => Ok(why),
+    }
+}
+
+/// Whether the write would be refused for lack of an approval.
+pub(super) fn lacks_approval(why: &WriteArgs, preview: &Preview) -> bool {
+    preview.needs_approval == Some(true) && !why.is_deferred() && !why.is_override
+}
+
+pub(super) fn print(terminal: &Terminal, preview: &Preview) -> Result<(), Failure> {
+    if let Some(summary) = &preview.summary {
+        terminal.line(shown(summary))?;
+    }
+    for diff in &preview.diffs {
+        print_diff(terminal, &object_name(&diff.object), &diff.lines)?;
+    }
+    for effect in &preview.effects {
+        terminal.line(terminal.wrap(&shown(&effect.lines.join("\n  "))))?;
+        for one in &effect.subjects {
+            let [before, after] = [&one.before, &one.after]
+                .map(|variant| variant.as_deref().unwrap_or("default in code"));
+            terminal.line(shown(&format!(
+                "  {}: {before} -> {after}",
+                one.subject_key
+            )))?;
+        }
+    }
+    if let more @ 1.. = preview.effects_total.saturating_sub(preview.effects.len()) {
+        terminal.line(format!("{more} more flags are affected"))?;
+    }
+    warnings::report(terminal, &preview.warnings);
+    Ok(())
+}

@@ -1,0 +1,213 @@
+//! `pennon flag enable` and `disable`.
+
+use clap::{ArgGroup, Args};
+use pennon_client::admin::Response;
+use pennon_client::api::{FlagSelection, ObjectName, Written, ops};
+use pennon_evaluator::Code;
+use pennon_evaluator::lint::Warning;
+use pennon_raft_store::level::KILL_SWITCHES;
+
+use super::delivery;
+use super::edit::PolicyArgs;
+use super::review::Review;
+use super::write::{self, WriteArgs, send};
+use crate::failure::{Exit, Failure};
+use crate::input::values::EnvArgs;
+use crate::output::terminal::{Paint, shown};
+use crate::output::warnings;
+use crate::remote::connection::Asking;
+use crate::remote::{describe, hints};
+
+#[derive(Args, Debug)]
+pub struct EnableCommand {
+    #[command(flatten)]
+    policy: PolicyArgs,
+
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("selection").args(["flags", "tag", "project"]).required(true).multiple(true))]
+#[command(after_help = "Examples:
+  pennon flag disable new-search --env production --reason INC-7
+  pennon flag disable --tag checkout --env production --hold --reason INC-8
+
+It records who disabled each flag, when and why. Several flags are disabled in one version.")]
+pub struct DisableCommand {
+    /// Keys of the flags
+    #[arg(value_name = "FLAG")]
+    flags: Vec<String>,
+
+    /// The flags with this tag that have a policy in the environment
+    #[arg(long)]
+    tag: Option<String>,
+
+    /// The flags of this project that have one; with --tag, a flag needs both
+    #[arg(long, value_name = "NAME")]
+    project: Option<String>,
+
+    /// Refuse every write that would undo this, until pennon flag enable
+    #[arg(long, conflicts_with_all = ["at", "request_approval"])]
+    hold: bool,
+
+    #[command(flatten)]
+    scope: EnvArgs,
+
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+impl EnableCommand {
+    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        let PolicyArgs { flag, scope } = &self.policy;
+        let enable = ops::EnableFlag::new(&scope.env, flag);
+        let sent = send(asking, enable, &self.why.with_review(Review::Print)).await;
+        let answer = hints::at(asking, &ObjectName::policy(&scope.env, flag), sent).await?;
+        let state = asking.terminal.paint("enabled", Paint::Good);
+        report(asking, &scope.env, flag, &state, &answer)?;
+        if asking.terminal.is_table() && answer.previous_version != Some(answer.version) {
+            serves(asking, &scope.env, flag).await;
+        }
+        Ok(())
+    }
+}
+
+impl DisableCommand {
+    pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        let is_selection = self.tag.is_some() || self.project.is_some();
+        let disabled = match &self.flags[..] {
+            [flag] if !is_selection => self.disable(asking, flag, self.hold).await,
+            _ => self.disable_all(asking).await,
+        };
+        // A node of an earlier release knows only the plain form.
+        let is_unknown = disabled
+            .as_ref()
+            .is_err_and(|why| why.is(Code::UnknownPath) || why.is(Code::Validation));
+        if !is_unknown || is_selection || !self.hold && self.flags.len() == 1 {
+            return disabled;
+        }
+        if asking
+            .admin
+            .cluster()
+            .await
+            .is_ok_and(|cluster| cluster.feature_level >= KILL_SWITCHES)
+        {
+            return disabled;
+        }
+        asking
+            .terminal
+            .note("note: this node is not upgraded, so the flags are disabled one by one");
+        for flag in &self.flags {
+            self.disable(asking, flag, false).await?;
+        }
+        if self.hold { Err(not_held()) } else { Ok(()) }
+    }
+
+    fn state(&self, asking: &Asking) -> String {
+        asking.terminal.paint("disabled", Paint::Warn)
+    }
+
+    /// Says whether a hold that was asked for is in force.
+    fn check_hold(&self, asking: &Asking, warnings: &[Warning]) -> Result<(), Failure> {
+        if warnings.iter().any(|one| one.is(Code::NotHeld)) {
+            return Err(not_held());
+        }
+        if asking.terminal.is_table() {
+            asking.terminal.line("held until pennon flag enable")?;
+        }
+        Ok(())
+    }
+
+    async fn disable(&self, asking: &Asking, flag: &str, hold: bool) -> Result<(), Failure> {
+        let environment = &self.scope.env;
+        let disable = ops::DisableFlag::new(environment, flag).hold(hold.then_some(true));
+        let sent = send(asking, disable, &self.why).await;
+        let answer = hints::at(asking, &ObjectName::policy(environment, flag), sent).await?;
+        let reported = report(asking, environment, flag, &self.state(asking), &answer);
+        if hold {
+            self.check_hold(asking, &answer.warnings)?;
+        }
+        reported
+    }
+
+    async fn disable_all(&self, asking: &Asking) -> Result<(), Failure> {
+        let selection = build!(FlagSelection {
+            flags: Some(self.flags.clone()),
+            tag: self.tag.clone(),
+            project: self.project.clone()
+        });
+        let environment = &self.scope.env;
+        let disable =
+            ops::DisableFlags::new(environment, &selection).hold(self.hold.then_some(true));
+        let written = send(asking, disable, &self.why).await?;
+        let terminal = &asking.terminal;
+        if terminal.is_table() {
+            for result in &written.results {
+                let already = if result.previous_version == Some(result.version) {
+                    "already "
+                } else {
+                    ""
+                };
+                let flag = shown(&result.object.key);
+                terminal.line(format!(
+                    "{flag}: {already}{} in {}",
+                    self.state(asking),
+                    shown(environment)
+                ))?;
+            }
+            terminal.line(format!("all at version {}", written.version))?;
+            warnings::report(terminal, &written.warnings);
+        } else {
+            terminal.value(&written.json())?;
+        }
+        if self.hold {
+            self.check_hold(asking, &written.warnings)?;
+        }
+        delivery::report(asking, written.into_inner().delivery)
+    }
+}
+
+fn not_held() -> Failure {
+    Failure::new(
+        Exit::CheckFailed,
+        "disabled, but not held; repeat the command once all nodes are upgraded",
+    )
+}
+
+fn report(
+    asking: &Asking,
+    environment: &str,
+    flag: &str,
+    state: &str,
+    answer: &Response<Written>,
+) -> Result<(), Failure> {
+    let place = shown(environment);
+    write::report(asking, flag, answer, |versions| match versions {
+        (Some(previous), new) if previous == new => {
+            format!("already {state} in {place}, version {new}")
+        }
+        (Some(previous), new) => format!("{state} in {place}, version {previous} -> {new}"),
+        (None, new) => format!("{state} in {place}, policy created at version {new}"),
+    })
+}
+
+/// Says what a flag serves that was just enabled without targeting, or in vain.
+async fn serves(asking: &Asking, environment: &str, flag: &str) {
+    // The write is done whether or not this read succeeds.
+    let described = describe::flags(asking, environment, &[flag.into()]).await;
+    for one in described.into_iter().flatten() {
+        let note = match one.state.as_str() {
+            "archived" => format!(
+                "the flag is archived, so callers still get the default in their code. To \
+                 restore it: pennon flag archive {flag} --restore"
+            ),
+            _ if one.summary == one.default => format!(
+                "the flag has no rules or targets, and serves {} to all subjects",
+                one.default
+            ),
+            _ => continue,
+        };
+        asking.terminal.note(shown(&note));
+    }
+}
