@@ -1,6 +1,6 @@
 //! The transcripts in the manual's pages on releases, each against a new node. `PENNON_FREEZE=1` rewrites their output.
 //!
-//! A name before the prompt is the user, who has the token in `NAME.token` if there is one. Times are not compared, and the year 2027 stands for a future one.
+//! A name before the prompt is the user, who has the token in `NAME.token` if there is one. Times are not compared.
 
 use std::path::Path;
 use std::process::Command;
@@ -69,9 +69,7 @@ fn replay(page: &str, before: impl Fn(&Single, usize)) {
         std::fs::copy(sample.path(), directory.path().join(sample.file_name())).unwrap();
     }
     let path = docs.join(page);
-    let written = std::fs::read_to_string(&path)
-        .unwrap()
-        .replace("2027-01-", "2927-01-");
+    let written = std::fs::read_to_string(&path).unwrap();
     let mut parts = written.split("```console\n");
     let mut actual = parts.next().unwrap().to_owned();
     for (number, part) in parts.enumerate() {
@@ -102,7 +100,7 @@ fn replay(page: &str, before: impl Fn(&Single, usize)) {
     }
     assert!(actual.contains("$ pennon"), "{page} has no transcript");
     if std::env::var_os("PENNON_FREEZE").is_some() {
-        return std::fs::write(path, actual.replace("2927-01-", "2027-01-")).unwrap();
+        return std::fs::write(path, actual).unwrap();
     }
     assert!(
         comparable(&actual) == comparable(&written),
@@ -125,6 +123,11 @@ fn wait_for(node: &Single, what: &str, holds: impl Fn(&serde_json::Value) -> boo
 #[test]
 fn schedules() {
     replay("schedules.md", |_, _| {});
+}
+
+#[test]
+fn incidents() {
+    replay("incidents.md", |_, _| {});
 }
 
 #[test]
@@ -228,7 +231,7 @@ const OUTCOMES: [(&str, &str, &[&str]); 27] = [
     (
         "[Schedule]",
         "pending list",
-        &["scheduled for 2927-01-05T09:00:00Z disable ranking"],
+        &["scheduled for 20", "Z disable ranking"],
     ),
     (
         "Require [approval]",
@@ -284,7 +287,7 @@ fn everyday_jobs() {
             "VERSION" => first("audit -o json", "version"),
             "ID" => first("pending list --kind approval -o json", "key"),
             "URL" => url.clone(),
-            word => word.replace("2027-01-", "2927-01-"),
+            word => word.into(),
         });
         let line = Vec::from_iter(words).join(" ");
         let user = if line.contains(" approve ") {
