@@ -4,8 +4,6 @@
 //! differs from that is a committed edit. A part in which only the cluster differs is drift.
 
 mod base;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeSet;
 

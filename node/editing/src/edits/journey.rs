@@ -2,7 +2,10 @@
 //!
 //! After each step, for a fixed set of subjects, the `check_*` functions must hold. A new kind of edit adds a [`Step`].
 
+mod enables;
+mod files;
 mod imported;
+mod incidents;
 mod projects;
 mod releases;
 mod world;

@@ -64,6 +64,7 @@ pub(super) struct World {
     /// Who takes the steps.
     pub(super) caller: Caller,
     manner: Manner,
+    origin: Origin,
     index: u64,
     /// The vendor's form of the flag, if it came from one.
     imported: Option<Arc<Translation>>,
@@ -83,7 +84,7 @@ pub(super) fn policy_id(environment: &str) -> ObjectId {
     ObjectId::policy(environment.parse().unwrap(), FLAG)
 }
 
-fn write(object: ObjectId, operation: Operation) -> RequestedWrite {
+pub(super) fn write(object: ObjectId, operation: Operation) -> RequestedWrite {
     RequestedWrite::new(object, operation, Expected::Any)
 }
 
@@ -98,6 +99,7 @@ impl World {
             now_ms: 1_000,
             caller: Caller::Operator,
             manner: Manner::Direct,
+            origin: Origin::new("journey", None),
             index: 0,
             imported: None,
             history: Vec::new(),
@@ -128,11 +130,16 @@ impl World {
         world
     }
 
-    /// The same with an admin token, and an environment that requires approval.
-    pub(super) fn with_approvals(mut self, environment: &str, planted: Option<Planted>) -> Self {
+    pub(super) fn with_planted(mut self, planted: Option<Planted>) -> Self {
         self.machine = self
             .machine
             .with_features(Features::THIS.with_planted(planted));
+        self
+    }
+
+    /// The same with an admin token, and an environment that requires approval.
+    pub(super) fn with_approvals(mut self, environment: &str, planted: Option<Planted>) -> Self {
+        self = self.with_planted(planted);
         self.issue_token();
         let object = ObjectId::environment_object(environment);
         self.commit(vec![put(object, json!({"require_approval": true}))])
@@ -188,6 +195,42 @@ impl World {
         let done = self.take(environment, step);
         self.manner = Manner::Direct;
         done
+    }
+
+    /// Commits with more facts in the origin.
+    pub(super) fn commit_with(
+        &mut self,
+        writes: Vec<RequestedWrite>,
+        mark: impl FnOnce(&mut Origin),
+    ) -> Option<Done> {
+        let plain = self.origin.clone();
+        mark(&mut self.origin);
+        let done = self.commit(writes);
+        self.origin = plain;
+        done
+    }
+
+    /// The changes of an object after a version, from the newest.
+    pub(super) fn lines(&self, object: &ObjectId, since: u64) -> Vec<api::HistoryLine> {
+        let changes = self.history.iter().rev().flat_map(|entry| entry.iter());
+        let own =
+            changes.filter(|(change, _)| change.object == *object && change.version.get() > since);
+        own.map(|(change, before)| {
+            build!(api::HistoryLine {
+                version: change.version,
+                previous_version: change.previous,
+                origin: build!(api::Origin {
+                    from_files: change.origin.from_files(),
+                    agreed: change.origin.agreed()
+                }),
+                before: before.clone(),
+                value: change
+                    .value
+                    .as_deref()
+                    .map(|text| serde_json::from_str(text).unwrap())
+            })
+        })
+        .collect()
     }
 
     pub(super) fn flag(&self) -> Flag {
@@ -471,7 +514,13 @@ impl World {
                 value => put(object, value),
             }
         });
-        self.commit(writes.collect()).unwrap();
+        let base = |origin: &mut Origin| {
+            review
+                .base
+                .into_iter()
+                .for_each(|base| origin.set_base(base))
+        };
+        self.commit_with(writes.collect(), base).unwrap();
         Some(Done {
             warnings: review.warnings.clone(),
             review: Some(review),
@@ -488,12 +537,7 @@ impl World {
             });
             writes = vec![PendingAction::Create(change.into()).into_write("new", Expected::Any)];
         }
-        let origin = Origin {
-            actor: "journey".into(),
-            request: None,
-            reason: None,
-        };
-        let mut request = Request::new(writes, origin);
+        let mut request = Request::new(writes, self.origin.clone());
         if self.caller.token().is_some() {
             request.writes.extend(self.caller.relies_on(&self.machine));
         }
