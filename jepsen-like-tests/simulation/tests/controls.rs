@@ -82,6 +82,7 @@ fn each_planted_bug_in_pending_changes_is_seen() {
         ("Unapproved", "skips-approval"),
         ("AfterStop", "ignores-cancel"),
         ("AfterStop", "ignores-kill-switch"),
+        ("Lifted", "ignores-kill-switch"), // I14
         ("Unreviewed", "ignores-review"),
         ("DisableLost", "suspends-disables"),
         ("Reopened", "reopens-windows"),

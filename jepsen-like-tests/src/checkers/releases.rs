@@ -1,6 +1,8 @@
 //! I13: each step of a pending change is applied once, only after its approval, and never after a cancellation or a kill
 //! switch. It judges the policy's own history against what the client was told, not the timeline of the change.
 //! A change does only what its approver saw, a scheduled disable always happens, and no late enable follows it.
+//!
+//! I14: a held flag is off until an explicit enable.
 
 use super::{Complaints, Verdict};
 
@@ -23,6 +25,36 @@ pub enum Rule {
     Reopened,
     /// An enable neither ran nor was recorded as lapsed.
     Untraced,
+    /// Something other than an explicit enable lifted a hold.
+    Lifted,
+}
+
+/// A flag that was disabled with a hold, and then written in every way.
+#[derive(Clone, Debug, Default)]
+pub struct Hold {
+    /// The flag.
+    pub flag: String,
+    /// The version of the acknowledged disable.
+    pub held: u64,
+    /// The version of the explicit enable in the policy's history.
+    pub enabled: Option<u64>,
+    /// The versions at which its history has the flag on, deleted, archived or with another off value.
+    pub lifts: Vec<u64>,
+}
+
+/// Judges the holds of a run.
+pub fn check_holds(holds: &[Hold]) -> Verdict<Rule> {
+    let mut complaints = Complaints::default();
+    for hold in holds {
+        let period = hold.held..hold.enabled.unwrap_or(u64::MAX);
+        if hold.lifts.iter().any(|version| period.contains(version)) {
+            complaints.add(Rule::Lifted, format!("{hold:?}"));
+        }
+    }
+    complaints.verdict(|| match holds.len() {
+        0 => Verdict::Unknown("no flag was held".into()),
+        count => Verdict::Valid(format!("{count} holds")),
+    })
 }
 
 /// A scheduled enable and a later scheduled disable of one flag.

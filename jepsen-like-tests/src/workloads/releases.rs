@@ -1,5 +1,6 @@
 //! Requests, approves, cancels and kills pending changes in an environment that requires approval.
 
+mod holds;
 mod windows;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +13,7 @@ use tokio::time::sleep;
 
 use self::windows::Disturbance;
 use super::Site;
-use crate::checkers::releases::{Release, Window, check};
+use crate::checkers::releases::{Hold, Release, Window, check, check_holds};
 use crate::failure::{Failure, Result};
 use crate::http1::{Call, Dial};
 
@@ -30,6 +31,7 @@ pub struct Releases {
     client: u32,
     made: Arc<Mutex<Vec<Release>>>,
     windows: Arc<Mutex<Vec<Window>>>,
+    holds: Arc<Mutex<Vec<Hold>>>,
 }
 
 impl Releases {
@@ -41,6 +43,7 @@ impl Releases {
             client,
             made: Arc::default(),
             windows: Arc::default(),
+            holds: Arc::default(),
         }
     }
 
@@ -118,6 +121,8 @@ impl Releases {
                 (round % 3 == 0).then(|| disturbances.next()).flatten()
             {
                 self.window(&format!("window-{round}"), disturbance).await;
+            } else {
+                self.hold(round, &mut random).await;
             }
         }
         Ok(())
@@ -263,10 +268,16 @@ impl Releases {
         for window in &mut windows {
             self.inspect(window).await?;
         }
-        let verdict = check(&releases, &windows);
-        if !verdict.is_valid() {
-            self.site.complain(format!("releases: {verdict}"));
+        let mut said = Vec::new();
+        for verdict in [
+            check(&releases, &windows),
+            check_holds(&self.inspect_holds().await?),
+        ] {
+            if !verdict.is_valid() {
+                self.site.complain(format!("releases: {verdict}"));
+            }
+            said.push(verdict.to_string());
         }
-        Ok(format!("releases: {verdict}"))
+        Ok(format!("releases: {}", said.join("; ")))
     }
 }

@@ -1,0 +1,94 @@
+//! Disables flags with a hold, and keeps trying to lift the holds, so that the attempts meet later leaders.
+
+use std::sync::{MutexGuard, PoisonError};
+
+use rand::RngExt;
+use rand::rngs::StdRng;
+use serde_json::{Value, json};
+
+use super::{ENVIRONMENT, Releases};
+use crate::checkers::releases::Hold;
+use crate::failure::{Failure, Result};
+use crate::http1::Call;
+
+const EXPLICIT: &str = "explicit";
+const HOLDS_MAX: usize = 4;
+
+/// The writes that would lift a hold.
+fn attempts(flag: &str) -> [Value; 4] {
+    let definition = |off: &str, archived: bool| {
+        let value = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": off, "archived": archived});
+        json!({"op": "put", "kind": "flag", "key": flag, "value": value})
+    };
+    [
+        json!({"op": "put", "kind": "policy", "environment": "releases", "key": flag, "value": {"enabled": true, "default": {"variant": "on"}}}),
+        json!({"op": "delete", "kind": "policy", "environment": "releases", "key": flag}),
+        definition("off", true),
+        definition("on", false),
+    ]
+}
+
+impl Releases {
+    fn holds(&self) -> MutexGuard<'_, Vec<Hold>> {
+        self.holds.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Holds another flag, and then writes one of those that were held.
+    pub(super) async fn hold(&self, round: u64, random: &mut StdRng) -> Option<()> {
+        if self.holds().len() < HOLDS_MAX {
+            self.add_hold(format!("held-{round}")).await?;
+        }
+        let holds = self.holds().clone();
+        let flag = &holds[random.random_range(0..holds.len())].flag;
+        for attempt in attempts(flag) {
+            let path = format!("/v1/changes?approval=override&reason=attempt-{round}");
+            self.post("author", path, json!([attempt])).await;
+        }
+        if random.random_ratio(1, 8) {
+            let path =
+                format!("{ENVIRONMENT}/flags/{flag}:enable?approval=override&reason={EXPLICIT}");
+            self.post("author", path, json!({})).await;
+        }
+        Some(())
+    }
+
+    async fn add_hold(&self, flag: String) -> Option<()> {
+        self.create_flag(&flag).await?;
+        let path = format!("{ENVIRONMENT}/flags/{flag}:disable?hold=true");
+        let held = self.post("author", path, json!({})).await?["version"].as_u64()?;
+        self.holds().push(Hold {
+            flag,
+            held,
+            ..Hold::default()
+        });
+        Some(())
+    }
+
+    /// Reads the history of each held flag. The healed cluster holds one more.
+    pub(super) async fn inspect_holds(&self) -> Result<Vec<Hold>> {
+        self.add_hold("held-last".into()).await;
+        let mut holds = self.holds().clone();
+        for hold in &mut holds {
+            let path = format!("/v1/audit?key={}&limit=1000", hold.flag);
+            let history = self.send("author", Call::get(&path), 20).await;
+            let history = history.ok_or_else(|| Failure::new(format!("cannot read {path}")))?;
+            for line in history["items"].as_array().into_iter().flatten() {
+                let (after, version) = (&line["after"], line["version"].as_u64().unwrap_or(0));
+                let is_lifted = match line["kind"].as_str() {
+                    Some("policy") => after["enabled"] != false,
+                    Some("flag") => after["archived"] == true || after["off_variant"] != "off",
+                    _ => false,
+                };
+                if line["reason"]
+                    .as_str()
+                    .is_some_and(|reason| reason.starts_with(EXPLICIT))
+                {
+                    hold.enabled = Some(version);
+                } else if is_lifted {
+                    hold.lifts.push(version);
+                }
+            }
+        }
+        Ok(holds)
+    }
+}
