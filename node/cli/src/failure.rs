@@ -223,6 +223,7 @@ impl Exit {
             (error.slug() == "outcome-unknown", Exit::OutcomeUnknown),
             (error.is_settings(), Exit::Usage),
             (error.is_conflict(), Exit::Conflict),
+            (error.code() == Some(Code::KillSwitch), Exit::Conflict),
             (error.is_not_found(), Exit::NotFound),
             (error.status() == Some(410), Exit::NotFound),
             (
@@ -316,6 +317,9 @@ impl Failure {
                 "An editor can add --request-approval, except to a restore. \
                  An admin can use --override --reason TEXT.",
             ),
+            (Exit::Conflict, _) if failure.is(Code::KillSwitch) => {
+                failure.hint("When the incident is over, run pennon flag enable.")
+            }
             (Exit::Denied, _) if error.status() == Some(401) => failure.hint(
                 "Provide a token with --token-file, --token or PENNON_TOKEN, or run pennon login.",
             ),

@@ -28,6 +28,7 @@ mod help;
 mod history;
 mod import;
 mod import_crossings;
+mod incidents;
 mod input;
 mod large;
 mod managed;

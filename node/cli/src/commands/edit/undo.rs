@@ -17,14 +17,14 @@ pub struct UndoCommand {
     /// Only the objects with this key
     #[arg(long)]
     key: Option<String>,
-    /// Only the objects in this environment
+    /// Only the objects in this environment. With --since, the default is PENNON_ENV
     #[arg(short, long)]
     env: Option<String>,
     /// Also lift the kill switches that came later, except holds
     #[arg(long)]
     force: bool,
     /// Undo all changes to the environment's policies and segments after this time or version, such as 2h. Kill switches stay
-    #[arg(long, value_name = "TIME", value_parser = past_time, requires = "env", conflicts_with_all = ["version", "key", "force"])]
+    #[arg(long, value_name = "TIME", value_parser = past_time, conflicts_with_all = ["version", "key", "force"])]
     since: Option<String>,
     /// With --since, only the flags and segments of this project
     #[arg(
@@ -56,7 +56,7 @@ impl UndoCommand {
             return saved.map_err(
                 |failure| match failure.is(Code::KillSwitch) && !self.force {
                     true => failure.hint(
-                        "To lift it, run pennon flag enable or, unless it is held, add --force.",
+                        "Unless it is held, --force lifts it too.",
                     ),
                     false => failure,
                 },
@@ -70,8 +70,10 @@ impl UndoCommand {
                 since.split(['.', 'Z']).next().unwrap_or_default()
             ),
         };
+        // The variable must not narrow the undo of a version.
+        let environment = self.env.or_else(|| std::env::var("PENNON_ENV").ok());
         let period = build!(UndoSinceEdit {
-            environment: self.env.unwrap_or_default(),
+            environment: environment.ok_or_else(|| Failure::usage("--since needs --env ENV"))?,
             time: Some(since).filter(|_| version.is_none()),
             version,
             project: self.project

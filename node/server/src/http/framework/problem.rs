@@ -305,8 +305,8 @@ static MEANINGS: [Meaning; 27] = [
         slug: Slug::WrongState,
         code: Code::WrongState,
         status: StatusCode::CONFLICT,
-        title: "the state of a pending change does not allow this",
-        explanation: "Nothing was changed. `detail` says where the pending change stands.",
+        title: "the current state does not allow this",
+        explanation: "Nothing was changed. `detail` says where the pending change stands, or quotes the kill switch that the write would lift.",
         schema: "Problem",
     },
     Meaning {
