@@ -111,6 +111,22 @@ async function createToken(cluster, id, token) {
   return secret;
 }
 
+test('a review that the role does not allow cannot be saved', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('flag', 'pay', { ...BOOLEAN, project: 'shop' }));
+  cluster.token = await createToken(cluster, '00000000000a', { kind: 'admin' });
+  const secret = await createToken(cluster, '00000000000b', { kind: 'writer', environments: ['*'], limited_roles: { staging: ['editor:shop'] } });
+  await page.addInitScript((token) => sessionStorage.setItem('pennon-token', token), secret);
+  await ui.open('flags/pay');
+  await page.route(/dry_run=true/, async (route) => {
+    await cluster.write(put('flag', 'pay', { ...BOOLEAN, project: 'ops' }));
+    await route.continue();
+  });
+  await page.getByRole('switch').click();
+  await expect(page.getByRole('dialog')).toContainText('project ops');
+  await expect(page.getByRole('button', { name: 'Turn on' })).toBeDisabled();
+});
+
 test('a project\'s editor creates and selects only the flags of that project', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(
@@ -142,10 +158,10 @@ test('a project\'s editor creates and selects only the flags of that project', a
   const labels = { project: 'shop', owner: 'Zoë', remove_by: '2999-01-31' };
   expect(await valueOf(cluster, 'pay')).toMatchObject({ ...labels, description: 'Payments' });
 
-  // `live` has a policy in production, where this user is only a viewer.
+  // `live` has a policy in production, where this user is only a viewer. They can only turn it off here.
   await ui.open('flags');
-  await ui.sees('Your roles do not cover 2 of them');
-  await ui.click('Select all 1');
+  await ui.sees('Your roles do not cover 1 of them');
+  await ui.click('Select all 2');
   await ui.choose('Action', 'Move');
   await ui.fill('To project', 'ops');
   expect(await ui.refusal('To project')).toContain('needs the editor role for project ops');
@@ -153,6 +169,9 @@ test('a project\'s editor creates and selects only the flags of that project', a
   await ui.fill('Tag name', 'a, b');
   expect(await ui.refusal('Tag name')).toBe('Enter one tag, without commas.');
   await ui.fill('Tag name', 'mine');
+  await ui.click('Review');
+  await expect(page.getByRole('alert')).toContainText('production');
+  await ui.field('Select live').uncheck();
   await ui.click('Review');
   await ui.confirm('Add tag');
   expect(await valueOf(cluster, 'pay')).toMatchObject({ ...labels, tags: ['mine'] });

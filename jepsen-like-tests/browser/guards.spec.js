@@ -13,7 +13,7 @@ test('a guard says what it lacks, and a stopped change says why', async ({ page,
   await ui.fill('Tolerated loss', '12');
   await ui.inspect('guard-form');
   await ui.click('Start rollout');
-  await ui.sees('It rolls back if ok falls.');
+  await ui.sees('Roll back if ok falls');
   await ui.confirm('Start');
   await ui.sees('no exposure has arrived at this step');
 

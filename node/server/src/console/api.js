@@ -10,7 +10,7 @@ import * as json from './json.js';
 
 /**
  * @typedef {Record<string, string | number | boolean | null | undefined>} Query
- * @typedef {{method: string, where: string, text?: string, at?: number}} Request
+ * @typedef {{method: string, where: string, text?: string, at?: number, query?: Query}} Request
  * @typedef {{version: number, previous_version?: number, pending?: string, warnings?: Warning[]}} Outcome What every write returns.
  * @typedef {{code?: string, vendor?: string, quota?: string, reasons?: string[], faults?: Fault[], users?: string[], current?: {updated_by: string}}} Details
  */
@@ -164,17 +164,17 @@ export function requestKey() {
  * @param {Request} request @param {{key: string, reason?: string, at?: string, approval?: string}} conditions
  * @returns {Promise<Outcome>}
  */
-export function write({ method, where, text, at }, { key, reason, ...conditions }) {
+export function write({ method, where, text, at, query }, { key, reason, ...conditions }) {
   /** @type {Record<string, string>} */
   const headers = { 'idempotency-key': key };
   if (at === 0) headers['if-none-match'] = '*';
   else if (at !== undefined) headers['if-match'] = `"${at}"`;
   if (name.get() && !token.get()) headers['pennon-actor'] = bytes(name.get());
-  return send(method, where, { query: { reason, ...conditions }, headers, body: text });
+  return send(method, where, { query: { ...query, reason, ...conditions }, headers, body: text });
 }
 
-/** What a write would do, with its warnings. Nothing is written. @type {(request: Request) => Promise<Preview>} */
-export const dryRun = ({ method, where, text }) => send(method, where, { query: { dry_run: true }, body: text });
+/** What a write would do, now or if it is scheduled for `at`. Nothing is written. @type {(request: Request, at?: string) => Promise<Preview>} */
+export const dryRun = ({ method, where, text, query }, at) => send(method, where, { query: { ...query, at, dry_run: true }, body: text });
 
 /** UTF-8 for a header: a browser takes a character there for a byte. @param {string} text */
 const bytes = (text) => String.fromCharCode(...new TextEncoder().encode(text));

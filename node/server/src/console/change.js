@@ -21,7 +21,8 @@ export const forgetCancelled = () => cancelled.clear();
  * Asks a person, writes, and shows who has it. `plan`: title, about (what it means), label (of the button), after (shown
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
  * request (see `api.write`), environments (whose applications are waited for), objects (where the address of the request
- * does not name them). Returns what was written, or null.
+ * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `view`, `allowed` and
+ * `needs_approval`; only an urgent change can be saved before that). Returns what was written, or null.
  */
 export function change(plan) {
   return new Promise((done) => {
@@ -47,35 +48,65 @@ export function change(plan) {
     const canWait = !plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where);
     const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel');
     const go = h('button', { type: 'submit', class: plan.danger ? 'danger' : 'primary' }, plan.label);
-    const label = () => fill(go, later.value ? 'Schedule change' : plan.label);
-    later.addEventListener('input', label);
-    label();
+    const dueAt = () => later.value && new Date(later.value).toISOString();
     const outcome = h('div', { class: 'outcome', role: 'status' });
     const actions = h('div', { class: 'actions' }, cancel, go);
-    const offerApproval = () => fill(
-      actions, cancel,
+    const approvalNotice = h('p', { class: 'notice', hidden: true }, 'This change needs another person\'s approval.');
+    const approvalButtons = [
       // The Enter key presses the first one.
       h('button', { 'data-approval': 'request', class: 'primary' }, 'Request approval'),
-      mayOverride() && h('button', { 'data-approval': 'override' }, 'Override as admin'),
-    );
+      ...mayOverride() ? [h('button', { 'data-approval': 'override' }, 'Override as admin')] : [],
+    ];
+    const offerApproval = (isNeeded) => {
+      // Replacing the buttons would lose a click that has begun.
+      if (approvalNotice.hidden === isNeeded) fill(actions, cancel, isNeeded ? approvalButtons : go);
+      approvalNotice.hidden = !isNeeded;
+    };
+    const allowSaving = (isAllowed) => {
+      for (const control of [go, ...approvalButtons]) control.disabled = !isAllowed;
+    };
     const setBusy = (isBusy) => {
-      for (const control of [fields, ...actions.children]) control.disabled = isBusy && control !== cancel;
+      fields.disabled = isBusy;
+      allowSaving(!isBusy);
       fill(cancel, isBusy ? 'Stop waiting' : 'Cancel');
     };
-    if (plan.needsApproval) offerApproval();
+    const reviewed = h('div');
+    /** Counts reviews and saves, each of which outdates a review that is still loading. */
+    let started = 0;
+    const showReview = async () => {
+      fill(go, later.value ? 'Schedule change' : plan.label);
+      if (!plan.review) return;
+      started += 1;
+      const number = started;
+      allowSaving(plan.urgent);
+      fill(outcome, h('p', { class: 'about' }, 'Loading the review …'));
+      // Unless a role is missing, the change can be saved after an error, because the node checks the write itself.
+      const failed = (why) => ({ error: why, allowed: why.slug !== 'forbidden' });
+      const { view, allowed, needs_approval: isGated, error } = await plan.review(dueAt()).catch(failed);
+      if (number !== started) return;
+      fill(reviewed, view);
+      fill(outcome, error && (plan.urgent ? h('p', { class: 'about' }, `No review: ${plain(error.message)}`) : problem(error)));
+      offerApproval(isGated === true);
+      allowSaving(plan.urgent || allowed !== false);
+    };
+    later.addEventListener('input', showReview);
+    offerApproval(plan.needsApproval === true);
+    showReview();
     const title = h('h2', null, plan.title);
-    const about = h('div', null, later.value && canWait ? h('p', { class: 'notice' }, '"Apply later" is still set from the review that you cancelled.') : null, plan.about);
+    const about = h('div', null, later.value && canWait ? h('p', { class: 'notice' }, '"Apply later" is still set from the review that you cancelled.') : null, plan.about, reviewed);
     const fields = h(
       'fieldset', null,
-      plan.needsApproval && h('p', { class: 'notice' }, 'This change needs another person\'s approval.'),
+      approvalNotice,
       guarded.length > 0 && h('p', { class: 'notice' }, `The environment ${guarded.join(', ')} is protected.${plan.urgent ? '' : ' Give a reason for this change.'}`),
       h('label', null, 'Reason', reason),
       !api.token.get() && h('label', null, 'Your name', who),
+      plan.fields,
       canWait && h('label', null, `Apply later (optional; ${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`, later),
     );
     const submit = async (event) => {
       event.preventDefault();
-      const [at, approval] = [later.value && new Date(later.value).toISOString(), event.submitter?.dataset.approval];
+      const [at, approval] = [dueAt(), event.submitter?.dataset.approval];
+      started += 1;
       if (!api.token.get()) api.name.set(who.value.trim());
       setBusy(true);
       fill(outcome, h('p', null, 'Saving …'));
@@ -84,7 +115,7 @@ export function change(plan) {
         written = await insist(request, { reason: reason.value.trim(), at, approval }, outcome, ended.signal);
       } catch (why) {
         if (ended.signal.aborted) return;
-        if (why.slug === 'approval-required') offerApproval();
+        if (why.slug === 'approval-required') offerApproval(true);
         fill(outcome, problem(why));
         setBusy(false);
         dialog.scrollTop = dialog.scrollHeight;
@@ -108,7 +139,7 @@ export function change(plan) {
           ? h('p', null, `The change is not applied yet. ${when}`)
           : h('p', { class: 'yes' }, same ? `Unchanged since version ${before}.` : `Saved as version ${written.version}.`),
         warningList(written.warnings),
-        written.pending && canWait && h('p', null, h(
+        written.pending && !request.where.startsWith('v1/pending-changes') && h('p', null, h(
           'a', { href: `#/${place ?? ''}/releases/${encodeURIComponent(written.pending)}`, onclick: () => dialog.close() }, 'View the pending change',
         )),
         plan.after,
@@ -177,8 +208,13 @@ const plain = (message) => message
   .replace('; see faults)', ')')
   .replace(', or in the same change set (POST /v1/changes)', '');
 
-/** The node's warnings about a change. */
-export const warningList = (warnings) => (warnings ?? []).map((one) => h('p', { class: one.pointer ? 'notice pointed' : 'notice' }, faultText(one)));
+/** Whether a warning only informs, and names no risk. */
+export const isNote = ({ code, pointer }) => code === 'note' && !pointer;
+
+/** The node's warnings about a change, and its notes as hints. */
+export const warningList = (warnings) => (warnings ?? []).map((one) => h(
+  'p', { class: isNote(one) ? 'about note' : `notice${one.pointer ? ' pointed' : ''}` }, faultText(one),
+));
 
 /** How many users of an object the message of a problem names. */
 const USERS_NAMED = 3;

@@ -12,7 +12,6 @@ import { badge, card, createLink, environmentBadge, heading, hint, linkTo, notic
 import { picker } from '../ui/picker.js';
 import { act, proceed } from '../ui/review.js';
 import { lackNotice, lackedCreator, lackedEditor, lackedRole } from '../ui/rights.js';
-import { dependentNotices } from '../ui/switch.js';
 import { figures, outlook } from './results.js';
 /** @import { ExperimentConfig, ExperimentResults, FlagConfig } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
@@ -63,17 +62,6 @@ function variantsCard(page, values, flags, keys) {
   return card('Variants', row(picker('Flag', values.flag, keys, choose, { whyNot, owner: values })), choose(values.flag));
 }
 
-/** What else starting or shipping does. It enables a flag without targeting, but not a disabled one. @param {Page} page @param {string} flag */
-async function consequences(page, flag) {
-  await page.refresh();
-  const policy = (await page.store.list('policy', page.env)).get(flag)?.value;
-  return [
-    !policy && notice(`This turns the flag on: ${flag} has no targeting in ${page.env} yet.`),
-    policy && !policy.enabled && notice(`The flag ${flag} stays off. All subjects get its off variant until you turn it on.`),
-    await dependentNotices(page, page.env, flag), unsavedNotice(page.env, flag),
-  ];
-}
-
 /** @param {Page} page */
 async function creation(page) {
   const [flags, metrics, segments] = await Promise.all([page.store.list('flag'), page.store.list('metric'), page.store.list('segment', page.env)]);
@@ -97,11 +85,7 @@ function creationForm(page, { values, reset }, variants, metrics, segments) {
     body.breakdowns = attributes?.split(',').map((/** @type {string} */ name) => name.trim()).filter(Boolean);
     body.metrics = [...new Set([primary, ...body.metrics])];
     if ([...weights].some((one) => one.weight !== 1)) body.weights = [...weights].filter((one) => one.weight > 0);
-    const split = [...weights].map((one) => `${one.variant} ${one.weight}`).join(', ');
-    const about = [
-      `Of the subjects that no earlier rule of ${body.flag} matches, ${body.traffic ?? 100}% take part. Weights: ${split}.`,
-      await consequences(page, body.flag),
-    ];
+    const about = unsavedNotice(page.env, body.flag);
     const where = `${path('environments', page.env, 'experiments', key)}:start`;
     const written = await act(page, page.env, where, { title: `Start ${key} in ${page.env}?`, about, label: 'Start', body });
     if (written) reset();
@@ -133,7 +117,7 @@ function decision(page, where, { state, verdict, control, variants, flag }) {
     select('Variant to ship', body.variant, [...variants].map((one) => one.variant), (name) => { body.variant = name; }),
     button('Ship', async () => act(page, page.env, `${where}:ship`, {
       title: `Ship ${body.variant} in ${page.env}?`, label: 'Ship', body,
-      about: [`The experiment ends, and ${flag} serves ${body.variant} to its audience.`, await consequences(page, flag)],
+      about: [`The experiment ends, and ${flag} serves ${body.variant} to its audience.`, unsavedNotice(page.env, flag)],
     }), { class: 'primary' }),
     state === 'running' && button('Stop', () => act(page, page.env, `${where}:stop`, {
       title: `Stop the experiment in ${page.env}?`, danger: true,

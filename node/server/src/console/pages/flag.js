@@ -9,7 +9,7 @@ import { counted, fill, h, moment } from '../dom.js';
 import { receipts } from '../receipts.js';
 import { mayDisable, mayEdit } from '../session.js';
 import { button, option, select } from '../ui/controls.js';
-import { activityList, describe } from '../ui/description.js';
+import { activityList, describe, killSwitch } from '../ui/description.js';
 import { unsavedNotice } from '../ui/draft.js';
 import { policyDeletions } from '../ui/followers.js';
 import { badge, card, heading, hint, live, notice, row, tabs, watch } from '../ui/layout.js';
@@ -116,7 +116,7 @@ export async function flagPage(page, key, tab) {
     const { result, error } = described;
     if (error) return notice(`Cannot show the rollouts, experiments and pending changes of this flag: ${error.message}`);
     const idle = result && idleText(page.env, policies.get(key)?.value.off_variant ?? now().value.off_variant, result);
-    return [result && activityList(page.env, result), idle && notice(idle)];
+    return [result && [killSwitch(result), activityList(page.env, result)], idle && notice(idle)];
   });
   const edit = !lacked && h('a', { href: page.link('flags', key, 'variants') }, 'Edit details');
   return [header, live(described, () => [facts(page, now().value, described.result, edit), rights()]), status, await tabs(page, ['flags', key], {
@@ -129,6 +129,6 @@ export async function flagPage(page, key, tab) {
     Test: () => [unsavedNotice(page.env, key), tester(page, key)],
     Compare: () => comparison(page, key, flag.value.project),
     Delivery: () => delivery(page, key),
-    History: () => changeList(page, { key }, (line) => line.kind === 'flag' || (line.kind === 'policy' && line.environment === page.env)),
+    History: () => changeList(page, { key }, (line) => line.kind === 'flag' || (['policy', 'kill-switch'].includes(line.kind) && line.environment === page.env)),
   }, tab)];
 }

@@ -6,7 +6,7 @@ import { counted, fill, h } from '../dom.js';
 import { sorted } from '../store.js';
 import { bulkSelection } from '../ui/bulk.js';
 import { input } from '../ui/controls.js';
-import { activityList, describedCells } from '../ui/description.js';
+import { activityList, describedCells, killSwitch } from '../ui/description.js';
 import { Filters, LABELS, labelsIn } from '../ui/filters.js';
 import { badge, createLink, heading, hint, linkTo, pagedTable, refill, row } from '../ui/layout.js';
 import { lackNotice, lackedCreator } from '../ui/rights.js';
@@ -63,7 +63,7 @@ export function ownership({ project, owner, remove_by: date }) {
 const summaryCell = (env, description) => {
   const { state, summary } = description;
   const text = { on: `Serves: ${summary}`, off: `When on: ${summary}`, archived: 'Archived' }[String(state)];
-  return [hint(text ?? `No targeting. When on: ${description.default}`), activityList(env, description)];
+  return [killSwitch(description, ''), hint(text ?? `No targeting. When on: ${description.default}`), activityList(env, description)];
 };
 
 /** @param {Page} page */

@@ -30,9 +30,9 @@ function sentence({ kind, environment, key, op, before, after }) {
   return [`${verb} `, h('b', null, key), environment && ` in ${environment}`];
 }
 
-/** The change that names a change set. Pending changes and experiments mostly follow from another. @param {Json[]} lines */
+/** The change that names a change set. Pending changes, experiments and kill switches mostly follow from another. @param {Json[]} lines */
 const headline = (lines) => lines.find(({ kind, op }) => kind === 'flag' && op === 'delete')
-  ?? lines.find(({ kind, op }) => op === 'create' || !['pending', 'experiment'].includes(kind))
+  ?? lines.find(({ kind, op }) => kind !== 'kill-switch' && (op === 'create' || !['pending', 'experiment'].includes(kind)))
   ?? lines[0];
 
 /** @param {Page} page @param {Json} line */
@@ -60,7 +60,7 @@ const takesVariants = ({ kind, op, before, after }) => kind === 'flag'
 /** The opened entry. @param {Page} page @param {Json[]} lines Those that are shown. @param {Json[]} all */
 async function entryBody(page, lines, all) {
   const [{ version }] = lines;
-  const isUndoable = (/** @type {Json} */ { kind }) => !['token', 'experiment', 'pending'].includes(kind);
+  const isUndoable = (/** @type {Json} */ { kind }) => !['token', 'experiment', 'pending', 'kill-switch'].includes(kind);
   // If the rights cannot be read, the node still checks them.
   const judge = (/** @type {Json[]} */ some) => Promise.all(some.map((line) => isUndoable(line) && mayUndo(page, line).catch(() => true)));
   const [allowed, allowedOfAll] = await Promise.all([judge(lines), judge(all.filter(isUndoable))]);

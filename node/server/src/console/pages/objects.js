@@ -16,10 +16,13 @@ const KINDS = {
   environment: {
     about: 'Each environment has its own targeting and segments. A protected one asks for a reason with every change.',
     initial: {},
-    cell: (value) => [value.name, ' ', value.protected && badge('protected', 'warn'), value.require_approval && badge('approval', 'warn')],
+    cell: (value) => [
+      value.name, ' ', value.protected && badge('protected', 'warn'), value.require_approval && badge('approval', 'warn'),
+      value.hold_disables && badge('holds disables', 'warn'),
+    ],
     fields: (value) => [
       field('Name', value, 'name'), numberField('Staleness bound (ms)', value, 'staleness_bound_ms', { placeholder: 10_000 }),
-      option('Protected', value, 'protected'), option('Require approval', value, 'require_approval'),
+      option('Protected', value, 'protected'), option('Require approval', value, 'require_approval'), option('Hold every disable', value, 'hold_disables'),
     ],
   },
   application: {

@@ -9,7 +9,7 @@ import { session } from '../session.js';
 import { withPlainNumbers } from '../store.js';
 import { button } from '../ui/controls.js';
 import { badge, card, heading, hint, live, notice, pagedTable, polled, row, table, watch } from '../ui/layout.js';
-import { diffView } from '../ui/review.js';
+import { act, diffView } from '../ui/review.js';
 import { lackNotice, lackedForPending } from '../ui/rights.js';
 import { rolloutForm } from './rollout.js';
 /** @import { FlagConfig, PendingChange, PendingWrite } from '../openapi.js' */
@@ -43,8 +43,12 @@ function status({ state, step, held, blind, rollout, timeline: events, due_ms: d
   return at ? [badge('scheduled'), time(due)] : [badge('due'), 'not applied yet'];
 }
 
+/** @type {(keeps: boolean, flag: string, env?: string | null) => string} */
+const shortcutSummary = (keeps, flag, env) => (keeps ? `End the rollout of ${flag} in ${env} at its current percentage` : `Advance the rollout of ${flag} in ${env}`);
+
 /** @param {PendingChange} value */
-function summary({ writes: [{ op, kind, key, environment }, ...more] }) {
+function summary({ shortcut, writes: [{ op, kind, key, environment }, ...more] }) {
+  if (shortcut) return shortcutSummary(shortcut.keeps, key, environment);
   const verb = /** @type {Record<string, string>} */ ({ enable: 'Turn on', disable: 'Turn off', rollout: 'Roll out', delete: `Delete ${kind}` })[op] ?? `Change ${kind}`;
   return `${verb} ${key}${environment ? ` in ${environment}` : ''}${more.length > 0 ? `, and ${more.length} more` : ''}`;
 }
@@ -70,10 +74,14 @@ export async function releasesPage(page) {
   ])];
 }
 
-/** What a pending change does, and its warnings. @param {string} key */
-const reviewOf = (key) => api.read(api.path('pending-changes', key, 'review')).then(
-  ({ warnings, diffs }) => [warningList(warnings), diffs.map(diffView)], problem,
-);
+/** What a pending change does, its warnings, and what differs from its earlier review. @param {string} key */
+async function reviewOf(key) {
+  const { warnings, diffs, differences = [] } = await api.read(api.path('pending-changes', key, 'review'));
+  const changed = differences.length > 0 && [
+    h('section', { class: 'rule', 'aria-label': 'Differences' }, notice('This differs from what the change last showed. Resuming accepts these differences.'), differences.map(diffView)),
+  ];
+  return [changed, warningList(warnings), diffs.map(diffView)];
+}
 
 /** Without authentication, the name is only known once the user has typed it. @param {PendingChange} value */
 const isAuthor = ({ authors }) => Boolean(api.token.get()) && authors.some(({ id }) => id === session.id);
@@ -93,17 +101,28 @@ function actions(page, { key, value, version }, lacked) {
   /** @type {(label: string, verb: string, more?: {class: string}) => HTMLElement} */
   const action = (label, verb, more) => button(label, async () => {
     const request = { method: 'POST', where: `${api.path('pending-changes', key)}:${verb}`, at: verb === 'approve' ? version : undefined };
-    const about = h('div');
-    if (['approve', 'resume'].includes(verb)) reviewOf(key).then((review) => fill(about, verb === 'resume' && becomesAuthor, review));
-    await change({ title: `${label}: ${summary(value)}?`, about, label, request, environments: [], danger: verb === 'cancel' });
+    const about = verb === 'resume' && becomesAuthor;
+    const review = ['approve', 'resume'].includes(verb) && (async () => ({ view: await reviewOf(key) }));
+    await change({ title: `${label}: ${summary(value)}?`, about, review, label, request, environments: [], danger: verb === 'cancel' });
     await page.refresh();
   }, more);
+  const [{ key: flag, environment }] = value.writes;
+  const env = environment ?? page.env;
+  /** @type {(label: string, verb: string, about: string) => HTMLElement} */
+  const shortcut = (label, verb, about) => button(label, () => act(page, env, `${api.path('environments', env, 'flags', flag)}:${verb}`, {
+    title: `${shortcutSummary(verb === 'keep', flag, env)}?`, about: h('p', null, about), label, immediate: true,
+  }));
+  const isRunning = value.rollout && value.step > 0 && ['active', 'paused'].includes(value.state);
   const isWaiting = value.state === 'awaiting_approval';
   const stop = (value.step > 0 && 'Cancel rollout') || (isWaiting ? 'Reject' : 'Cancel change');
   const mayStop = !lacked.editor || !lacked.approver;
   if (value.state === 'lapsed') return mayStop && action('Dismiss', 'cancel');
   return OPEN.includes(value.state) && [
     isWaiting && !lacked.approver && !isAuthor(value) && action('Approve', 'approve', { class: 'primary' }),
+    !lacked.editor && isRunning && [
+      value.step !== value.rollout?.steps.length && shortcut('Advance', 'advance', 'The next step starts without waiting for its time or its guards.'),
+      shortcut('Keep at this percentage', 'keep', 'The split stays as it is. No further step follows, and no guard can roll it back.'),
+    ],
     !lacked.editor && value.state === 'active' && action('Pause', 'pause'),
     !lacked.editor && ['paused', 'suspended'].includes(value.state) && action('Resume', 'resume'),
     mayStop && action(stop, 'cancel', { class: 'destructive' }),
@@ -154,7 +173,7 @@ export async function releasePage(page, key) {
   const all = await page.store.list('pending');
   const first = all.get(key);
   if (!first) return [heading(key), hint('This pending change does not exist. Old ones are in the history.')];
-  const [review, lacked] = await Promise.all([watch(page, () => reviewOf(key)), lackedForPending(page, first.value)]);
+  const [review, lacked] = await Promise.all([watch(page, () => reviewOf(key).catch(problem)), lackedForPending(page, first.value)]);
   const now = () => all.get(key) ?? first;
   return [
     live(page, () => [heading(summary(first.value), actions(page, now(), lacked)), hint(status(now().value)), limits(now().value, lacked), progress(now().value)]),

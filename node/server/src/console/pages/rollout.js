@@ -6,9 +6,8 @@ import { suggested } from '../builder/policy.js';
 import { h } from '../dom.js';
 import { button, field, form, iconButton, numberField, select, submit } from '../ui/controls.js';
 import { keptForm, unsavedNotice } from '../ui/draft.js';
-import { card, hint, notice, refill, row } from '../ui/layout.js';
+import { card, hint, refill, row } from '../ui/layout.js';
 import { act } from '../ui/review.js';
-import { dependentNotices } from '../ui/switch.js';
 /** @import { FlagConfig, Metric, RolloutGuard } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
 /** @import { Kept } from '../ui/draft.js' */
@@ -24,13 +23,6 @@ const UNITS = [['percent', '% of the metric'], ['points', 'percentage points'], 
 function requested({ loss = 0, unit, ...guard }) {
   if (!guard.metric) return guard;
   return unit === 'percent' ? { ...guard, tolerate_percent: loss } : { ...guard, tolerate_absolute: unit === 'points' ? loss / 100 : loss };
-}
-
-/** @param {Guard} guard @param {Metrics} metrics */
-function sentence({ metric, query, min, max }, metrics) {
-  if (metric) return `It rolls back if ${metric} ${metrics.get(metric)?.value.direction === 'decrease' ? 'rises' : 'falls'}.`;
-  const bounds = [min !== undefined && `is below ${min}`, max !== undefined && `exceeds ${max}`];
-  return `It rolls back if ${query} ${bounds.filter(Boolean).join(' or ')}.`;
 }
 
 /** @param {Guard[]} guards @param {Metrics} metrics */
@@ -69,14 +61,8 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
       hold_max_seconds: hours && Math.round(hours * 3600),
       guards: guards.length > 0 ? guards.map(requested) : undefined,
     };
-    const rules = guards.length > 0 ? guards.map((guard) => hint(sentence(guard, metrics))) : hint('It has no guard.');
-    const isOn = (await page.store.list('policy', page.env)).get(key)?.value.enabled;
     const written = await act(page, page.env, `${path('environments', page.env, 'flags', key)}:rollout`, {
-      title: `Roll out ${typed.variant} of ${key} in ${page.env}?`, label: 'Start', body,
-      about: [
-        !isOn && notice('This turns the flag on.'), await dependentNotices(page, page.env, key),
-        hint(`Steps: ${body.steps.join('%, ')}%.`), rules, unsavedNotice(page.env, key),
-      ],
+      title: `Roll out ${typed.variant} of ${key} in ${page.env}?`, label: 'Start', body, about: unsavedNotice(page.env, key),
     });
     if (written) reset();
   };

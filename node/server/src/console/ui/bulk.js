@@ -1,18 +1,23 @@
 // @ts-check
-// Changes the definitions of many flags through one review and one change set.
+// Changes the definitions of many flags, or turns them off, through one review and one change set.
 
+import { path } from '../api.js';
 import { counted, h } from '../dom.js';
-import { mayEdit, ownProjects, roleWords } from '../session.js';
+import { mayCreate, mayDisable, mayEdit, ownProjects, roleWords } from '../session.js';
 import { button, field, form, select } from './controls.js';
 import { labelsIn } from './filters.js';
 import { hint, notice, refill, row } from './layout.js';
 import { picker, suggesting } from './picker.js';
 import { review } from './review.js';
 import { PROJECT } from './rights.js';
+import { turnOff } from './switch.js';
 /** @import { Item, Json, Page } from '../store.js' */
 
 /** The node previews no more drafts at once. */
 const FLAGS_MAX = 500;
+
+/** The one action that changes no definition. */
+const TURN_OFF = 'Turn off';
 
 /**
  * @typedef {object} Action
@@ -74,6 +79,22 @@ const apply = (page, flags, keys, name, text) => {
   return review(page, title + rest, { drafts }, { label: name, danger: name === 'Archive' });
 };
 
+/**
+ * Leaves out flags without a policy: they serve nothing, and creating one could need an approval that delays the others.
+ * @type {(page: Page, flags: Map<string, Item>, keys: string[]) => Promise<unknown>}
+ */
+const turnOffAll = async (page, flags, keys) => {
+  const policies = await page.store.list('policy', page.env);
+  const { served = [], skipped = [] } = Object.groupBy(keys, (key) => (policies.has(key) ? 'served' : 'skipped'));
+  if (served.length === 0) throw new Error(`None of the selected flags has targeting in ${page.env}.`);
+  return turnOff(page, page.env, `${path('environments', page.env, 'flags')}:disable`, {
+    title: `Turn off ${counted(served.length, 'flag')} in ${page.env}?`,
+    about: [h('p', null, served.join(', ')), skipped.length > 0 && hint(`Skipped, because they have no targeting in ${page.env}: ${skipped.join(', ')}`)],
+    body: { flags: served },
+    immediate: served.some((key) => !mayEdit(page.env, flags.get(key)?.value.project)),
+  });
+};
+
 /** @type {(flags: Map<string, Item>, typed: Json, asks?: string) => unknown} */
 const argumentField = (flags, typed, asks) => {
   const known = () => labelsIn([...flags.values()].map(({ value }) => value), asks ?? '');
@@ -89,7 +110,7 @@ const argumentField = (flags, typed, asks) => {
 
 /**
  * @typedef {object} Options
- * @property {string[]} [actions] By default, all.
+ * @property {string[]} [actions] By default, all that the user has a role for.
  * @property {(keys: string[]) => Promise<void>} [check] Runs before the review, and throws to refuse it.
  */
 
@@ -97,8 +118,9 @@ const argumentField = (flags, typed, asks) => {
  * A selection of flags. A list draws `box` in its rows and `offer` above them, and puts `bar` after them.
  * @param {Page} page @param {Map<string, Item>} flags @param {() => void} redrawList @param {Options} [options]
  */
-export async function bulkSelection(page, flags, redrawList, { actions = Object.keys(ACTIONS), check } = {}) {
-  const mayChange = await definitionRights(page);
+export async function bulkSelection(page, flags, redrawList, { actions = [...mayCreate('*') ? Object.keys(ACTIONS) : [], TURN_OFF], check } = {}) {
+  const mayDefine = await definitionRights(page);
+  const mayChange = (/** @type {Item} */ flag) => mayDefine(flag) || (actions.includes(TURN_OFF) && mayDisable(page.env, flag.value.project));
   /** @type {Set<string>} */
   const selected = new Set();
   /** @type {Set<string>} */
@@ -106,7 +128,7 @@ export async function bulkSelection(page, flags, redrawList, { actions = Object.
   /** @type {Json} */
   const typed = { action: actions[0] };
   const [status, argument] = [h('div', { role: 'status' }), h('div')];
-  const drawArgument = () => refill(argument, argumentField(flags, typed, ACTIONS[typed.action].asks));
+  const drawArgument = () => refill(argument, argumentField(flags, typed, ACTIONS[typed.action]?.asks));
   const tooMany = () => selected.size > FLAGS_MAX && `One change can hold at most ${FLAGS_MAX} flags. Select fewer.`;
 
   function update() {
@@ -133,8 +155,8 @@ export async function bulkSelection(page, flags, redrawList, { actions = Object.
       if (selected.size > 0) update();
       throw new Error(`Nothing was changed. These flags were deleted and are no longer selected: ${gone.join(', ')}.`);
     }
-    const text = typed[ACTIONS[typed.action].asks ?? '']?.trim() ?? '';
-    if (await apply(page, flags, keys, typed.action, text)) clear();
+    const text = typed[ACTIONS[typed.action]?.asks ?? '']?.trim() ?? '';
+    if (await (typed.action === TURN_OFF ? turnOffAll(page, flags, keys) : apply(page, flags, keys, typed.action, text))) clear();
   }
 
   const bar = form(submit, status, row(

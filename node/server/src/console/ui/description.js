@@ -15,6 +15,9 @@ export const describe = async (page, env, flags, options) => (
 /** The address of the pending change or experiment that a description names. @type {(env: string, named: {pending?: string, rollout?: string, experiment?: string}) => string} */
 export const addressOf = (env, { pending, rollout, experiment }) => address(env, experiment ? 'experiments' : 'releases', experiment ?? pending ?? rollout);
 
+/** Who turned a flag off, when and why. @type {(described: {kill_switch?: string}, more?: string) => unknown} */
+export const killSwitch = ({ kill_switch: record }, more = 'notice') => record && h('p', { class: `kill-switch ${more}`, title: record }, `Kill switch: ${record}`);
+
 /** What is happening to a flag. @type {(env: string, description: Partial<FlagDescription>) => unknown} */
 export const activityList = (env, { activity = [] }) => activity.length > 0 && h(
   'ul', { class: 'activity' }, activity.map((one) => h('li', null, h(

@@ -2,29 +2,22 @@
 // The review before saving, from the node's dry run.
 
 import * as api from '../api.js';
-import { change, warningList } from '../change.js';
+import { change, isNote, warningList } from '../change.js';
 import { counted, fill, h } from '../dom.js';
 import { short } from '../json.js';
 import { form } from './controls.js';
 import { row, table } from './layout.js';
 import { subjectFields, testSubject, variantView } from './subject.js';
-/** @import { Change, FlagEffect, ObjectDiff } from '../openapi.js' */
+/** @import { Change, FlagEffect, ObjectDiff, Preview } from '../openapi.js' */
 /** @import { Edit } from '../routes.js' */
 /** @import { Json, Page } from '../store.js' */
 
-/** @typedef {{title: string, label: string, about?: unknown, body?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean}} Action */
+/** @typedef {{title: string, label: string, about?: unknown, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean}} Action */
 
 const DESTRUCTIVE = /^(Archive|Delete|Revoke|Undo)\b/;
 
 /** @param {Edit} edit */
 const dryRun = (edit) => api.evaluate('v1/changes:preview', edit);
-
-/**
- * Asks the node whether a write needs an approval. If it cannot tell, the write itself reports that.
- * @type {(page: Page, request: api.Request) => Promise<boolean>}
- */
-const needsApproval = async (page, request) => [...page.environments.values()].some(({ value }) => value.require_approval)
-  && api.dryRun(request).then(({ warnings }) => warnings.some(({ code }) => code === 'approval-required'), () => false);
 
 /** @param {string[]} lines Each starts with `+`, `-` or a space. */
 export const diffLines = (lines) => h('div', { class: 'diff' }, lines.map((line) => h({ '+': 'ins', '-': 'del' }[line[0]] ?? 'span', null, line)));
@@ -64,33 +57,45 @@ function beforeAndAfter(page, edit) {
   }, h('h3', null, 'Result for one subject, before and after'), row(subjectFields(), h('button', null, 'Test')), results);
 }
 
+/** The review of any write, as `change` takes it. @param {Preview} preview @param {unknown} [tester] */
+function presented({ warnings, diffs, effects, effects_total: total, allowed, needs_approval, summary }, tester) {
+  // The node counts a flag once in each environment, and lists only the first ones.
+  const flags = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((one) => one.flag)).size, 'flag')}`;
+  const view = [
+    // The buttons stay in view, so what must be read comes first. The dialog has its own notice of an approval.
+    warningList(warnings.filter(({ code }) => code !== 'approval-required')),
+    total > 0 && [h('h3', null, `Effect on ${flags}`), h('ul', null, effects.map(effectView))],
+    diffs.map(compact).map(diffView),
+    tester,
+  ];
+  // A new pending change is not refused for lack of an approval, so only its summary says that it needs one.
+  return { view, allowed, needs_approval: needs_approval || summary?.endsWith('would be awaiting approval') };
+}
+
 /**
  * Previews an edit and saves it once the user agrees. Returns the response, or null. Throws if the node refuses the preview.
  * @type {(page: Page, title: string, edit: Edit, action?: Partial<Action>) => Promise<api.Outcome | null>}
  */
-export const review = async (page, title, edit, { about, ...action } = {}) => {
-  const { changes, diffs, warnings, effects, effects_total: total, protected: guarded } = await dryRun(edit);
+export const review = async (page, title, edit, action) => {
+  const preview = await dryRun(edit);
+  const { changes, base, diffs, warnings, effects, effects_total: total, protected: guarded } = preview;
   if (changes.length === 0) throw new api.Problem('unchanged', 'Nothing would change.');
   const scopes = /** @type {Change[]} */ (changes).flatMap((one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
-  const request = { method: 'POST', where: api.path('changes'), text: JSON.stringify(changes) };
-  // The node counts a flag once in each environment, and lists only the first ones.
-  const flags = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((/** @type {FlagEffect} */ one) => one.flag)).size, 'flag')}`;
+  const request = { method: 'POST', where: api.path('changes'), text: JSON.stringify(changes), query: { base } };
+  const tester = total > 0 && beforeAndAfter(page, edit);
+  // The dry run of a schedule has neither effects nor the notes on the edit.
+  const scheduled = async (/** @type {string} */ at) => {
+    const later = await api.dryRun(request, at);
+    return { ...later, effects, effects_total: total, warnings: [...later.warnings, ...warnings.filter(isNote)] };
+  };
   const written = await change({
     title,
-    about: [
-      about,
-      // The buttons stay in view, so what must be read comes first.
-      warningList(warnings),
-      total > 0 && [h('h3', null, `Effect on ${flags}`), h('ul', null, effects.map(effectView))],
-      diffs.map(compact).map(diffView),
-      total > 0 && beforeAndAfter(page, edit),
-    ],
     label: 'Save',
     ...action,
+    review: async (/** @type {string} */ at) => presented(at ? await scheduled(at) : preview, tester),
     guarded,
     request,
     objects: diffs.map((/** @type {ObjectDiff} */ { object }) => object),
-    needsApproval: await needsApproval(page, request),
     environments: total > 0 ? [...new Set(scopes)] : [],
   });
   await page.refresh();
@@ -108,14 +113,12 @@ export const reviewButton = (page, title, edit, next) => form(async () => {
   if (next) proceed(page, written, next);
 }, h('button', { class: DESTRUCTIVE.test(title) && 'destructive' }, title));
 
-/** Confirms and posts an action in an environment. @type {(page: Page, env: string, where: string, plan: Action) => Promise<api.Outcome | null>} */
-export const act = async (page, env, where, { body, ...plan }) => {
+/** Reviews and posts an action in an environment. @type {(page: Page, env: string, where: string, plan: Action) => Promise<api.Outcome | null>} */
+export const act = async (page, env, where, { body, query, ...plan }) => {
   const guarded = page.environments.get(env)?.value.protected ? [env] : [];
-  const request = { method: 'POST', where, text: JSON.stringify(body) };
-  const isGated = !plan.urgent && await needsApproval(page, request);
-  // A second click during that request must not open a second dialog.
-  if (document.querySelector('dialog[open]')) return null;
-  const written = await change({ ...plan, guarded, environments: [env], request, needsApproval: isGated });
+  const request = { method: 'POST', where, text: JSON.stringify(body), query };
+  const reviewAt = async (/** @type {string} */ at) => presented(await api.dryRun(request, at));
+  const written = await change({ ...plan, guarded, environments: [env], request, review: reviewAt });
   await page.refresh();
   return written;
 };

@@ -7,6 +7,7 @@ import { fill, h } from '../dom.js';
 import { parse, pretty, short } from '../json.js';
 import { personalMap } from '../session.js';
 import { field, form, submit } from './controls.js';
+import { killSwitch } from './description.js';
 import { badge, card, notice, row } from './layout.js';
 /** @import { Json, Page } from '../store.js' */
 
@@ -70,7 +71,7 @@ export function tester(page, key) {
   const explain = async () => {
     const found = await evaluate(path('environments', page.env, 'explain', key), testSubject());
     const variant = found.variant === null ? 'the default in the code' : `${found.variant} (${short(found.value)})`;
-    fill(result, h('p', null, 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), numberNotices(), tree(found.lines));
+    fill(result, h('p', null, 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), killSwitch(found, ''), numberNotices(), tree(found.lines));
   };
   if (typed().key || typed().attributes) explain().catch((why) => fill(result, problem(why)));
   return card('Test targeting', form(explain, row(subjectFields(), submit('Evaluate')), result));

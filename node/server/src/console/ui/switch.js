@@ -1,42 +1,27 @@
 // @ts-check
-// The switch of a flag. Turning it off needs no dry run, precondition or reason.
+// The switch of a flag. Turning it off needs no precondition or reason, and does not wait for its review.
 
 import { path } from '../api.js';
-import { fill, h } from '../dom.js';
+import { h } from '../dom.js';
 import { mayDisable, mayEdit, roleWords } from '../session.js';
-import { sorted } from '../store.js';
-import { button } from './controls.js';
-import { describe } from './description.js';
+import { button, checkbox } from './controls.js';
 import { unsavedNotice } from './draft.js';
-import { environmentBadge, notice } from './layout.js';
+import { environmentBadge } from './layout.js';
 import { act, reviewButton } from './review.js';
 /** @import { FlagConfig, TargetingPolicy } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
+/** @import { Action } from './review.js' */
 
-/** What turning a flag on serves. The dialog does not wait for it. @type {(page: Page, env: string, key: string) => HTMLElement} */
-const forecast = (page, env, key) => {
-  const element = h('p', null, '…');
-  describe(page, env, [key]).then(([found]) => (found.state === 'unconfigured'
-    ? `All subjects will get the variant ${found.default}, because the flag has no saved targeting.`
-    : `It will serve: ${found.summary}.`
-  )).catch((why) => `Cannot show what it will serve: ${why.message}`).then((text) => fill(element, text));
-  return element;
+/** Opens the dialog of a `:disable` route. @type {(page: Page, env: string, where: string, plan: Omit<Action, 'label'>) => ReturnType<typeof act>} */
+export const turnOff = (page, env, where, plan) => {
+  /** @type {{hold?: boolean}} */
+  const query = {};
+  const isAlwaysHeld = page.environments.get(env)?.value.hold_disables;
+  const fields = checkbox(
+    'Hold: only an explicit enable turns it on again', isAlwaysHeld, (on) => { query.hold = on || undefined; }, { disabled: isAlwaysHeld },
+  );
+  return act(page, env, where, { ...plan, query, fields, label: 'Turn off', danger: true, urgent: true });
 };
-
-/** Names the flags that require this one, also through others, and their projects. @param {Page} page @param {string} env @param {string} key */
-export async function dependentNotices(page, env, key) {
-  const [flags, policies] = await Promise.all([page.store.list('flag'), page.store.list('policy', env)]);
-  const requiring = sorted(policies).filter(({ value }) => value.prerequisites?.length);
-  const found = new Set([key]);
-  for (const needed of found) {
-    for (const other of requiring) if (other.value.prerequisites?.some(({ flag }) => flag === needed)) found.add(other.key);
-  }
-  const [, ...dependents] = found;
-  const projectOf = (/** @type {string} */ flag) => flags.get(flag)?.value.project;
-  return [...Map.groupBy(dependents, projectOf)].map(([project, keys]) => notice(
-    project && project !== projectOf(key) ? `This affects project ${project}: ${key}` : 'It', ` is a prerequisite of ${keys.join(', ')}.`,
-  ));
-}
 
 /** @type {(page: Page, env: string, flag: Item<FlagConfig>, policies: Map<string, Item<TargetingPolicy>>) => HTMLElement} */
 const control = (page, env, { key, value }, policies) => {
@@ -45,18 +30,12 @@ const control = (page, env, { key, value }, policies) => {
     const title = `Turning it ${isOn ? 'off' : 'on'} needs ${roleWords('editor', env, value.project)}.`;
     return h('span', { class: `fixed-state ${isOn ? 'yes' : ''}`, title }, isOn ? 'On' : 'Off');
   }
-  return button(isOn ? 'On' : 'Off', async () => {
-    const label = isOn ? 'Turn off' : 'Turn on';
-    return act(page, env, `${path('environments', env, 'flags', key)}:${isOn ? 'disable' : 'enable'}`, {
-      title: `${label} ${key} in ${env}?`,
-      about: [
-        isOn ? h('p', null, `All subjects will get the variant "${policies.get(key)?.value.off_variant ?? value.off_variant}".`) : forecast(page, env, key),
-        unsavedNotice(env, key),
-        await dependentNotices(page, env, key),
-      ],
-      label,
-      danger: isOn,
-      urgent: isOn,
+  const where = path('environments', env, 'flags', key);
+  return button(isOn ? 'On' : 'Off', () => {
+    if (!isOn) return act(page, env, `${where}:enable`, { title: `Turn on ${key} in ${env}?`, label: 'Turn on', about: unsavedNotice(env, key) });
+    return turnOff(page, env, `${where}:disable`, {
+      title: `Turn off ${key} in ${env}?`,
+      about: [h('p', null, `All subjects will get the variant "${policies.get(key)?.value.off_variant ?? value.off_variant}".`), unsavedNotice(env, key)],
       immediate: !mayEdit(env, value.project),
     });
   }, { role: 'switch', class: 'switch', 'aria-checked': String(isOn), 'aria-label': `${key} in ${env}`, disabled: value.archived === true });
