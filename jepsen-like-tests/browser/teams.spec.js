@@ -146,4 +146,9 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await ui.confirm('Turn off');
   expect((await cluster.evaluate('u')).reason).toBe('DISABLED');
   await expect(page.getByRole('switch')).toHaveCount(0);
+  await ui.field('Select checkout').check();
+  await ui.click('Turn off selected');
+  await page.getByRole('dialog').getByLabel('Hold').check();
+  await ui.confirm('Turn off');
+  await ui.sees('disabled and held');
 });

@@ -1,0 +1,176 @@
+// Kill switches, the review of actions, and steering a pending change.
+
+import { expect } from '@playwright/test';
+import { BOOLEAN, put } from './cluster.js';
+import { test } from './fixtures.js';
+
+const ON = { enabled: true, default: { variant: 'on' } };
+
+const recordOf = async (cluster, flag) => (await cluster.call('environments/staging/describe', { flags: [flag] })).items[0].kill_switch;
+
+const pendingChanges = async (cluster) => (await cluster.call('pending-changes')).items;
+
+const startRollout = (cluster) => cluster.call('environments/staging/flags/checkout:rollout', { variant: 'on', steps: [10, 35, 100], every_seconds: 3600 });
+
+test('a hold is quoted wherever the flag is shown, and only the switch lifts it', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('policy', 'checkout', ON));
+  const dialog = page.getByRole('dialog');
+  const record = /disabled and held by ana at .* \(version \d+\): <b>INC-7<\/b>/;
+  await ui.open('flags/checkout/test');
+  await page.getByRole('switch').click();
+  await ui.fill('Reason', '<b>INC-7</b>');
+  await ui.fill('Your name', 'ana');
+  await dialog.getByLabel('Hold').check();
+  await expect(dialog).toContainText('from on to off');
+  await ui.inspect('turn-off');
+  await ui.confirm('Turn off');
+  await ui.click('Evaluate');
+  await expect(page.locator('.kill-switch')).toHaveText([record, record]);
+  await ui.inspect('kill-switch');
+
+  await ui.open('history');
+  await expect(page.locator('summary').first()).toContainText('Turned off checkout in staging');
+  await page.locator('summary').first().click();
+  await ui.click('Undo');
+  await expect(page.getByRole('alert')).toContainText(record);
+  await ui.inspect('undo-held');
+
+  await ui.open('flags');
+  await expect(page.locator('td .kill-switch')).toHaveAttribute('title', record);
+  await ui.inspect('kill-switch-list');
+  await page.getByRole('switch', { name: 'checkout in staging' }).click();
+  await expect(dialog.locator('.notice:visible')).toHaveText([record]);
+  await ui.inspect('turn-on');
+  await ui.confirm('Turn on');
+  await expect(page.locator('.kill-switch')).toHaveCount(0);
+  expect(await cluster.variant('u')).toBe('on');
+});
+
+test('an environment can hold every disable', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await ui.open('environments/staging');
+  await ui.field('Hold every disable').check();
+  await ui.save();
+  await ui.open('flags/checkout');
+  await page.getByRole('switch').click();
+  await expect(page.getByRole('dialog').getByLabel('Hold')).toBeChecked();
+  await ui.confirm('Turn off');
+  expect(await recordOf(cluster, 'checkout')).toContain('disabled and held');
+});
+
+test('turning on waits for its review, and turning off does not', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await page.route(/dry_run=true/, () => {});
+  await ui.open('flags/checkout');
+  await page.getByRole('switch').click();
+  await ui.sees('Loading the review');
+  await ui.confirm('Turn off');
+  await page.getByRole('switch', { checked: false }).click();
+  await expect(page.getByRole('button', { name: 'Turn on' })).toBeDisabled();
+});
+
+test('turning off many flags makes their records in one version', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(
+    put('flag', 'pay', BOOLEAN), put('policy', 'pay', ON),
+    put('flag', 'rank', BOOLEAN), put('policy', 'rank', { ...ON, enabled: false }), put('flag', 'unused', BOOLEAN),
+  );
+  await ui.open('flags');
+  await ui.click('Select all 4');
+  await ui.choose('Action', 'Turn off');
+  await ui.click('Review');
+  await ui.sees('Turn off 3 flags in staging?');
+  await ui.sees('no targeting in staging: unused');
+  await ui.fill('Reason', 'INC-8');
+  await page.getByRole('dialog').getByLabel('Hold').check();
+  await ui.inspect('bulk-turn-off');
+  await ui.confirm('Turn off');
+  const [first, ...others] = await Promise.all(['checkout', 'pay', 'rank', 'unused'].map((flag) => recordOf(cluster, flag)));
+  expect(first).toMatch(/disabled and held .* \(version \d+\): INC-8/);
+  expect(others).toEqual([first, first, undefined]);
+  await ui.open('history');
+  await expect(page.locator('summary').first()).toContainText(/Turned off (checkout|pay) in staging, and 2 more/);
+});
+
+test('an undo lifts no kill switch that came during its review', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('policy', 'checkout', { enabled: false, default: { variant: 'off' } }));
+  await ui.open('history');
+  await page.locator('summary').first().click();
+  await ui.click('Undo');
+  await expect(page.getByRole('dialog')).toContainText('+ State: on');
+  // The flag is already off, so this leaves the policy at its version.
+  await cluster.call('environments/staging/flags/checkout:disable?reason=INC-9', {});
+  await ui.click('Undo');
+  await expect(page.getByRole('alert')).toContainText('INC-9');
+  expect(await recordOf(cluster, 'checkout')).toContain('INC-9');
+});
+
+test('a review follows "Apply later", and Resume shows what differs since', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  const off = { ...ON, enabled: false };
+  await cluster.write(put('policy', 'checkout', off));
+  const excluding = { ...off, rules: [{ when: [{ attribute: 'country', op: 'in', values: ['DE'] }], serve: { variant: 'off' } }] };
+  const { pending: exclusion } = await cluster.call('changes?at=2999-01-01T09:00:00Z', [put('policy', 'checkout', excluding)]);
+  const dialog = page.getByRole('dialog');
+  await ui.open('flags/checkout');
+  await page.getByRole('switch').click();
+  await expect(dialog).toContainText('+ State: on');
+  await expect(dialog).not.toContainText('"DE"');
+  await ui.fill('Apply later', '2999-01-05T09:00');
+  await expect(dialog).toContainText('"DE"');
+  await ui.click('Schedule change');
+  await page.getByRole('link', { name: 'View the pending change' }).click();
+
+  await cluster.call(`pending-changes/${exclusion}:cancel`, {});
+  await ui.click('Resume');
+  await expect(dialog.getByRole('region', { name: 'Differences' }).locator('del')).toContainText([/"DE"/]);
+  await ui.inspect('resume-differences');
+  await ui.confirm('Resume');
+  await ui.sees('scheduled');
+  await expect(page.getByRole('region', { name: 'Differences' })).toHaveCount(0);
+});
+
+test('advance a rollout, and keep it at its percentage', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  const { pending } = await startRollout(cluster);
+  await ui.open('flags/checkout/releases');
+  await ui.click('Advance');
+  await expect(page.locator('dialog ins')).toContainText(['35%']);
+  await ui.inspect('advance');
+  await ui.confirm('Advance');
+  await expect(page.locator('[aria-current=step]')).toHaveText('35%');
+  await ui.inspect('advanced');
+  await ui.click('Keep at this percentage');
+  await ui.inspect('keep');
+  await ui.confirm('Keep at this percentage');
+  await ui.sees('End the rollout of checkout in staging at its current percentage');
+  await expect(page.getByRole('button', { name: 'Advance' })).toHaveCount(0);
+  expect((await pendingChanges(cluster)).find(({ key }) => key === pending).value).toMatchObject({ state: 'applied', step: 2 });
+});
+
+test('advancing a rollout needs the usual approval', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  const { pending } = await startRollout(cluster);
+  await cluster.write(put('environment', 'staging', { require_approval: true }));
+  await ui.open(`releases/${encodeURIComponent(pending)}`);
+  await ui.click('Advance');
+  await ui.click('Request approval');
+  await page.getByRole('link', { name: 'View the pending change' }).click();
+  await expect(page.locator('h1')).toHaveText('Advance the rollout of checkout in staging');
+  await ui.inspect('advance-request');
+  expect((await pendingChanges(cluster)).find(({ key }) => key === pending).value.step).toBe(1);
+});
+
+test('a note is a hint, not a warning', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  const weights = [{ variant: 'on', weight: 1 }, { variant: 'off', weight: 3 }];
+  await cluster.write(put('metric', 'orders', { kind: 'conversion' }), put('policy', 'checkout', { enabled: true, default: { rollout: { weights } } }));
+  await ui.open('experiments/+');
+  await ui.fill('Key', 'layout');
+  await ui.click('Start experiment');
+  await expect(page.locator('dialog .note')).toContainText(['ahead of that']);
+  await expect(page.locator('dialog .notice', { hasText: 'ahead of that' })).toHaveCount(0);
+  await ui.inspect('note');
+});
