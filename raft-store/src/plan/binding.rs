@@ -132,7 +132,8 @@ impl<'a> Binding<'a> {
         let value = self.value(object, expecting);
         if let (Kind::Segment, Some(environment)) = (object.stored_kind(), object.environment()) {
             // A missing segment has no rules; the write is then refused anyway.
-            let rules = Segment::from_json(&json!({"rules": value["rules"]})).unwrap_or_default();
+            let mut rules = Segment::default();
+            rules.rules = Segment::from_json(&value).unwrap_or_default().rules;
             let below = rules
                 .segments()
                 .map(|key| ObjectId::segment(environment.clone(), key));

@@ -12,14 +12,16 @@ use crate::model::request::Rejection;
 use crate::model::values::{PendingChange, PendingState, Shortcut};
 use crate::plan::forecast::Forecast;
 
-/// The rollout of a policy, if it has started and nothing has stopped it.
+/// The rollout of a policy, if it has started. A suspended one can be ended, but not advanced.
 fn running<'a>(
     machine: &'a Machine,
     policy: &'a ObjectId,
+    keeps: bool,
 ) -> Option<(&'a Arc<str>, &'a Arc<PendingChange>)> {
     machine.pending_on(policy).find(|(_, change)| {
         let is_running = matches!(change.state, PendingState::Active | PendingState::Paused);
-        is_running && change.started_rollout().is_some()
+        (is_running || keeps && change.state == PendingState::Suspended)
+            && change.started_rollout().is_some()
     })
 }
 
@@ -35,7 +37,7 @@ impl Transition<'_> {
                 format!("the {policy} has no running or paused rollout; start or resume one first");
             Rejection::WrongState(policy.clone(), why)
         };
-        let (key, rollout) = running(machine, policy).ok_or_else(refused)?;
+        let (key, rollout) = running(machine, policy, shortcut.keeps).ok_or_else(refused)?;
         shortcut.rollout = key.to_string();
         shortcut.step = rollout.step;
         let forecast = Forecast {
@@ -56,7 +58,7 @@ impl Transition<'_> {
         else {
             return;
         };
-        let is_same = running(machine, &policy).is_some_and(|(key, rollout)| {
+        let is_same = running(machine, &policy, shortcut.keeps).is_some_and(|(key, rollout)| {
             **key == shortcut.rollout && rollout.step == shortcut.step
         });
         if !is_same {

@@ -191,12 +191,15 @@ fn a_first_rule_keeps_the_default_of_a_flag_that_was_enabled_since() {
 }
 
 #[test]
-fn a_launch_with_its_own_targeting_lapses_if_the_default_changes() {
+fn a_launch_follows_a_direct_edit_of_the_default_and_records_that() {
     let mut cluster = cluster("{}");
     cluster.set(&with_rules(false, "off", &[]).to_string());
     let key = cluster.schedule(1, put_policy(&with_rules(true, "off", &["DE"])));
     cluster.set(&with_rules(false, "on", &[]).to_string());
-    assert_eq!(cluster.state(&key), Lapsed);
+    let change = cluster.change(&key);
+    assert_eq!(change["timeline"][1]["event"], "changed");
+    assert_eq!(cluster.step(&key), Applied);
+    assert_eq!(cluster.policy_now(), change["writes"][0]["shown"]["after"]);
 }
 
 #[test]
