@@ -105,7 +105,7 @@ api_types! {
         base?: u64,
         /// Whether the caller's roles allow it. If not, a warning says why.
         allowed?: bool,
-        /// Whether it is refused unless an approval is requested or overridden.
+        /// Whether it needs an approval or an override.
         needs_approval?: bool,
         /// What would happen to a pending change, a webhook's queue or a member of the cluster.
         summary?: String,

@@ -26,6 +26,9 @@ api_types! {
         /// Of a paused or suspended change: how what it would do differs from what it showed. Resuming accepts that.
         #[serde(default)]
         differences: Vec<super::ObjectDiff>,
+        /// Who gets another result when it starts. Empty for a change of more than 50 objects.
+        #[serde(default)]
+        effects: Vec<super::FlagEffect>,
         /// In a few words.
         summary: String,
         /// One per write.

@@ -1,19 +1,20 @@
 //! The warnings of a change set. Drafts, dry runs, responses to writes and pending changes all get them here.
 
-use std::collections::BTreeMap;
+pub mod consequences;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pennon_evaluator::document::with_enabled;
+use pennon_evaluator::document::{is_enabled, with_enabled};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, FlagKey, SegmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, RequestedWrite, lifted};
+use pennon_raft_store::values::{ExperimentConfig, StoredValue};
 
 use crate::caller::Caller;
-use crate::edits::notes;
 use crate::lint::{self, Objects};
-use crate::releases::consequences;
 use crate::{bookkeeping, managed, projects};
 
 const WARNINGS_MAX: usize = 100;
@@ -64,6 +65,7 @@ impl ChangeSet<'_> {
         } = *self;
         let after = outcome.and_then(|outcome| outcome.after);
         let mut found = self.kill_switches();
+        found.extend(after.into_iter().flat_map(|after| self.recorded(after)));
         if let Some((outcome, after)) = outcome.zip(after).filter(|_| !self.is_restore) {
             found.extend(self.withheld(outcome, after));
             let retired = lint::retired(before, writes).into_iter();
@@ -92,7 +94,7 @@ impl ChangeSet<'_> {
         found
     }
 
-    /// Quotes each record that it lifts. Of a change set that is too long to read, it also names the other flags that it enables.
+    /// Quotes the record of each policy that it writes. Of a change set that is long to read, it also names the other flags that it enables.
     fn kill_switches(&self) -> Vec<Warning> {
         let before = self.before;
         let values = self.writes.iter().filter_map(|write| {
@@ -112,13 +114,48 @@ impl ChangeSet<'_> {
                 .iter()
                 .map(|(object, value)| (*object, value.as_deref())),
         );
-        let lifted = lifted(before, &values).into_iter();
-        let mut found =
-            Vec::from_iter(lifted.map(|one| Code::TurnsOn.warning(format!("this {one}"))));
-        if self.is_restore || self.writes.len() > consequences::REVIEWED_WRITES_MAX {
+        let lifted = lifted(before, &values);
+        let mut found = Vec::from_iter(
+            lifted
+                .iter()
+                .map(|one| Code::TurnsOn.warning(format!("this {one}"))),
+        );
+        let is_bulk = self.is_restore || self.naming == Naming::Object;
+        if is_bulk || self.writes.len() > consequences::REVIEWED_WRITES_MAX {
             found.splice(0..0, consequences::enabled_in_bulk(before, &values));
         }
+        let lifted = BTreeSet::from_iter(lifted.iter().map(|one| &one.policy));
+        let others = values
+            .keys()
+            .filter(|object| object.stored_kind() == Kind::Policy && !lifted.contains(*object));
+        found.extend(others.filter_map(|policy| {
+            let record = before.kill_switch(policy)?;
+            Some(Code::Note.warning(format!("{} stays off: it was {record}", place(policy))))
+        }));
         found
+    }
+
+    /// Says so if a disable makes a hold, or nothing but a record.
+    fn recorded(&self, after: &Machine) -> Vec<Warning> {
+        let disables = self
+            .writes
+            .iter()
+            .filter(|write| write.operation == Operation::Enable(false));
+        let notes = disables.filter_map(|RequestedWrite { object, .. }| {
+            let record = after.kill_switch(object)?;
+            let was_off = self.before.text(object).and_then(is_enabled) == Some(false);
+            let what = match record.hold {
+                true => "is held until it is enabled",
+                false if was_off => "now has a kill switch",
+                false => return None,
+            };
+            Some(Code::Note.warning(format!(
+                "{} {what} (version {})",
+                place(object),
+                record.version
+            )))
+        });
+        notes.collect()
     }
 
     fn withheld(&self, outcome: &Outcome<'_>, after: &Machine) -> Vec<Warning> {
@@ -228,7 +265,7 @@ impl ChangeSet<'_> {
         };
         let experiments = implied.iter().filter(|object| caller.may_see(object));
         let experiments = experiments.filter(|object| object.stored_kind() == Kind::Experiment);
-        found.extend(experiments.filter_map(|object| notes::of_phases(before, after, object)));
+        found.extend(experiments.filter_map(|object| of_phases(before, after, object)));
         let breaking = writes
             .iter()
             .filter(|write| consequences::can_break(before, write));
@@ -255,4 +292,28 @@ impl Objects for Overlay<'_> {
     fn dependents(&self, environment: &EnvironmentKey, segment: &SegmentKey) -> Vec<FlagKey> {
         self.view.dependents(environment, segment)
     }
+}
+
+/// What a write of its flag or policy does to an experiment.
+fn of_phases(before: &Machine, after: &Machine, experiment: &ObjectId) -> Option<Warning> {
+    let [old, new] = [before, after].map(|view| {
+        let config = ExperimentConfig::parse(&view.object(experiment)?.value).ok()?;
+        Some(config.phases.last().filter(|_| config.is_running())?.number)
+    });
+    match new {
+        _ if new == old => None,
+        None => Some(Code::Note.warning(format!("this ends {experiment}"))),
+        Some(number) => Some(Code::Note.warning(format!(
+            "this begins phase {number} of {experiment}; its results start again"
+        ))),
+    }
+}
+
+/// `FLAG in ENVIRONMENT`.
+fn place(policy: &ObjectId) -> String {
+    format!(
+        "{} in {}",
+        policy.key(),
+        policy.environment().map_or("", |key| key.as_str())
+    )
 }

@@ -3,9 +3,6 @@
 use pennon_evaluator::Code;
 use pennon_evaluator::document::{Flag, Policy, Rule};
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{ExperimentConfig, StoredValue};
 
 use super::note;
 use crate::present::words;
@@ -34,25 +31,6 @@ pub(super) fn of_draft(flag: &Flag, before: Option<&Policy>, after: &Policy) -> 
         }
     }
     notes
-}
-
-/// What a write of its flag or policy does to an experiment.
-pub(crate) fn of_phases(
-    before: &Machine,
-    after: &Machine,
-    experiment: &ObjectId,
-) -> Option<Warning> {
-    let [old, new] = [before, after].map(|view| {
-        let config = ExperimentConfig::parse(&view.object(experiment)?.value).ok()?;
-        Some(config.phases.last().filter(|_| config.is_running())?.number)
-    });
-    match new {
-        _ if new == old => None,
-        None => Some(note(format!("this ends {experiment}"))),
-        Some(number) => Some(note(format!(
-            "this begins phase {number} of {experiment}; its results start again"
-        ))),
-    }
 }
 
 /// New targeting that serves what all other subjects get too.

@@ -172,6 +172,13 @@ pub(crate) fn effect(
     stays_off: bool,
 ) -> Vec<String> {
     const MOVES_MAX: usize = 4;
+    const SAMPLING_ERROR_MAX: f64 = 2.0;
+    // The exact share of the one rule that changes is better than its sample.
+    if let ([(_, sampled)], [only]) = (&mut moves[..], &effect.audiences[..])
+        && (*sampled - only.moved_percent).abs() < SAMPLING_ERROR_MAX
+    {
+        *sampled = only.moved_percent;
+    }
     moves.sort_by(|(_, one), (_, other)| other.total_cmp(one));
     let mut parts = Vec::from_iter(moves.iter().take(MOVES_MAX).map(move_in_words));
     parts.extend((moves.len() > MOVES_MAX).then(|| "and others".into()));

@@ -1,6 +1,5 @@
-//! Pending changes in words, their reviews, and what a write means for them.
+//! Pending changes in words, and their reviews.
 
-pub mod consequences;
 pub mod reach;
 pub mod review;
 pub mod wording;

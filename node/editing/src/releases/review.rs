@@ -18,6 +18,7 @@ use serde_json::Value;
 use super::wording;
 use crate::caller::Caller;
 use crate::present::diff::{self, Outline};
+use crate::stored;
 use crate::warnings::{ChangeSet, Naming};
 
 const WARNINGS_MAX: usize = 100;
@@ -60,6 +61,32 @@ impl Review<'_> {
         diffs.collect()
     }
 
+    /// Of a change that has not started: the writes that lead to the policies at its turn, and then its own.
+    pub fn steps(&self) -> [Vec<RequestedWrite>; 2] {
+        let (change, effects) = (self.change, self.effects());
+        if change.step > 0 || !change.state.is_open() {
+            return Default::default();
+        }
+        let earlier = effects
+            .iter()
+            .filter(|(policy, effect)| effect.before != stored::value(self.view, policy));
+        let earlier = earlier.map(|(policy, effect)| {
+            let operation = match &effect.before {
+                Value::Null => Operation::Delete,
+                value => Operation::Put(value.to_string().into()),
+            };
+            RequestedWrite::new(policy.clone(), operation, Expected::Any)
+        });
+        let own = change.writes.iter().filter_map(|write| {
+            write.asked(
+                effects
+                    .get(&write.object()?)
+                    .map_or(&write.value, |effect| &effect.after),
+            )
+        });
+        [earlier.collect(), own.collect()]
+    }
+
     /// Of a paused or suspended change: how what it would do differs from what it showed.
     pub fn differences(&self) -> Vec<ObjectDiff> {
         let change = self.change;
@@ -75,7 +102,10 @@ impl Review<'_> {
             let differences = both
                 .into_iter()
                 .flat_map(|(shown, now)| shown.differences(&policy, now));
-            diffs.extend(differences.map(|(object, [shown, now])| diff::of(&object, shown, now)));
+            for (object, sides) in differences {
+                let [shown, now] = with_common_variants(sides);
+                diffs.extend((shown != now).then(|| diff::of(&object, &shown, &now)));
+            }
         }
         diffs
     }
@@ -226,6 +256,19 @@ impl Review<'_> {
     }
 }
 
+/// Which variants are served shows in the policy. In a flag's diff, one would look added or deleted.
+fn with_common_variants([one, other]: [&Value; 2]) -> [Value; 2] {
+    [(one, other), (other, one)].map(|(own, other)| {
+        let mut own = own.clone();
+        if let Some((Value::Object(variants), others)) =
+            own.get_mut("variants").zip(other.get("variants"))
+        {
+            variants.retain(|name, _| others.get(name).is_some());
+        }
+        own
+    })
+}
+
 /// `before` has the exclusions that the edit lifts.
 fn member_lines(mut edit: MemberEdit, before: &Value) -> Vec<String> {
     let mut lifted = Segment::from_json(before).unwrap_or_default();
@@ -245,7 +288,7 @@ fn member_lines(mut edit: MemberEdit, before: &Value) -> Vec<String> {
 }
 
 fn ramp_lines(ramp: &Ramp, change: &PendingChange, before: Option<Policy>) -> Vec<String> {
-    let mut lines = before.map_or_else(Vec::new, |before| {
+    let mut lines = before.map_or(vec!["+ State: on".into()], |before| {
         let mut after = before.clone();
         after.enabled = true;
         if ramp.from_percent.is_none() {

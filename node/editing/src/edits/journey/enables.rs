@@ -142,9 +142,13 @@ fn run(planted: Option<Planted>) -> [usize; 3] {
                     counts[1] += usize::from(is_told);
                     counts[2] += usize::from(is_resumed);
                     let policy = &change.writes[0].shown.as_ref().unwrap().after;
+                    // It is invalid if two earlier edits contradict each other.
+                    let served = world.with_policy(ENVIRONMENT, policy);
                     shown.insert(
                         key,
-                        world.with_policy(ENVIRONMENT, policy).results(ENVIRONMENT),
+                        served
+                            .map(|other| other.results(ENVIRONMENT))
+                            .unwrap_or_default(),
                     );
                 }
             }

@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-use super::world::{COUNTRIES, FLAG, World, policy_id, put};
+use super::world::{FLAG, World, policy_id, put};
 use super::{Step, Story, rule};
 use crate::edits::files::{Merged, Past, spare};
 use crate::edits::targeting::Edit;
@@ -165,7 +165,7 @@ struct ByHand {
 
 impl ByHand {
     fn edit(&mut self, world: &mut World, random: &mut StdRng) -> Step {
-        let country = COUNTRIES[random.random_range(0..COUNTRIES.len())];
+        let country = &format!("C{}", world.machine.next_version());
         let (step, field) = match random.random_range(0..6) {
             0 => (Step::Switch(random.random()), Some("enabled")),
             1 => (Step::Edit(super::percentage(10.0, None)), Some("default")),
@@ -204,10 +204,12 @@ fn run(tamper: fn(&mut Merged)) -> [usize; 2] {
             tamper(&mut merged);
             story.0 += &format!(
                 "\ncommit: {commit:?} gives {:?}",
-                merged
-                    .kept
-                    .iter()
-                    .map(|kept| (&kept.fields, kept.is_conflict))
+                Vec::from_iter(
+                    merged
+                        .kept
+                        .iter()
+                        .map(|kept| (&kept.fields, kept.is_conflict))
+                )
             );
             repository.write(&mut world, &merged.value, Some(repository.version));
             let served = stored::value(&world.machine, &policy_id(ENVIRONMENT));

@@ -187,7 +187,10 @@ impl Week {
             "{key} reopened a closed window"
         );
         if is_on {
-            let approved = self.world.with_policy(ENVIRONMENT, &self.shown[key]);
+            let approved = self
+                .world
+                .with_policy(ENVIRONMENT, &self.shown[key])
+                .unwrap();
             assert!(
                 self.world.results(ENVIRONMENT) == approved.results(ENVIRONMENT),
                 "{key} served what nobody approved"

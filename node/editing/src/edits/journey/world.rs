@@ -30,7 +30,7 @@ use crate::edits::targeting::{Edit, Targeting, initial_policy};
 use crate::lifecycle;
 use crate::managed::{self, Owner, Owners};
 use crate::present::named;
-use crate::releases::consequences;
+use crate::warnings::consequences;
 use crate::{lint, projects, stored};
 
 pub(super) const ENVIRONMENTS: [&str; 2] = ["staging", "production"];
@@ -148,13 +148,11 @@ impl World {
     }
 
     /// The same with another policy.
-    pub(super) fn with_policy(&self, environment: &str, policy: &Value) -> Self {
+    pub(super) fn with_policy(&self, environment: &str, policy: &Value) -> Option<Self> {
         let mut other = self.clone();
         other.manner = Manner::Overriding;
-        other
-            .commit(vec![put(policy_id(environment), policy)])
-            .unwrap();
-        other
+        other.commit(vec![put(policy_id(environment), policy)])?;
+        Some(other)
     }
 
     /// Creates an admin token, and returns its holder.
@@ -397,7 +395,7 @@ impl World {
         self.commit(vec![
             PendingAction::Create(change.into()).into_write("new", Expected::Any),
         ])?;
-        let key = self.machine.pending_on(object).next().unwrap().0.clone();
+        let key = format!("{}-{}", object.environment()?, self.machine.version());
         let apply = PendingAction::Apply(None).into_write(&key, Expected::Any);
         let mut done = self.commit(vec![apply]).unwrap();
         // Of the step's warnings, the response to the start has only these.

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use pennon_client::api;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, StateKind};
-use pennon_raft_store::command::{CompiledChange, Item, Kind, ObjectId, Outcome, Verdict, Write};
+use pennon_raft_store::command::{
+    CompiledChange, Item, Kind, ObjectId, Origin, Outcome, Verdict, Write,
+};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Draft, Operation, Planned, Rejection, Request, check_projects};
 use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
@@ -14,6 +16,7 @@ use super::Editor;
 use crate::edits::{EditError, effects};
 use crate::present::diff;
 use crate::releases::review::Review;
+use crate::warnings::consequences::REVIEWED_WRITES_MAX;
 use crate::warnings::{self, ChangeSet, Naming};
 use crate::{bookkeeping, stored};
 
@@ -55,16 +58,56 @@ impl Editor {
                     .extend((old != new).then(|| diff::of(object, &old, &new)));
             }
         }
-        self.add_effects(&mut preview, &run);
+        if !asked
+            .iter()
+            .any(|object| object.stored_kind() == Kind::Pending)
+        {
+            self.add_effects(&mut preview, &run);
+        }
         Ok(preview)
     }
 
-    /// Only the verdicts and warnings, for a caller that shows its own diff. The request may be too large for one change set.
+    /// Who gets another result when a pending change starts. Empty if it cannot be planned now.
+    pub fn pending_effects(&self, review: &Review<'_>) -> Vec<api::FlagEffect> {
+        if review.change.writes.len() > REVIEWED_WRITES_MAX {
+            return Vec::new();
+        }
+        let mut draft = Draft::on(review.view).at(self.now_ms);
+        let [(before, _), (after, compiled)] = review.steps().map(|writes| {
+            let mut request = Request::new(writes, Origin::new("review", None));
+            request.overrides_approval = true;
+            let planned = (!request.writes.is_empty()).then(|| draft.plan_request(&request));
+            let compiled = match planned {
+                Some(Planned::Batched(
+                    Item {
+                        verdict: Verdict::Commit { compiled, .. },
+                        ..
+                    },
+                    _,
+                )) => compiled,
+                _ => Vec::new(),
+            };
+            (draft.machine().clone(), compiled)
+        });
+        effects::effects(
+            [&before, &after],
+            &effects::affected(&after, compiled.iter()),
+            self,
+        )
+    }
+
+    /// Without diffs, for a caller that shows its own, and with effects only if there are few writes. The request may be too large for one change set.
     pub fn summary(&self, request: Request) -> Result<api::Preview, EditError> {
         let is_restore = request.onto.is_some();
         let mut preview = api::Preview::default();
         let draft = Draft::on(&self.view).unbounded();
-        self.run_on(draft, request, Naming::Index, &mut preview)?;
+        let is_short = request.writes.len() <= REVIEWED_WRITES_MAX;
+        if let Some(run) = self
+            .run_on(draft, request, Naming::Index, &mut preview)?
+            .filter(|_| is_short)
+        {
+            self.add_effects(&mut preview, &run);
+        }
         preview
             .warnings
             .extend(approval_required(&preview, is_restore));
@@ -234,7 +277,10 @@ impl Editor {
         };
         let name = match self.view.object(object) {
             Some(_) => object.key(),
-            None => "a new pending change",
+            None => {
+                preview.needs_approval = Some(change.state == PendingState::AwaitingApproval);
+                "a new pending change"
+            }
         };
         let what = change.summary();
         let state = match change.state {
@@ -253,6 +299,8 @@ impl Editor {
                 now_ms: self.now_ms,
             };
             preview.diffs.extend(review.diffs());
+            preview.effects = self.pending_effects(&review);
+            preview.effects_total = preview.effects.len();
             preview.warnings.extend(review.warnings());
             let environments = change.environments.iter();
             preview.protected.extend(

@@ -1,11 +1,14 @@
 //! Reverses one version, or everything that changed in an environment after one.
 
 use pennon_client::api;
+use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Policy, Rule};
+use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Change, Kind, ObjectId, Refusal};
 use pennon_raft_store::machine::project_in;
 use pennon_raft_store::merge::merge;
-use pennon_raft_store::values::Ramp;
+use pennon_raft_store::values::{KillSwitch, Ramp};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::Editor;
@@ -33,6 +36,10 @@ impl Editor {
             Kind::Token,
             Kind::Pending,
         ];
+        let cleared = changes
+            .iter()
+            .filter_map(|(change, before)| self.cleared(&change.object, before.value()?));
+        let notes = cleared.collect();
         changes.retain(|(change, _)| !stays.contains(&change.object.stored_kind()));
         let Some((first, _)) = changes.first() else {
             return Err(invalid("the history has no such change that can be undone"));
@@ -49,9 +56,19 @@ impl Editor {
             .iter()
             .map(|(change, before)| Ok((change.object.clone(), self.undone(change, before)?)));
         let values = values.collect::<Result<_, EditError>>()?;
-        let notes = Vec::new();
         let base = (!is_forced).then_some(first.version.get());
         self.review_as(Edited { values, notes }, Naming::None, base)
+    }
+
+    /// Only a disable makes a record, so going back to a time at which there was one does not.
+    fn cleared(&self, object: &ObjectId, then: &Value) -> Option<Warning> {
+        let is_cleared =
+            object.stored_kind() == Kind::KillSwitch && self.view.object(object).is_none();
+        let record = KillSwitch::deserialize(then).ok().filter(|_| is_cleared)?;
+        Some(Code::KillSwitch.warning(format!(
+            "{} does not get back its kill switch; disable it to make a new one. It was {record}",
+            object.key()
+        )))
     }
 
     fn undone(&self, change: &Change, before: &api::Replaced) -> Result<Value, EditError> {
@@ -94,6 +111,7 @@ impl Editor {
             let value: Value = text
                 .and_then(|text| serde_json::from_str(text).ok())
                 .unwrap_or_default();
+            edited.notes.extend(self.cleared(object, &value));
             if value == stored::value(&self.view, object) || !self.was_served(earlier, object, text)
             {
                 continue;
@@ -177,13 +195,11 @@ impl Editor {
             };
         };
         if let Some((record, current)) = record.zip(current.as_ref()) {
-            if policy.enabled {
-                edited
-                    .notes
-                    .push(note(format!("{} stays off: it was {record}", object.key())));
-            }
-            policy.enabled = false;
+            let is_enabled = std::mem::replace(&mut policy.enabled, false);
             policy.off_variant.clone_from(&current.off_variant);
+            if is_enabled && policy == *current {
+                return edited.leave(object, &format!("it was {record}"));
+            }
         }
         let has_ended = |rule: &Rule| match Ramp::has_written(rule) {
             true => managed::unproven_rollout(view, object, rule).is_some(),

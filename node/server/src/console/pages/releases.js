@@ -9,7 +9,7 @@ import { session } from '../session.js';
 import { withPlainNumbers } from '../store.js';
 import { button } from '../ui/controls.js';
 import { badge, card, heading, hint, live, notice, pagedTable, polled, row, table, watch } from '../ui/layout.js';
-import { act, diffView } from '../ui/review.js';
+import { act, diffView, effectView } from '../ui/review.js';
 import { lackNotice, lackedForPending } from '../ui/rights.js';
 import { rolloutForm } from './rollout.js';
 /** @import { FlagConfig, PendingChange, PendingWrite } from '../openapi.js' */
@@ -76,11 +76,11 @@ export async function releasesPage(page) {
 
 /** What a pending change does, its warnings, and what differs from its earlier review. @param {string} key */
 async function reviewOf(key) {
-  const { warnings, diffs, differences = [] } = await api.read(api.path('pending-changes', key, 'review'));
+  const { warnings, diffs, differences = [], effects = [] } = await api.read(api.path('pending-changes', key, 'review'));
   const changed = differences.length > 0 && [
     h('section', { class: 'rule', 'aria-label': 'Differences' }, notice('This differs from what the change last showed. Resuming accepts these differences.'), differences.map(diffView)),
   ];
-  return [changed, warningList(warnings), diffs.map(diffView)];
+  return [changed, warningList(warnings), effects.length > 0 && h('ul', null, effects.map(effectView)), diffs.map(diffView)];
 }
 
 /** Without authentication, the name is only known once the user has typed it. @param {PendingChange} value */

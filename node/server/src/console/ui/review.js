@@ -31,7 +31,7 @@ export const diffView = ({ object, lines }) => [
 const compact = (diff) => (diff.object.kind === 'flag' ? { ...diff, lines: diff.lines.filter((line) => line[0] !== ' ') } : diff);
 
 /** @param {FlagEffect} effect */
-const effectView = ({ lines: [first, ...details] }) => h('li', null, first, details.map((text) => h('div', null, text)));
+export const effectView = ({ lines: [first, ...details] }) => h('li', null, first, details.map((text) => h('div', null, text)));
 
 /** @type {(variant: string | null | undefined, flag?: Json) => unknown} */
 const resultView = (variant, flag) => (variant ? variantView(variant, flag?.variants[variant]) : 'default in code');
@@ -58,7 +58,7 @@ function beforeAndAfter(page, edit) {
 }
 
 /** The review of any write, as `change` takes it. @param {Preview} preview @param {unknown} [tester] */
-function presented({ warnings, diffs, effects, effects_total: total, allowed, needs_approval, summary }, tester) {
+function presented({ warnings, diffs, effects, effects_total: total, allowed, needs_approval }, tester) {
   // The node counts a flag once in each environment, and lists only the first ones.
   const flags = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((one) => one.flag)).size, 'flag')}`;
   const view = [
@@ -68,8 +68,7 @@ function presented({ warnings, diffs, effects, effects_total: total, allowed, ne
     diffs.map(compact).map(diffView),
     tester,
   ];
-  // A new pending change is not refused for lack of an approval, so only its summary says that it needs one.
-  return { view, allowed, needs_approval: needs_approval || summary?.endsWith('would be awaiting approval') };
+  return { view, allowed, needs_approval };
 }
 
 /**
@@ -78,15 +77,15 @@ function presented({ warnings, diffs, effects, effects_total: total, allowed, ne
  */
 export const review = async (page, title, edit, action) => {
   const preview = await dryRun(edit);
-  const { changes, base, diffs, warnings, effects, effects_total: total, protected: guarded } = preview;
+  const { changes, base, diffs, warnings, effects_total: total, protected: guarded } = preview;
   if (changes.length === 0) throw new api.Problem('unchanged', 'Nothing would change.');
   const scopes = /** @type {Change[]} */ (changes).flatMap((one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
   const request = { method: 'POST', where: api.path('changes'), text: JSON.stringify(changes), query: { base } };
   const tester = total > 0 && beforeAndAfter(page, edit);
-  // The dry run of a schedule has neither effects nor the notes on the edit.
+  // The dry run of a schedule lacks the notes on the edit.
   const scheduled = async (/** @type {string} */ at) => {
     const later = await api.dryRun(request, at);
-    return { ...later, effects, effects_total: total, warnings: [...later.warnings, ...warnings.filter(isNote)] };
+    return { ...later, warnings: [...later.warnings.filter((one) => !isNote(one) || !warnings.some(({ message }) => message === one.message)), ...warnings.filter(isNote)] };
   };
   const written = await change({
     title,

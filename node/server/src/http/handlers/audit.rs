@@ -225,7 +225,9 @@ impl Filter {
                         scanned,
                     });
                 }
-                (reached, scanned) = (Some(change.version), scanned + 1);
+                reached = Some(change.version);
+                // Most records only repeat the line of their policy.
+                scanned += usize::from(change.object.stored_kind() != Kind::KillSwitch);
                 if self.takes(change) && self.adds_to_policy(changes, change)? {
                     let older = match change.previous {
                         Some(_) => changes.lines(Some(&change.object), reached, 1)?.pop(),

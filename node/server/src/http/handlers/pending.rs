@@ -6,9 +6,9 @@ use std::time::Duration;
 use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::projects;
-use pennon_editing::releases::consequences;
 use pennon_editing::releases::review::Review;
 use pennon_editing::stored;
+use pennon_editing::warnings::consequences;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, TokenRole, Version};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal};
@@ -425,6 +425,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
     let caller = call.caller.clone();
     let now_ms = call.core()?.replica.clock.unix_ms();
     let deleted = events_deleted_by(call.core()?, &change);
+    let editor = super::preview::editor(&call, view.clone(), Vec::new())?;
     let text = call.core()?.compute(move || {
         let review = Review {
             view: &view,
@@ -437,6 +438,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
             summary: change.summary(),
             diffs: review.diffs(),
             differences: review.differences(),
+            effects: editor.pending_effects(&review),
             warnings: [review.warnings(), deleted].concat()
         }))
     });

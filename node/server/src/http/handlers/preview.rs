@@ -111,7 +111,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     Ok(Answer::json(read.decided, text))
 }
 
-fn editor(call: &Call, view: View, subjects: Vec<Subject>) -> Result<Editor, Problem> {
+pub(super) fn editor(call: &Call, view: View, subjects: Vec<Subject>) -> Result<Editor, Problem> {
     let node = call.core()?.clone();
     Ok(Editor {
         now_ms: node.sharing.time_ms(),
@@ -145,7 +145,7 @@ pub(super) async fn dry_run(
     Ok(of_dry_run(decided, &preview))
 }
 
-/// The verdicts and warnings of a list of writes, without its diffs and effects.
+/// The verdicts and warnings of a list of writes, without its diffs.
 pub(super) async fn summary(
     call: &Call,
     view: View,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_editing::lint;
-use pennon_editing::releases::consequences;
+use pennon_editing::warnings::consequences;
 use pennon_editing::warnings::{ChangeSet, Naming, Outcome};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Version, document};
