@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use super::write::WriteArgs;
 use crate::compact::Compact;
 use crate::failure::{Exit, Failure};
+use crate::output::terminal::Terminal;
 use crate::output::warnings;
 use crate::remote::connection::Asking;
 
@@ -221,7 +222,12 @@ impl<'a> ChangeSets<'a> {
             .question(ops::ReviewChanges::new(&self.body(&all)))
             .await
         {
-            Ok(preview) => preview.into_inner().warnings,
+            Ok(preview) => {
+                if asking.terminal.is_table() {
+                    super::review::print_effects(&Terminal::aside(), &preview.effects)?;
+                }
+                preview.into_inner().warnings
+            }
             Err(failure)
                 if failure.exit() == Exit::Denied
                     || failure.is(Code::TooLarge)

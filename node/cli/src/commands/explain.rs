@@ -12,7 +12,7 @@ use pennon_editing::present::explanation::tree;
 
 use crate::commands::evaluate::{self, SubjectArgs, reason, served};
 use crate::failure::{Exit, Failure};
-use crate::input::values::past_time;
+use crate::input::values::past_moment;
 use crate::output::terminal::{Paint, Terminal, brief, cut, or_dash, shown};
 use crate::remote::connection::Asking;
 use crate::remote::hints;
@@ -37,7 +37,7 @@ pub struct ExplainCommand {
     subject: SubjectArgs,
 
     /// Use the configuration of this time: RFC 3339, or relative, such as 2h
-    #[arg(long, value_name = "TIME", value_parser = past_time)]
+    #[arg(long, value_name = "TIME", value_parser = past_moment)]
     as_of: Option<String>,
 }
 
@@ -94,7 +94,7 @@ fn show(
     }
     if let Some(record) = &explanation.kill_switch {
         terminal.line(format!(
-            "  Every subject gets the off variant. The flag was {}",
+            "  Every subject gets the off variant. The flag was {}\n  To enable it: pennon flag enable {flag} --env {env}",
             shown(record)
         ))?;
     } else if tree.lines.is_empty() {

@@ -111,6 +111,10 @@ struct ScopeArgs {
     prune: bool,
 }
 
+/// What to do about one conflict.
+const SETTLE: &str = "To settle a conflict, make the file's edit by hand, as with pennon flag enable. \
+                      Or revert it, run pennon export, and make it again.";
+
 /// `pennon export`.
 pub async fn export(command: ExportCommand, asking: Asking) -> Result<(), Failure> {
     export_to(&asking, &command.directory.path, command.force).await
@@ -151,8 +155,7 @@ pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure>
                 "{} not applied, as named above; any others were",
                 counted(count, "edit")
             );
-            Err(Failure::new(Exit::Conflict, text)
-                .hint("To merge the cluster's changes into the files: pennon export."))
+            Err(Failure::new(Exit::Conflict, text).hint(SETTLE))
         }
         _ => Ok(()),
     }

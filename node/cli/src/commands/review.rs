@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pennon_client::api::{DryRun, Preview, WriteOperation};
+use pennon_client::api::{DryRun, FlagEffect, Preview, WriteOperation};
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
 
@@ -120,7 +120,16 @@ pub(super) fn print(terminal: &Terminal, preview: &Preview) -> Result<(), Failur
     for diff in &preview.diffs {
         print_diff(terminal, &object_name(&diff.object), &diff.lines)?;
     }
-    for effect in &preview.effects {
+    print_effects(terminal, &preview.effects)?;
+    if let more @ 1.. = preview.effects_total.saturating_sub(preview.effects.len()) {
+        terminal.line(format!("{more} more flags are affected"))?;
+    }
+    warnings::report(terminal, &preview.warnings);
+    Ok(())
+}
+
+pub(super) fn print_effects(terminal: &Terminal, effects: &[FlagEffect]) -> Result<(), Failure> {
+    for effect in effects {
         terminal.line(terminal.wrap(&shown(&effect.lines.join("\n  "))))?;
         for one in &effect.subjects {
             let [before, after] = [&one.before, &one.after]
@@ -131,9 +140,5 @@ pub(super) fn print(terminal: &Terminal, preview: &Preview) -> Result<(), Failur
             )))?;
         }
     }
-    if let more @ 1.. = preview.effects_total.saturating_sub(preview.effects.len()) {
-        terminal.line(format!("{more} more flags are affected"))?;
-    }
-    warnings::report(terminal, &preview.warnings);
     Ok(())
 }

@@ -108,27 +108,13 @@ impl DisableCommand {
         asking.terminal.paint("disabled", Paint::Warn)
     }
 
-    /// Says whether a hold that was asked for is in force.
-    fn check_hold(&self, asking: &Asking, warnings: &[Warning]) -> Result<(), Failure> {
-        if warnings.iter().any(|one| one.is(Code::NotHeld)) {
-            return Err(not_held());
-        }
-        if asking.terminal.is_table() {
-            asking.terminal.line("held until pennon flag enable")?;
-        }
-        Ok(())
-    }
-
     async fn disable(&self, asking: &Asking, flag: &str, hold: bool) -> Result<(), Failure> {
         let environment = &self.scope.env;
         let disable = ops::DisableFlag::new(environment, flag).hold(hold.then_some(true));
         let sent = send(asking, disable, &self.why).await;
         let answer = hints::at(asking, &ObjectName::policy(environment, flag), sent).await?;
         let reported = report(asking, environment, flag, &self.state(asking), &answer);
-        if hold {
-            self.check_hold(asking, &answer.warnings)?;
-        }
-        reported
+        check_held(&answer.warnings).and(reported)
     }
 
     async fn disable_all(&self, asking: &Asking) -> Result<(), Failure> {
@@ -161,10 +147,15 @@ impl DisableCommand {
         } else {
             terminal.value(&written.json())?;
         }
-        if self.hold {
-            self.check_hold(asking, &written.warnings)?;
-        }
+        check_held(&written.warnings)?;
         delivery::report(asking, written.into_inner().delivery)
+    }
+}
+
+fn check_held(warnings: &[Warning]) -> Result<(), Failure> {
+    match warnings.iter().any(|one| one.is(Code::NotHeld)) {
+        true => Err(not_held()),
+        false => Ok(()),
     }
 }
 

@@ -59,8 +59,13 @@ pub(crate) fn future_time(text: &str) -> Result<String, String> {
 pub(crate) fn past_time(text: &str) -> Result<String, String> {
     match text.parse::<u64>() {
         Ok(_) => Ok(text.into()),
-        Err(_) => time::parse(text, Timestamp::now(), Direction::Past).map(|time| time.to_string()),
+        Err(_) => past_moment(text),
     }
+}
+
+/// The same where a number could be mistaken for a version.
+pub(crate) fn past_moment(text: &str) -> Result<String, String> {
+    time::parse(text, Timestamp::now(), Direction::Past).map(|time| time.to_string())
 }
 
 #[derive(Args, Clone, Debug, Default)]

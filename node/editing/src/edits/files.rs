@@ -53,7 +53,8 @@ pub enum Cause {
     Manual(Box<HistoryLine>),
     /// The history no longer says who made the difference.
     Unknown,
-    KillSwitch(KillSwitch),
+    /// With the change that turned the flag off, if the history has that.
+    KillSwitch(KillSwitch, Option<Box<HistoryLine>>),
     /// The flag would be enabled without the rest of its commit.
     Incomplete,
 }
@@ -242,7 +243,16 @@ impl Merged {
 
 /// Takes out of a flag and its policy every edit that would lift a kill switch.
 pub fn spare(record: &KillSwitch, flag: &mut Merged, policy: &mut Merged) {
-    let cause = || Cause::KillSwitch(record.clone());
+    for kept in policy
+        .kept
+        .iter_mut()
+        .filter(|kept| kept.fields == [ENABLED])
+    {
+        if let Cause::Manual(line) = &kept.cause {
+            kept.cause = Cause::KillSwitch(record.clone(), Some(line.clone()));
+        }
+    }
+    let cause = || Cause::KillSwitch(record.clone(), None);
     let lift = |flag: &Merged, policy: &Merged| {
         let [flag, policy] = [flag, policy].map(|one| {
             [&one.current, &one.value].map(|side| (!side.is_null()).then(|| side.to_string()))

@@ -55,9 +55,7 @@ impl UndoCommand {
                 .await;
             return saved.map_err(
                 |failure| match failure.is(Code::KillSwitch) && !self.force {
-                    true => failure.hint(
-                        "Unless it is held, --force lifts it too.",
-                    ),
+                    true => failure.hint("Unless it is held, --force lifts it too."),
                     false => failure,
                 },
             );

@@ -33,6 +33,7 @@ pub(super) async fn write(
     let checked = sets.check(asking, why, yes).await;
     checked.map_err(|failure| plan.explained(failure))?;
     if why.is_dry_run() {
+        replace_requests(asking, plan, why).await?;
         if !plan.is_empty() {
             asking.terminal.note(DRY_RUN);
         }
@@ -55,6 +56,9 @@ pub(super) async fn write(
         posted = existing;
     } else if !plan.is_empty() {
         posted = Some(post(asking, plan, why).await?);
+    }
+    if !why.is_deferred() {
+        replace_requests(asking, plan, why).await?;
     }
     plan.adopted.record(asking).await;
     match posted.filter(|_| !is_empty) {
@@ -174,6 +178,9 @@ async fn replace_requests(
         change.state.is_open() && is_applied(change)
     })
     .await?;
+    if open.is_empty() {
+        return Ok(None);
+    }
     let differences = BTreeMap::from_iter(plan.differences.iter().map(|one| (&one.object, one)));
     let holder = asking.call(ops::GetSession::new()).await?.into_inner().id;
     let mut identical = None;
@@ -184,7 +191,8 @@ async fn replace_requests(
                 .and_then(|object| differences.get(&object))
                 .is_some_and(|one| has_same_result(write, one))
         };
-        let is_identical = change.state != PendingState::Suspended
+        let is_identical = why.is_deferred()
+            && change.state != PendingState::Suspended
             && change.at_ms == why.at_ms()
             && (change.needs_approval || !why.request_approval)
             && change.writes.len() == differences.len()
@@ -202,11 +210,11 @@ async fn replace_requests(
             });
             continue;
         }
-        // A reverted creation leaves no file, so only its author tells it from that of another repository.
         let is_own = change
             .authors
             .first()
             .is_some_and(|author| author.id == holder || author.id.starts_with("name/"));
+        // A reverted creation leaves no file, so only its author tells it from that of another repository.
         let is_reverted = |write: &PendingWrite| {
             let is_creation = write.op == PendingOp::Put && write.before.is_null();
             is_own && is_creation
@@ -217,23 +225,30 @@ async fn replace_requests(
         let is_replaced = change
             .objects()
             .any(|object| differences.contains_key(&object));
-        if is_replaced
-            || change.at_ms.is_some() == why.is_scheduled() && change.writes.iter().any(is_reverted)
-        {
-            let reason = if is_replaced {
-                "replaced by a later apply"
-            } else {
-                "the files no longer have this change"
-            };
-            asking
-                .call(ops::CancelPending::new(&object.key).reason(reason))
-                .await?;
-            asking.terminal.note(shown(&format!(
-                "cancelled {} ({}): {reason}",
-                object.key,
-                change.summary()
-            )));
+        if !is_replaced && !change.writes.iter().any(is_reverted) {
+            continue;
         }
+        let reason = match is_replaced {
+            true => "replaced by a later apply",
+            false => "the files no longer have this change",
+        };
+        let what = format!("{} ({})", object.key, change.summary());
+        // Someone else may have deferred it on purpose, from other files.
+        let is_same_kind =
+            why.is_deferred() && (is_replaced || change.at_ms.is_some() == why.is_scheduled());
+        let text = match (is_same_kind || is_own, why.is_dry_run()) {
+            (false, _) => {
+                format!("warning: {what} is still pending, although these files overtake it")
+            }
+            (true, true) => format!("this would cancel {what}: {reason}"),
+            (true, false) => {
+                asking
+                    .call(ops::CancelPending::new(&object.key).reason(reason))
+                    .await?;
+                format!("cancelled {what}: {reason}")
+            }
+        };
+        asking.terminal.note(shown(&text));
     }
     Ok(identical)
 }

@@ -64,6 +64,14 @@ pub(super) async fn export_to(asking: &Asking, root: &Path, force: bool) -> Resu
         is_whole: true,
     };
     write(root, &files, &steps, &from)?;
+    for (policy, record) in &cluster.kill_switches {
+        if steps.contains_key(policy) && !record.hold {
+            let text = format!(
+                "note: an edit of its file can now enable the {policy}, which was {record}"
+            );
+            asking.terminal.note(shown(&text));
+        }
+    }
     report(asking, root, &steps, &words)
 }
 
@@ -96,6 +104,8 @@ async fn fate(
     let version = cluster.file_version(object, held);
     match (file.value == held.value, file.version == version) {
         (true, true) => return Ok((Step::Stay, Word::Nothing)),
+        // The file now knows a kill switch, so it counts as written.
+        (true, false) if version > held.version => return Ok((saved(held), Word::Nothing)),
         (true, false) => return Ok((Step::Know(version), Word::Nothing)),
         _ if force => return Ok((saved(held), Word::Nothing)),
         (false, true) => return Ok((Step::Stay, Word::Own)),
@@ -198,9 +208,7 @@ fn report(
     for object in both.iter().take(SHOWN_MAX) {
         failure = failure.hint(object);
     }
-    Err(failure.hint(
-        "Review them with pennon diff. To keep the local values: \
-         pennon apply --force. To keep the cluster's: pennon export --force, which \
-         overwrites all files.",
+    Err(failure.hint(super::SETTLE).hint(
+        "To keep all local values: pennon apply --force. To keep all of the cluster's: pennon export --force.",
     ))
 }

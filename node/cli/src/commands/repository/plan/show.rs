@@ -19,7 +19,8 @@ pub(super) fn in_words(kept: &Kept) -> String {
     let cause = match &kept.cause {
         Cause::Manual(line) => who(line),
         Cause::Unknown => "changed by an unknown actor (history no longer retained)".into(),
-        Cause::KillSwitch(record) => record.to_string(),
+        Cause::KillSwitch(record, _) if kept.fields == ["enabled"] => return record.to_string(),
+        Cause::KillSwitch(record, _) => record.to_string(),
         Cause::Incomplete => "not enabled without the other edits in its file".into(),
     };
     match kept.fields.is_empty() {
@@ -123,7 +124,7 @@ impl Plan {
         let by_hand = one.kept.iter();
         let by_hand = by_hand.map(|kept| {
             let change = match &kept.cause {
-                Cause::Manual(line) => json!(line),
+                Cause::Manual(line) | Cause::KillSwitch(_, Some(line)) => json!(line),
                 _ => Value::Null,
             };
             json!({"fields": kept.fields, "change": change, "text": in_words(kept), "conflicts": kept.is_conflict})
