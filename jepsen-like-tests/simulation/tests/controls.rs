@@ -78,16 +78,17 @@ fn what_came_just_now_can_be_old() {
 #[test]
 fn each_planted_bug_in_pending_changes_is_seen() {
     sees("releases", "Repeated", "repeats-steps"); // I13
-    for (rule, control) in [
+    for (rules, control) in [
         ("Unapproved", "skips-approval"),
         ("AfterStop", "ignores-cancel"),
-        ("AfterStop", "ignores-kill-switch"),
-        ("Lifted", "ignores-kill-switch"), // I14
+        ("AfterStop Lifted", "ignores-kill-switch"), // I14
         ("Unreviewed", "ignores-review"),
         ("DisableLost", "suspends-disables"),
         ("Reopened", "reopens-windows"),
     ] {
         let said = said(&sim(control, &[]).wait_with_output().unwrap());
-        assert!(complains(&said, "releases", rule), "{control}: {said}");
+        for rule in rules.split(' ') {
+            assert!(complains(&said, "releases", rule), "{control}: {said}");
+        }
     }
 }

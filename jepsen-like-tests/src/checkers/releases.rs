@@ -42,21 +42,6 @@ pub struct Hold {
     pub lifts: Vec<u64>,
 }
 
-/// Judges the holds of a run.
-pub fn check_holds(holds: &[Hold]) -> Verdict<Rule> {
-    let mut complaints = Complaints::default();
-    for hold in holds {
-        let period = hold.held..hold.enabled.unwrap_or(u64::MAX);
-        if hold.lifts.iter().any(|version| period.contains(version)) {
-            complaints.add(Rule::Lifted, format!("{hold:?}"));
-        }
-    }
-    complaints.verdict(|| match holds.len() {
-        0 => Verdict::Unknown("no flag was held".into()),
-        count => Verdict::Valid(format!("{count} holds")),
-    })
-}
-
 /// A scheduled enable and a later scheduled disable of one flag.
 #[derive(Clone, Debug, Default)]
 pub struct Window {
@@ -107,8 +92,14 @@ pub struct Release {
 }
 
 /// Judges all releases of a run.
-pub fn check(releases: &[Release], windows: &[Window]) -> Verdict<Rule> {
+pub fn check(releases: &[Release], windows: &[Window], holds: &[Hold]) -> Verdict<Rule> {
     let mut complaints = Complaints::default();
+    for hold in holds {
+        let period = hold.held..hold.enabled.unwrap_or(u64::MAX);
+        if hold.lifts.iter().any(|version| period.contains(version)) {
+            complaints.add(Rule::Lifted, format!("{hold:?}"));
+        }
+    }
     for window in windows {
         if let Some(rule) = window.broken_rule() {
             complaints.add(rule, format!("{window:?}"));
@@ -159,9 +150,11 @@ pub fn check(releases: &[Release], windows: &[Window]) -> Verdict<Rule> {
     complaints.verdict(
         || match releases.iter().filter(|release| release.is_applied).count() {
             0 => Verdict::Unknown("no pending change was applied".into()),
+            _ if holds.is_empty() => Verdict::Unknown("no flag was held".into()),
             applied => Verdict::Valid(format!(
-                "{} pending changes, {applied} of them applied; {} windows closed",
+                "{} pending changes, {applied} of them applied; {} holds; {} windows closed",
                 releases.len(),
+                holds.len(),
                 windows
                     .iter()
                     .filter(|window| window.closed.is_some())

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use self::windows::Disturbance;
 use super::Site;
-use crate::checkers::releases::{Hold, Release, Window, check, check_holds};
+use crate::checkers::releases::{Hold, Release, Window, check};
 use crate::failure::{Failure, Result};
 use crate::http1::{Call, Dial};
 
@@ -108,6 +108,11 @@ impl Releases {
 
     /// Works until the site stops.
     pub async fn run(self) -> Result<()> {
+        tokio::join!(self.release(), self.keep_holding());
+        Ok(())
+    }
+
+    async fn release(&self) {
         let mut disturbances = Disturbance::ALL.into_iter().cycle();
         let mut random = self.site.random(self.client + 500);
         for round in (0..).take_while(|_| !self.site.is_over()) {
@@ -121,11 +126,8 @@ impl Releases {
                 (round % 3 == 0).then(|| disturbances.next()).flatten()
             {
                 self.window(&format!("window-{round}"), disturbance).await;
-            } else {
-                self.hold(round, &mut random).await;
             }
         }
-        Ok(())
     }
 
     /// Without randomness, it is approved and applied at once.
@@ -268,16 +270,10 @@ impl Releases {
         for window in &mut windows {
             self.inspect(window).await?;
         }
-        let mut said = Vec::new();
-        for verdict in [
-            check(&releases, &windows),
-            check_holds(&self.inspect_holds().await?),
-        ] {
-            if !verdict.is_valid() {
-                self.site.complain(format!("releases: {verdict}"));
-            }
-            said.push(verdict.to_string());
+        let verdict = check(&releases, &windows, &self.inspect_holds().await?);
+        if !verdict.is_valid() {
+            self.site.complain(format!("releases: {verdict}"));
         }
-        Ok(format!("releases: {}", said.join("; ")))
+        Ok(format!("releases: {verdict}"))
     }
 }

@@ -5,8 +5,9 @@ use std::sync::{MutexGuard, PoisonError};
 use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
-use super::{ENVIRONMENT, Releases};
+use super::{ENVIRONMENT, PAUSE, Releases};
 use crate::checkers::releases::Hold;
 use crate::failure::{Failure, Result};
 use crate::http1::Call;
@@ -33,8 +34,16 @@ impl Releases {
         self.holds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) async fn keep_holding(&self) {
+        let mut random = self.site.random(self.client + 600);
+        for round in (0..).take_while(|_| !self.site.is_over()) {
+            sleep(20 * PAUSE).await;
+            self.hold(round, &mut random).await;
+        }
+    }
+
     /// Holds another flag, and then writes one of those that were held.
-    pub(super) async fn hold(&self, round: u64, random: &mut StdRng) -> Option<()> {
+    async fn hold(&self, round: u64, random: &mut StdRng) -> Option<()> {
         if self.holds().len() < HOLDS_MAX {
             self.add_hold(format!("held-{round}")).await?;
         }
