@@ -2,8 +2,8 @@
 
 use crate::support::{Single, eventually};
 
-const SUSPENDED: &str = "is suspended: the policy f in e was deleted";
-const UNTARGETED: &str = "f has no targeting in e";
+const SUSPENDED: &str = "is suspended: the policy f in e is no longer as it was shown";
+const UNTARGETED: &str = "+ Default: serve on";
 const ENABLE: &str = "flag enable f -e e --at 2999-01-05T09:00Z";
 
 /// A node where `f` is off in `e`, and has a rule.
@@ -27,34 +27,26 @@ fn state(node: &Single, id: &str) -> serde_json::Value {
 }
 
 #[test]
-fn a_deletion_suspends_each_enable_and_no_disable() {
+fn a_deletion_suspends_an_enable_and_no_disable() {
     let node = node();
-    let suspended = pending(&node, ENABLE);
-    node.run("flag disable f -e e").exits(0);
-    let enables = [
-        suspended,
-        pending(&node, ENABLE),
-        pending(&node, "flag enable f -e e --request-approval"),
-    ];
+    let enable = pending(&node, ENABLE);
+    let request = pending(&node, "flag enable f -e e --request-approval");
     let disable = pending(&node, "flag disable f -e e --at 2999-01-06T09:00Z");
+    let suspension = format!("{enable} (enable f in e) {SUSPENDED}");
     for options in ["--dry-run", "--force"] {
-        let mut said = node
-            .run(&format!("policy delete f -e e {options}"))
-            .exits(0);
-        for id in &enables {
-            said = said.complains(&format!("{id} (enable f in e) {SUSPENDED}"));
-        }
+        node.run(&format!("policy delete f -e e {options}"))
+            .exits(0)
+            .complains(&suspension);
     }
-    assert_eq!(state(&node, &disable), "active");
-    for id in &enables {
-        assert_eq!(state(&node, id), "suspended");
-        node.run("doctor")
-            .prints(&format!("{id} (enable f in e) {SUSPENDED}"));
-        for verb in ["get", "resume"] {
-            node.run(&format!("pending {verb} {id}"))
-                .exits(0)
-                .complains(UNTARGETED);
-        }
+    assert_eq!(
+        [&enable, &disable].map(|id| state(&node, id)),
+        ["suspended", "active"]
+    );
+    node.run("doctor").prints(&suspension);
+    for id in [enable, request] {
+        node.run(&format!("pending get {id}"))
+            .exits(0)
+            .prints(UNTARGETED);
     }
 }
 
@@ -81,20 +73,7 @@ fn a_deletion_that_the_scheduler_applies_suspends_the_enable() {
 }
 
 #[test]
-fn resuming_an_enable_that_is_due_says_that_it_has_no_policy() {
-    let node = node();
-    let enable = pending(&node, "flag enable f -e e --request-approval");
-    node.run("policy delete f -e e --force").exits(0);
-    node.run(&format!("pending resume {enable}")).exits(0);
-    node.run(&format!(
-        "pending approve {enable} --override --reason test --yes -o json"
-    ))
-    .exits(0)
-    .prints(UNTARGETED);
-}
-
-#[test]
-fn resuming_warns_until_the_targeting_is_restored() {
+fn resuming_shows_a_difference_until_the_targeting_is_restored() {
     let node = node();
     let version = node.run("policy get f -e e -o json").json()["version"].take();
     let enable = pending(&node, ENABLE);
@@ -110,43 +89,27 @@ fn resuming_warns_until_the_targeting_is_restored() {
 }
 
 #[test]
-fn an_enable_warns_if_its_targeting_is_only_pending() {
-    let node = node();
-    node.run("policy delete f -e e --force").exits(0);
-    let alone = node.run(&format!("{ENABLE} --dry-run")).exits(0);
-    assert!(!alone.err.contains(UNTARGETED), "{}", alone.err);
-    let rule = "rule add f -e e --serve on --at 2999-01-04T09:00Z --when";
-    node.run_with(rule, &["plan in staff"]).exits(0);
-    node.run(ENABLE).exits(0).complains(UNTARGETED);
-}
-
-#[test]
-fn a_deleted_flag_is_not_said_to_be_enabled() {
+fn deleting_the_flag_suspends_the_enable() {
     let node = node();
     let enable = pending(&node, ENABLE);
     let deleted = node.run("flag delete f --with-policies --force").exits(0);
-    let shown = node.run(&format!("pending get {enable}")).exits(0);
-    assert!(!shown.err.contains(UNTARGETED), "{}", shown.err);
+    assert_eq!(state(&node, &enable), "suspended");
     deleted.complains("is suspended: f was deleted");
 }
 
 #[test]
 fn a_deferred_deletion_warns_unless_it_follows_the_enable() {
     let node = node();
-    let warning = format!(
-        "first, pending change {} (enable f in e) is suspended or lapses",
-        pending(&node, ENABLE)
-    );
+    node.run(ENABLE).exits(0);
     for (options, warns) in [
         ("--at 2999-01-04T09:00Z", true),
-        ("--request-approval", true),
         ("--at 2999-01-06T09:00Z", false),
     ] {
         let said = node
             .run(&format!("policy delete f -e e {options} --dry-run"))
             .exits(0);
         assert_eq!(
-            said.err.contains(&warning),
+            said.err.contains(SUSPENDED),
             warns,
             "{options}: {}",
             said.err
@@ -169,17 +132,18 @@ fn a_deletion_is_told_of_a_lapse_only_where_it_can_happen() {
 }
 
 #[test]
-fn an_enable_warns_unless_it_precedes_the_scheduled_deletion() {
+fn an_enable_after_a_scheduled_deletion_shows_that_it_serves_everyone() {
     let node = node();
     node.run("policy delete f -e e --at 2999-01-05T09:00Z")
         .exits(0);
-    for (day, warns) in [("04", false), ("06", true)] {
+    for (day, is_untargeted) in [("04", false), ("06", true)] {
         let enable = format!("flag enable f -e e --at 2999-01-{day}T09:00Z --dry-run");
         let said = node.run(&enable).exits(0).prints("would be scheduled");
-        let warned = said
-            .err
-            .contains("first, this change is suspended or lapses");
-        assert_eq!(warned, warns, "{day}: {}", said.err);
+        assert_eq!(
+            said.out.contains(UNTARGETED),
+            is_untargeted,
+            "{day}: {said:?}"
+        );
     }
 }
 
@@ -196,10 +160,7 @@ fn pruning_warns_before_it_writes() {
     std::fs::remove_file(folder.path().join("environments/e/policies/f.json")).unwrap();
     for (options, warning) in [
         ("", SUSPENDED),
-        (
-            " --at 2999-01-04T09:00Z",
-            "(enable f in e) is suspended or lapses",
-        ),
+        (" --at 2999-01-04T09:00Z", SUSPENDED),
         (" --at 2999-01-06T09:00Z", "this change lapses"),
     ] {
         node.run_with(

@@ -160,7 +160,7 @@ fn a_review_says_in_words_what_happens_to_an_experiment() {
     node.run("flag rollout f on=70 --rule 1 -e e --dry-run")
         .complains("this begins phase 2 of experiment x in e;");
     node.run("policy delete f -e e --dry-run")
-        .complains("this ends experiment x in e [");
+        .complains("note: this ends experiment x in e\n");
 }
 
 #[test]
@@ -209,6 +209,6 @@ fn apply_names_the_experiment_that_it_ends_and_the_flags_that_it_turns_on() {
     for said in [dry(&node, &apply), node.run(&apply)] {
         said.exits(0)
             .prints("removes the rule of experiment x")
-            .complains("enables disabled flags: f in prod");
+            .complains("this enables f in prod, which was disabled");
     }
 }

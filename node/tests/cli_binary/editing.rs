@@ -352,16 +352,17 @@ fn rule_edit_keeps_the_position_and_the_other_parts() {
 }
 
 #[test]
-fn rule_edit_warns_when_a_rule_stops_ignoring_case() {
+fn rule_edit_ignores_case_until_it_is_told_otherwise() {
     let node = node();
-    let warns = |line: &str| {
-        let said = node.run_with(line, &["--when", "email ends_with @X.com"]);
-        said.exits(0).err.contains("no longer ignores case")
+    let ignores_case = |line: &str| {
+        node.run_with(line, &["--when", "email ends_with @X.com"])
+            .exits(0);
+        stored(&node, "policy get f -e a")["rules"][0]["when"][0]["ignore_case"] == true
     };
-    assert!(!warns("rule add f -e a --serve on --ignore-case"));
-    assert!(!warns("rule edit f 1 -e a --id kept --ignore-case"));
-    assert!(warns("rule edit f 1 -e a"));
-    assert!(!warns("rule edit f 1 -e a --serve off"));
+    assert!(ignores_case("rule add f -e a --serve on --ignore-case"));
+    assert!(ignores_case("rule edit f 1 -e a --id kept"));
+    assert!(!ignores_case("rule edit f 1 -e a --match-case"));
+    assert!(!ignores_case("rule edit f 1 -e a --serve off"));
 }
 
 #[test]

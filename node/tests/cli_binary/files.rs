@@ -202,7 +202,7 @@ fn an_export_brings_what_changed_and_leaves_what_was_written() {
         .prints("1 file written, 1 removed");
     here.run("diff").exits(0).prints("no differences");
 
-    // Somebody writes that it is to be off; meanwhile it was off and on again, and an export does not hide that.
+    // Somebody writes that it is to be off; meanwhile it was off and on again, which is no conflict.
     here.edit(POLICY, r#""enabled": true"#, r#""enabled": false"#);
     for word in ["disable", "enable"] {
         here.node
@@ -210,9 +210,8 @@ fn an_export_brings_what_changed_and_leaves_what_was_written() {
             .exits(0);
     }
     here.run("export")
-        .exits(4)
-        .complains("policy web/new:ui in prod");
-    here.run("apply --yes").exits(4).complains("(enabled)");
+        .exits(0)
+        .prints("not applied yet policy web/new:ui in prod");
     here.run("export --force").exits(0);
 
     // A file that was copied from elsewhere has a version that means nothing here.
@@ -405,8 +404,8 @@ fn pruning_keeps_what_a_kept_policy_uses() {
     }
     here.run("apply --yes --prune --keep")
         .exits(0)
-        .prints("keep flag second: used by policy second in prod")
-        .prints("keep segment staff in prod: used by policy second in prod");
+        .prints("not applied flag second: used by policy second in prod")
+        .prints("not applied segment staff in prod: used by policy second in prod");
     here.node.run("flag get second").exits(0);
     here.node.run("flag get unused").exits(3);
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Said, Single};
+use crate::support::{Said, Single, eventually};
 
 const POLICY: &str = "environments/prod/policies/f.json";
 
@@ -57,6 +57,9 @@ impl Site {
         let mut file: Value =
             serde_json::from_str(&std::fs::read_to_string(self.file(name)).unwrap()).unwrap();
         file[field] = value;
+        file.as_object_mut()
+            .unwrap()
+            .retain(|_, value| !value.is_null());
         std::fs::write(self.file(name), file.to_string()).unwrap();
     }
 
@@ -202,7 +205,7 @@ fn under_approval_off_arrives_at_once_and_a_request_follows_its_files() {
     site.commit(POLICY, "rules", json!([rule("FR")]));
     apply().complains("replaced by a later apply");
     assert!(site.pending().len() == 1 && site.pending() != first);
-    site.commit(POLICY, "rules", json!([]));
+    site.commit(POLICY, "rules", Value::Null);
     apply().complains("no longer have this change");
     assert_eq!(site.pending().len(), 0);
 }
@@ -215,7 +218,10 @@ fn an_emptied_folder_is_pruned_only_if_the_repository_owns_it() {
     std::fs::write(segments.join("s.json"), r#"{"included": ["u"]}"#).unwrap();
     site.apply("").exits(0);
     std::fs::remove_dir_all(segments).unwrap();
-    let said = site.apply("--prune").exits(0).prints("segment s in prod");
+    let said = site
+        .apply("--prune")
+        .exits(0)
+        .prints("its objects stay: s.");
     assert!(!said.out.contains("no differences"), "{said:?}");
     site.run("segment get s -e prod").exits(0);
     site.commit("pennon.json", "owns", json!(["environments/*/segments"]));
@@ -272,10 +278,18 @@ fn a_rollout_is_advanced_and_kept_by_hand() {
         "env edit prod --require-approval true",
     ]);
     site.run("rollout cancel h -e prod --keep")
-        .exits(6)
-        .complains("requires approval");
-    site.run("rollout cancel h -e prod --keep --override --reason enough")
-        .exits(0);
+        .exits(0)
+        .prints("awaiting approval");
+    let request = site
+        .pending()
+        .into_iter()
+        .find(|one| one["value"]["shortcut"].is_object())
+        .unwrap();
+    site.run(&format!(
+        "pending approve {} --yes --override --reason enough",
+        request["key"].as_str().unwrap()
+    ))
+    .exits(0);
     site.run("flag list -e prod").exits(0).prints("35% on");
     assert_eq!(site.pending().len(), 0);
 }
@@ -335,4 +349,77 @@ fn a_review_says_from_what_to_what_and_an_edit_keeps_its_options() {
         .run_with("rule edit f 1 -e prod --when", &["country in de, at"])
         .exits(0);
     assert_eq!(site.policy("f")["rules"][0]["when"][0]["ignore_case"], true);
+}
+
+#[test]
+fn a_plain_apply_cancels_its_reverted_schedule() {
+    let site = Site::new();
+    site.commit(POLICY, "rules", json!([rule("DE")]));
+    site.apply("--keep --at +1d").exits(0);
+    site.commit(POLICY, "rules", Value::Null);
+    site.apply("--keep --dry-run")
+        .exits(0)
+        .complains("this would cancel");
+    site.apply("--keep")
+        .exits(0)
+        .complains("no longer have this change");
+    assert_eq!(site.pending().len(), 0);
+}
+
+#[test]
+fn going_back_names_the_flags_that_come_on_and_the_records_that_are_gone() {
+    let site = Site::new();
+    let before = site.version("policy get g -e prod");
+    let held = site.version("flag disable f -e prod --hold --reason INC-5");
+    site.run("flag rollout f -e prod on=10 --dry-run")
+        .exits(0)
+        .complains("INC-5");
+    site.run("flag enable f -e prod").exits(0);
+    site.run(&format!("undo --since {held} -e prod --yes"))
+        .exits(0)
+        .complains("does not get back its kill switch");
+    site.run(&format!("undo --since {before} -e prod --yes"))
+        .exits(0)
+        .complains("this enables disabled flags: f in prod");
+}
+
+#[test]
+fn an_approver_sees_who_moves_and_a_suspended_rollout_can_be_kept() {
+    let site = Site::new();
+    site.run("flag create h").exits(0);
+    site.run("rollout start h -e prod --steps 5,100 --every 1d --dry-run")
+        .exits(0)
+        .prints("5% go from the default in the code to on");
+    site.all(&[
+        "rollout start h -e prod --steps 5,100 --every 1d",
+        "flag disable h -e prod",
+        "rollout cancel h -e prod --keep",
+    ]);
+    assert!(site.pending().is_empty() && !site.is_on("h"));
+    site.run("flag rollout f -e prod on=65 --request-approval")
+        .exits(0);
+    site.run(&format!(
+        "pending get {}",
+        site.pending()[0]["key"].as_str().unwrap()
+    ))
+    .exits(0)
+    .prints("35% go from on to off");
+}
+
+#[test]
+fn a_rollout_holds_while_its_prerequisite_fails_for_everyone() {
+    let site = Site::new();
+    site.all(&[
+        "flag create h",
+        "flag require h g -e prod",
+        "flag disable g -e prod",
+        "rollout start h -e prod --steps 1,100 --every 1s",
+    ]);
+    let rollout = || site.run("rollout get h -e prod -o json").exits(0).json()["value"].take();
+    eventually("the hold", || rollout()["held"].is_string().then_some(()));
+    assert_eq!(rollout()["step"], 1);
+    site.run("flag enable g -e prod").exits(0);
+    eventually("the last step", || {
+        (rollout()["state"] == "applied").then_some(())
+    });
 }

@@ -79,7 +79,7 @@ fn apply_and_restore_order_several_change_sets_by_dependency() {
             json!({"enabled": true, "prerequisites": prerequisites, "rules": rules, "default": {"variant": "off"}}),
         );
     }
-    // One of the first change sets turns a flag on, and the last one is refused.
+    // One of the first change sets turns a flag on, and the last one is invalid.
     node.run("flag create f4000").exits(0);
     node.run("flag disable f4000 -e e").exits(0);
     let last = "files/environments/e/policies/f1000.json";
@@ -90,11 +90,12 @@ fn apply_and_restore_order_several_change_sets_by_dependency() {
     node.run_with("apply --yes --force -f", &[&path("files")])
         .exits(1)
         .complains("need 6 change sets")
-        .complains("5 of 6 change sets were written")
-        .complains("Correct the error")
-        .complains("enables disabled flags: f4000 in e");
+        .complains("f1000.json /default/variant");
+    node.run("flag get f0000").exits(3);
     std::fs::write(path(last), valid).unwrap();
-    node.run_with("apply --yes -f", &[&path("files")]).exits(0);
+    node.run_with("apply --yes --force -f", &[&path("files")])
+        .exits(0)
+        .complains("this enables f4000 in e");
     node.run_with("backup", &[&path("full")]).exits(0);
     node.run_with("restore --yes", &[&path("empty")])
         .exits(0)
@@ -141,6 +142,10 @@ fn many_new_files_do_not_bring_back_a_flag_that_was_deleted_by_hand() {
     let flag = node.run("flag get f7 -o json").json()["value"].take();
     node.run("flag delete f7").exits(0);
     std::fs::create_dir(directory.path().join("flags")).unwrap();
+    std::fs::write(format!("{root}/flags/f7.json"), flag.to_string()).unwrap();
+    // The files never had it, so this is their edit.
+    node.run(&format!("apply --yes -f {root}")).exits(0);
+    node.run("flag delete f7").exits(0);
     for n in 0..60 {
         let mut flag = flag.clone();
         flag["key"] = format!("f{n}").into();

@@ -331,10 +331,10 @@ fn a_deletion_names_what_it_leaves_running() {
         .exits(0);
     node.run(&format!("undo {version} --dry-run"))
         .exits(0)
-        .complains("is suspended: the policy f in b was deleted");
+        .complains("is suspended: the policy f in b is no longer as it was shown");
     node.run("policy delete f -e b --force")
         .exits(0)
-        .complains("is suspended: the policy f in b was deleted");
+        .complains("is suspended: the policy f in b is no longer as it was shown");
 }
 
 /// Takes a backup, runs `lines`, and expects the same warning from the restore and from its dry run.
@@ -352,9 +352,9 @@ fn restore_warns(node: &Single, lines: &[&str], warning: &str) {
 }
 
 #[test]
-fn a_restore_warns_that_it_brings_back_an_unguarded_rule() {
+fn a_restore_skips_a_policy_that_would_get_an_unguarded_rule() {
     let cancel = ["rollout cancel f -e a"];
-    restore_warns(&rolling(), &cancel, "no guard will roll it back");
+    restore_warns(&rolling(), &cancel, "skipped the policy f in a");
 }
 
 #[test]

@@ -129,7 +129,7 @@ fn files_keep_the_fields_and_a_dry_run_of_them_checks_the_project() {
     let dry_run = format!("apply -f {root} --force --dry-run");
     teams.run(&editor, &dry_run).complains("project search");
     let viewed = teams.run(&teams.token("--role viewer"), &dry_run);
-    viewed.exits(0).complains("were not validated");
+    viewed.exits(0).complains("[forbidden]");
 }
 
 #[test]

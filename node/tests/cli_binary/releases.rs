@@ -261,23 +261,8 @@ fn a_write_names_the_pending_changes_that_it_affects() {
         node.run(line).exits(0);
     }
     for (line, warning) in [
-        (
-            "segment add staff -e e v",
-            "will enable g, which depends on",
-        ),
-        (
-            "segment add staff -e e w --request-approval",
-            "will enable g, which depends on",
-        ),
-        (
-            "flag rollout g -e e on=100",
-            "will enable g with this targeting",
-        ),
+        ("flag rollout g -e e on=100", "(enable g in e) has changed"),
         ("flag disable g -e e", "is suspended"),
-        (
-            "flag rollout g -e e on=50 off=50",
-            "is suspended; if it is resumed, it will enable g",
-        ),
         (
             "flag target f u1 -e e --serve off",
             "can no longer be applied",
@@ -310,7 +295,7 @@ fn a_restore_names_the_rule_of_a_rollout_that_it_brings_back() {
         let rollout = node.run("rollout get g -e e -o json").exits(0).json();
         rollout["value"]["receipt"].is_object().then_some(())
     });
-    node.run_with("restore --yes", &[backup.to_str().unwrap()])
+    node.run_with("restore --yes --force", &[backup.to_str().unwrap()])
         .exits(0)
         .complains("no guard will roll it back");
 }

@@ -95,7 +95,7 @@ fn a_restore_does_not_undo_the_kill_switch_that_passed_it() {
         let mut body = body_of(&backup_of(&backup.bytes));
         body["objects"].as_array_mut().unwrap().extend(many_flags());
         let (restore, _) = disable_during(api, "/v1/cluster:restore", body, PATIENCE).await;
-        restore.problem(412, "state-moved");
+        assert_eq!(restore.ok().json["warnings"][0]["code"], "kill-switch");
         assert!(!is_enabled(api).await);
     });
 }
@@ -115,11 +115,83 @@ async fn a_restore_and_a_large_change_set_name_the_flags_that_they_turn_on() {
         ("/v1/changes", puts(objects)),
     ] {
         let disable = api.post("/v1/environments/prod/flags/a:disable", json!({}));
-        let version = disable.await.ok().json["version"].take();
+        let version = disable.await.ok().version();
         let Reply { json, text, .. } = api.post(path, body).await;
-        let message =
-            format!("this enables disabled flags: a in prod (last changed at version {version})");
-        assert_eq!(json["warnings"][0]["message"], message, "{path}: {text}");
+        let message = json["warnings"][0]["message"].as_str().unwrap_or_default();
+        assert!(
+            message.starts_with("this enables a in prod, which was disabled")
+                && message.ends_with(&format!("(version {version})")),
+            "{path}: {text}"
+        );
     }
+    node.shutdown().await;
+}
+
+/// Uses the routes for kill switches, reviews and the steps of a rollout.
+pub(crate) async fn exercise(api: &Api) {
+    let (prod, none) = ("/v1/environments/prod", json!({}));
+    let create = puts(vec![json!({"kind": "flag", "key": "k", "value": flag()})]);
+    let review = api
+        .post("/v1/changes:review", create.clone())
+        .await
+        .ok()
+        .json;
+    assert_eq!(
+        [&review["allowed"], &review["needs_approval"]],
+        [true, false]
+    );
+    api.post("/v1/changes", create).await.ok();
+    let ramp = json!({"steps": [5, 20, 100], "every_seconds": 3600});
+    for (action, body) in [("rollout", ramp), ("advance", none.clone()), ("keep", none)] {
+        let done = api.post(&format!("{prod}/flags/k:{action}"), body).await;
+        assert!(done.status.is_success(), "{}", done.text);
+    }
+    api.post(
+        &format!("{prod}/flags:disable?hold=true"),
+        json!({"flags": ["k"]}),
+    )
+    .await
+    .ok();
+    for path in ["", "/k", "/k/history"] {
+        let read = api.get(&format!("{prod}/kill-switches{path}")).await.ok();
+        assert!(read.text.contains(r#""hold":true"#), "{}", read.text);
+    }
+    api.post(&format!("{prod}/flags/k:enable"), json!({}))
+        .await
+        .ok();
+    let delete = json!([{"op": "delete", "kind": "policy", "environment": "prod", "key": "k"}]);
+    api.post("/v1/changes", delete).await.ok();
+}
+
+#[tokio::test]
+async fn a_resumed_restore_leaves_a_kill_switch_that_came_after_its_start() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    let mut restore = body_of(&backup_of(&api.get("/v1/backup").await.ok().bytes));
+    let base = api.get(POLICY).await.ok().version();
+    let flags = many_flags();
+    restore["objects"]
+        .as_array_mut()
+        .unwrap()
+        .extend(flags[..2].to_vec());
+    let first = format!("/v1/changes?restore=true&continues=true&base={base}");
+    api.post(&first, puts(flags[..1].to_vec())).await.ok();
+    api.post("/v1/environments/prod/flags/a:disable", json!({}))
+        .await
+        .ok();
+    let resumed = api
+        .post("/v1/cluster:restore", restore.clone())
+        .await
+        .ok()
+        .json;
+    assert_eq!(
+        (&resumed["created"], &resumed["warnings"][0]["code"]),
+        (&json!(1), &json!("kill-switch"))
+    );
+    assert!(!is_enabled(&api).await);
+    api.post("/v1/cluster:restore?force=true", restore)
+        .await
+        .ok();
+    assert!(is_enabled(&api).await);
     node.shutdown().await;
 }

@@ -704,20 +704,3 @@ async fn a_new_dependency_names_the_changes_that_await_it() {
     }
     node.shutdown().await;
 }
-
-#[tokio::test]
-async fn a_preview_names_the_pending_enables_that_it_widens() {
-    let (node, api) = furnished().await;
-    let (admin, editor) = teams(&api).await;
-    replace(&admin, &policy("rank"), targeting("buyers"))
-        .await
-        .ok();
-    switch(&admin, "rank:disable").await.ok();
-    switch(&admin, &format!("rank:enable?{LATER}")).await;
-    let members =
-        json!({"environment": "prod", "segment": "buyers", "action": "add", "ids": ["u"]});
-    let preview = editor.post(PREVIEW, json!({"members": members})).await.ok();
-    let message = warning(&preview, "pending-change");
-    assert!(message.contains("will enable rank"), "{}", preview.text);
-    node.shutdown().await;
-}

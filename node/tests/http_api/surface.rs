@@ -85,6 +85,7 @@ async fn every_route_answers_as_documented() {
     crate::editing::exercise(&api).await;
     crate::import::exercise(&api).await;
     crate::releases::exercise(&api).await;
+    crate::kill_switch::exercise(&api).await;
     let exposures = "/v1/environments/prod/exposures";
     api.post(exposures, json!({"events": []})).await.ok();
     for path in [exposures.to_owned(), format!("{exposures}/counts")] {
