@@ -6,6 +6,7 @@ use std::sync::Arc;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
+use pennon_raft_store::values::KillSwitch;
 
 use crate::stored::used_by;
 
@@ -28,6 +29,8 @@ pub struct Earlier {
     pub version: Version,
     /// What the objects that [concern](concerns) it were, if they were written since. `None` did not exist.
     pub changed: BTreeMap<ObjectId, Option<Versioned>>,
+    /// Who turned off the policies that are still off, unless files did. Not every such write makes a record.
+    pub disables: BTreeMap<ObjectId, KillSwitch>,
 }
 
 impl Earlier {

@@ -134,7 +134,7 @@ impl Machine {
     }
 
     /// The policies of open pending changes that are bound to an object which they use, each with that change's key.
-    pub(crate) fn bound_to(
+    pub fn bound_to(
         &self,
         used: &ObjectId,
     ) -> impl Iterator<Item = &(ObjectId, Arc<str>)> + use<'_> {

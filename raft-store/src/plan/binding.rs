@@ -114,11 +114,11 @@ impl<'a> Binding<'a> {
         let mut uses = BTreeMap::from([(definition, served_values(&flag, &after))]);
         let mut unvisited = dependencies(policy, &after);
         while let Some(object) = unvisited.pop() {
-            if !uses.contains_key(&object) {
-                let (rules, below) = self.rules(&object, expecting);
+            uses.entry(object).or_insert_with_key(|object| {
+                let (rules, below) = self.rules(object, expecting);
                 unvisited.extend(below);
-                uses.insert(object, rules);
-            }
+                rules
+            });
         }
         let named = uses.into_iter().map(|(object, value)| {
             let name = format!("{} {}", object.stored_kind().as_str(), object.key());

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pennon_evaluator::Fault;
-use pennon_evaluator::document::is_enabled;
+use pennon_evaluator::document::{is_enabled, with_enabled};
 
 use super::approvals::parsed;
 use super::forecast::{Changes, Forecast, is_earlier};
@@ -153,12 +153,21 @@ impl<'a> Others<'a> {
         );
         let changes = self.as_they_will_be(forecast);
         let in_sequence = LazyCell::new(|| forecast.in_sequence(&changes, &now));
+        // A rollout can continue a split again once the flag is enabled, so a disable only suspends it.
+        let enabled =
+            LazyCell::new(|| parsed(value.map(|text| with_enabled(text, true)).as_deref()));
         let misfits = changes.iter().filter(|(key, change)| {
+            let can_wait = || {
+                change.rollout.is_some()
+                    && change.step == 0
+                    && forecast.after(change, &enabled).is_some()
+            };
             let can_conflict =
                 |write: &PendingWrite| write.is_bound() || write.op == PendingOp::Members;
             forecast.write(change).is_some_and(can_conflict)
                 && forecast.after(change, &now).is_none()
                 && !in_sequence.contains(key)
+                && !can_wait()
         });
         let misfits = Vec::from_iter(misfits.map(|(key, _)| Arc::<str>::from(*key)));
         let why = match value == machine.object(object).map(|found| &*found.value) {

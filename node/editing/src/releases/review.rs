@@ -64,7 +64,7 @@ impl Review<'_> {
     /// Of a change that has not started: the writes that lead to the policies at its turn, and then its own.
     pub fn steps(&self) -> [Vec<RequestedWrite>; 2] {
         let (change, effects) = (self.change, self.effects());
-        if change.step > 0 || !change.state.is_open() {
+        if change.step > 0 || !change.state.is_open() || self.keeps() {
             return Default::default();
         }
         let earlier = effects
@@ -110,32 +110,65 @@ impl Review<'_> {
         diffs
     }
 
+    fn keeps(&self) -> bool {
+        self.change
+            .shortcut
+            .as_ref()
+            .is_some_and(|shortcut| shortcut.keeps)
+    }
+
+    /// Why it awaits an approval again.
+    fn why_returned(&self) -> Option<&str> {
+        let change = self.change;
+        let is_returned =
+            change.state == PendingState::AwaitingApproval && change.latest("approved").is_some();
+        Some(&change.latest("requested").filter(|_| is_returned)?.detail)
+    }
+
     fn diff(&self, write: &PendingWrite, effect: Option<PendingEffect>) -> Option<ObjectDiff> {
         let object = write.object()?;
-        let lines = match (write.op, &self.change.rollout, effect) {
-            (_, Some(ramp), effect) => {
-                let before = effect
-                    .as_ref()
-                    .map_or(&write.before, |effect| &effect.before);
-                ramp_lines(ramp, self.change, Policy::from_json(before).ok())
-            }
-            (_, _, Some(effect)) => return Some(diff::of(&object, &effect.before, &effect.after)),
-            (PendingOp::Enable | PendingOp::Disable, ..) => {
-                let state = if write.op == PendingOp::Enable {
-                    "on"
-                } else {
-                    "off"
-                };
-                vec![
-                    format!("+ State: {state}"),
-                    "  The rest of the policy was not recorded".into(),
-                ]
-            }
-            (PendingOp::Members, ..) => {
-                member_lines(MemberEdit::deserialize(&write.value).ok()?, &write.before)
-            }
-            _ => return Some(diff::of(&object, &write.before, &write.value)),
-        };
+        let lines =
+            match (write.op, &self.change.rollout, effect) {
+                (_, Some(ramp), effect) => {
+                    let before = effect
+                        .as_ref()
+                        .map_or(&write.before, |effect| &effect.before);
+                    ramp_lines(ramp, self.change, Policy::from_json(before).ok())
+                }
+                (_, _, Some(_)) if self.keeps() => {
+                    vec!["+ End the rollout, and keep the policy as it is".into()]
+                }
+                (_, _, Some(effect)) => {
+                    let mut diff = diff::of(&object, &effect.before, &effect.after);
+                    // What has changed may be outside the policy.
+                    for (used, value) in effect
+                        .used(&object)
+                        .into_iter()
+                        .filter(|_| self.why_returned().is_some())
+                    {
+                        let lines = diff::of(&used, &Value::Null, value).lines.into_iter();
+                        diff.lines.extend(lines.map(|line| {
+                            format!("  With {used}: {}", line.trim_start_matches("+ "))
+                        }));
+                    }
+                    return Some(diff);
+                }
+                (PendingOp::Enable | PendingOp::Disable, ..) => {
+                    let state = if write.op == PendingOp::Enable {
+                        "on"
+                    } else {
+                        "off"
+                    };
+                    vec![
+                        format!("+ State: {state}"),
+                        "  The rest of the policy was not recorded".into(),
+                    ]
+                }
+                (PendingOp::Members, ..) => {
+                    member_lines(MemberEdit::deserialize(&write.value).ok()?, &write.before)
+                }
+                _ => return Some(diff::of(&object, &write.before, &write.value)),
+            };
         Some(diff::with_lines(&object, lines))
     }
 
@@ -162,6 +195,9 @@ impl Review<'_> {
             ));
         }
         let mut note = |message: String| found.push(Code::PendingChange.warning(message));
+        if let Some(why) = self.why_returned() {
+            note(format!("it needs a new approval: {why}"));
+        }
         for (write, object) in change.writes.iter().zip(change.objects()) {
             let is_on =
                 |policy: &Value| Policy::from_json(policy).is_ok_and(|policy| policy.enabled);

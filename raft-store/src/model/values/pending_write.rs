@@ -59,7 +59,7 @@ impl PendingEffect {
     }
 
     /// [`Self::uses`] by object.
-    pub(crate) fn used(&self, policy: &ObjectId) -> BTreeMap<ObjectId, &Value> {
+    pub fn used(&self, policy: &ObjectId) -> BTreeMap<ObjectId, &Value> {
         let named = self.uses.iter().flatten().filter_map(|(name, value)| {
             let (kind, key) = name.split_once(' ')?;
             let kind: Kind = kind.parse().ok()?;

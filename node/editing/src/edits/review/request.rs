@@ -72,8 +72,9 @@ impl Editor {
         if review.change.writes.len() > REVIEWED_WRITES_MAX {
             return Vec::new();
         }
-        let mut draft = Draft::on(review.view).at(self.now_ms);
+        let mut state = review.view.clone();
         let [(before, _), (after, compiled)] = review.steps().map(|writes| {
+            let mut draft = Draft::on(&state).at(self.now_ms);
             let mut request = Request::new(writes, Origin::new("review", None));
             request.overrides_approval = true;
             let planned = (!request.writes.is_empty()).then(|| draft.plan_request(&request));
@@ -87,13 +88,23 @@ impl Editor {
                 )) => compiled,
                 _ => Vec::new(),
             };
-            (draft.machine().clone(), compiled)
+            state = draft.machine().clone();
+            (state.clone(), compiled)
         });
-        effects::effects(
+        let mut effects = effects::effects(
             [&before, &after],
             &effects::affected(&after, compiled.iter()),
             self,
-        )
+        );
+        // A rollout moves subjects between its rule and the default, so the share within either misleads.
+        for effect in effects
+            .iter_mut()
+            .filter(|_| review.change.rollout.is_some())
+        {
+            effect.audiences.clear();
+            effect.lines.truncate(1);
+        }
+        effects
     }
 
     /// Without diffs, for a caller that shows its own, and with effects only if there are few writes. The request may be too large for one change set.

@@ -104,8 +104,13 @@ impl Editor {
         earlier: &Earlier,
         project: Option<&str>,
     ) -> Result<api::Preview, EditError> {
+        let settings = ObjectId::environment_object(earlier.environment.shared());
+        if earlier.get(&self.view, &settings).is_none() {
+            return Err(invalid(format!(
+                "the {settings} did not exist at that time"
+            )));
+        }
         let mut edited = Edited::default();
-        let mut others = 0;
         for (object, then) in &earlier.changed {
             let text = then.as_ref().map(|(_, text)| &**text);
             let value: Value = text
@@ -116,21 +121,20 @@ impl Editor {
             {
                 continue;
             }
-            if project.is_some() && self.project_since(earlier, object).as_deref() != project {
-                others += 1;
+            let owner = self.project_since(earlier, object);
+            if project.is_some() && owner.as_deref() != project {
+                // The project's flags can use a segment of any other.
+                if object.stored_kind() == Kind::Segment && self.caller.may_see(object) {
+                    edited.leave(object, "it is outside the project");
+                }
                 continue;
             }
             match object.stored_kind() {
                 Kind::Flag => edited.leave(object, "all environments share its definition"),
                 Kind::Environment => edited.leave(object, "its settings have their own undo"),
-                Kind::Policy => self.undo_policy(object, value, &mut edited),
+                Kind::Policy => self.undo_policy(earlier, object, value, &mut edited),
                 _ => edited.values.push((object.clone(), value)),
             }
-        }
-        if others > 0 {
-            edited.notes.push(note(format!(
-                "changed objects outside the project stay as they are: {others}"
-            )));
         }
         edited
             .values
@@ -180,7 +184,7 @@ impl Editor {
         }
     }
 
-    fn undo_policy(&self, object: &ObjectId, then: Value, edited: &mut Edited) {
+    fn undo_policy(&self, earlier: &Earlier, object: &ObjectId, then: Value, edited: &mut Edited) {
         let view = &self.view;
         let current: Option<Policy> = stored::document(view, object);
         let rules = current.as_ref().map_or(&[][..], |policy| &policy.rules);
@@ -194,11 +198,22 @@ impl Editor {
                 None => edited.values.push((object.clone(), then)),
             };
         };
+        let record = record.or(earlier
+            .disables
+            .get(object)
+            .filter(|_| policy.enabled)
+            .cloned());
         if let Some((record, current)) = record.zip(current.as_ref()) {
             let is_enabled = std::mem::replace(&mut policy.enabled, false);
             policy.off_variant.clone_from(&current.off_variant);
             if is_enabled && policy == *current {
                 return edited.leave(object, &format!("it was {record}"));
+            }
+            // The review quotes a stored record.
+            if view.kill_switch(object).is_none() {
+                edited
+                    .notes
+                    .push(note(format!("{} stays off: it was {record}", object.key())));
             }
         }
         let has_ended = |rule: &Rule| match Ramp::has_written(rule) {

@@ -15,6 +15,7 @@ use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::machine::View;
+use pennon_raft_store::values::{KillSwitch, StoredValue};
 
 use super::history::{CHUNK, Shown, Values, origin, upper};
 use super::objects;
@@ -194,9 +195,13 @@ impl Filter {
                 object.stored_kind(),
                 object.environment().or(self.environment.as_ref()),
             ) {
-                // The policy's own line says the same, unless the flag was already off.
+                // The policy's own line says the same, unless the flag was already off or is held.
                 (Kind::KillSwitch, Some(environment)) if self.kind.is_none() => {
-                    policy_then(environment)?.0 != change.version
+                    change
+                        .value
+                        .as_deref()
+                        .is_some_and(|text| KillSwitch::parse(text).is_ok_and(|record| record.hold))
+                        || policy_then(environment)?.0 != change.version
                 }
                 (Kind::Flag, Some(environment)) => {
                     let (version, exists) = policy_then(environment)?;

@@ -5,13 +5,16 @@ use std::io;
 
 use pennon_client::api;
 use pennon_editing::earlier::{Earlier, concerns};
+use pennon_editing::edits::files::is_applied;
+use pennon_evaluator::document::is_enabled;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
-use pennon_raft_store::command::{Change, ObjectId};
+use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::level::KILL_SWITCHES;
 use pennon_raft_store::machine::View;
+use pennon_raft_store::values::KillSwitch;
 
-use super::history::{AsOf, is_whole};
+use super::history::{self, AsOf, is_whole};
 use super::pending::require_level;
 use super::preview::invalid;
 use crate::http::framework::call::Call;
@@ -81,7 +84,18 @@ fn read(
     point: Point,
 ) -> io::Result<Result<Earlier, Problem>> {
     let mut written = BTreeSet::new();
+    let (mut disables, mut was_on) = (BTreeMap::new(), BTreeSet::new());
     let reached = walk_back(changes, view, point, |change| {
+        let object = &change.object;
+        if object.stored_kind() == Kind::Policy
+            && concerns(object, &environment)
+            && !was_on.contains(object)
+        {
+            match change.value.as_deref().and_then(is_enabled) {
+                Some(false) => drop(disables.insert(object.clone(), as_record(change))),
+                _ => drop(was_on.insert(object.clone())),
+            }
+        }
         written.extend(concerns(&change.object, &environment).then(|| change.object.clone()));
     })?;
     let settings = ObjectId::environment_object(environment.shared());
@@ -109,7 +123,24 @@ fn read(
         environment,
         version,
         changed,
+        disables: disables
+            .into_iter()
+            .filter_map(|(policy, record)| Some((policy, record?)))
+            .collect(),
     }))
+}
+
+/// `None` for a change from files.
+fn as_record(change: &Change) -> Option<KillSwitch> {
+    let origin = history::origin(change);
+    (!is_applied(&origin)).then(|| {
+        build!(KillSwitch {
+            by: origin.updated_by,
+            at_ms: change.time_ms,
+            reason: origin.reason,
+            version: change.version.get()
+        })
+    })
 }
 
 /// Visits the changes after a point. Returns the version of the last one before it, if that is retained.

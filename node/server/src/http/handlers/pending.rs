@@ -285,8 +285,11 @@ async fn commit(
         let change = PendingChange::parse(&view.object(&id)?.value).ok()?;
         let objects = Vec::from_iter(change.objects());
         let rivals = objects.iter().flat_map(|object| before.pending_on(object));
+        let users = objects.iter().flat_map(|object| before.bound_to(object));
         let rivals = rivals
-            .map(|(key, _)| ObjectId::pending(key.clone()))
+            .map(|(key, _)| key)
+            .chain(users.map(|(_, key)| key))
+            .map(|key| ObjectId::pending(key.clone()))
             .filter(|other| *other != id);
         let ended =
             consequences::interrupted(&view, &caller, decided.version, &Vec::from_iter(rivals));
