@@ -119,7 +119,10 @@ fn a_flag_that_somebody_switched_off_is_not_switched_on_by_files() {
         let policy = here.node.run("policy get web/new:ui --env prod -o json");
         policy.exits(0).json()["value"].take()
     };
-    here.run("diff").exits(7).prints("incident 42 (enabled)");
+    here.run("diff")
+        .exits(7)
+        .prints("since the export disabled by tester")
+        .prints("incident 42");
     let refused = here.run("apply --yes").exits(4).complains("incident 42");
     refused.complains("--keep");
     here.node.run("flag get second").exits(3);

@@ -206,7 +206,7 @@ fn the_reference_states_shared_options_once() {
         "--ack <",
         "--attr-json <",
         "--create`",
-        "--request-approval`",
+        "--request-approval` |  |  | Apply",
         "--url <",
     ] {
         assert_eq!(page.matches(&format!("| `{option}")).count(), 1, "{option}");

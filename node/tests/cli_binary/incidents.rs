@@ -378,9 +378,21 @@ fn going_back_names_the_flags_that_come_on_and_the_records_that_are_gone() {
     site.run(&format!("undo --since {held} -e prod --yes"))
         .exits(0)
         .complains("does not get back its kill switch");
+    site.commit("environments/prod/policies/g.json", "enabled", json!(false));
+    site.apply("--keep").exits(0);
     site.run(&format!("undo --since {before} -e prod --yes"))
         .exits(0)
-        .complains("this enables disabled flags: f in prod");
+        .complains("this enables disabled flags: g in prod");
+    assert!(
+        !site.is_on("f"),
+        "a flag that was turned off by hand needs no record to stay off"
+    );
+    site.run("audit -e prod")
+        .exits(0)
+        .prints("held until it is enabled");
+    site.run("undo --since 1d -e prod --yes")
+        .exits(1)
+        .complains("did not exist");
 }
 
 #[test]
@@ -422,4 +434,57 @@ fn a_rollout_holds_while_its_prerequisite_fails_for_everyone() {
     eventually("the last step", || {
         (rollout()["state"] == "applied").then_some(())
     });
+}
+
+#[test]
+fn a_second_approval_shows_the_value_that_changed() {
+    let site = Site::new();
+    site.all(&["flag create s --type string --variant a=x --variant b=old"]);
+    let request = |line: &str| {
+        site.run(&format!("{line} --request-approval -o json"))
+            .exits(0)
+            .json()["pending"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
+    let approve = |id: &str| {
+        site.run(&format!(
+            "pending approve {id} --yes --override --reason test"
+        ))
+        .exits(0)
+    };
+    let enable = request("flag enable s -e prod --at +1h");
+    approve(&enable);
+    approve(&request("flag edit s --variant b=new --yes")).complains("needs a new approval");
+    site.run(&format!("pending get {enable}"))
+        .exits(0)
+        .prints(r#"With flag s: variant b: "new""#)
+        .complains("the flag s has changed");
+}
+
+#[test]
+fn a_kill_switch_suspends_a_scheduled_rollout_that_continues_a_split() {
+    let site = Site::new();
+    site.all(&[
+        "flag rollout f -e prod on=10",
+        "rollout start f -e prod --steps 25,100 --every 1h --at +1h",
+    ]);
+    site.run("flag disable f -e prod")
+        .exits(0)
+        .complains("is suspended");
+    site.all(&["flag enable f -e prod", "rollout resume f -e prod"]);
+    assert_eq!(site.pending()[0]["value"]["state"], "active");
+}
+
+#[test]
+fn a_scheduled_enable_says_who_moves_after_the_edits_before_it() {
+    let site = Site::new();
+    site.all(&[
+        "flag disable f -e prod",
+        "flag rollout f -e prod on=35 --at +1h",
+    ]);
+    site.run("flag enable f -e prod --at +2h --dry-run")
+        .exits(0)
+        .prints("% go from off to on");
 }

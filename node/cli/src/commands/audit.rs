@@ -162,6 +162,14 @@ fn print_in_words(terminal: &Terminal, line: AuditLine) -> Result<(), Failure> {
     );
     terminal.line(terminal.paint(shown(&head), Paint::Bold) + &shown(&by))?;
     let mut changed = match (line.object.kind == Kind::KillSwitch.as_str(), line.lines) {
+        (true, _)
+            if line
+                .after
+                .as_ref()
+                .is_some_and(|record| record["hold"] == true) =>
+        {
+            return terminal.line("    held until it is enabled");
+        }
         (true, _) => return terminal.line("    disabled while it was already off"),
         (_, Some(lines)) => lines,
         (_, None) => {

@@ -242,12 +242,12 @@ impl<'a> ChangeSets<'a> {
             Err(failure) => return Err(failure),
         };
         let is_allowed = !warnings.iter().any(|one| one.is(Code::Forbidden));
-        if why.is_dry_run() && (why.is_override || why.is_deferred() && is_allowed) {
-            warnings.extend(self.try_options(asking, why).await?);
-        }
         warnings.retain(|one| !why.is_override || !one.is(Code::ApprovalRequired));
         if !why.is_dry_run() || why.is_deferred() {
             warnings.retain(|one| !one.is(Code::ApprovalRequired) && !one.is(Code::PendingChange));
+        }
+        if why.is_dry_run() && (why.is_override || why.is_deferred() && is_allowed) {
+            warnings.extend(self.try_options(asking, why).await?);
         }
         warnings::report_general(&asking.terminal, &warnings);
         Ok(())
@@ -261,7 +261,7 @@ impl<'a> ChangeSets<'a> {
         Ok(())
     }
 
-    /// Has the node check a time, a request or an override. Returns the conflicts with other pending changes.
+    /// Has the node check a time, a request or an override. Returns what it means for pending changes.
     async fn try_options(&self, asking: &Asking, why: &WriteArgs) -> Result<Vec<Warning>, Failure> {
         let first = &self.sets[0];
         let post = why.on(ops::PostChanges::new(&self.body(first)));
@@ -270,7 +270,7 @@ impl<'a> ChangeSets<'a> {
             .map_err(|failure| failure.with_places(|pointer| relocated(first, pointer)))?;
         let warnings = preview.into_inner().warnings.into_iter();
         Ok(warnings
-            .filter(|one| one.is(Code::PendingConflict))
+            .filter(|one| one.is(Code::PendingConflict) || one.is(Code::PendingChange))
             .collect())
     }
 

@@ -229,6 +229,7 @@ async fn replace_requests(
             continue;
         }
         let reason = match is_replaced {
+            true if !why.is_deferred() => "a later apply made its changes at once",
             true => "replaced by a later apply",
             false => "the files no longer have this change",
         };

@@ -102,9 +102,13 @@ pub(super) fn check_in_sync(plan: &Plan, is_forced: bool, prunes: bool) -> Resul
         false => Exit::CheckFailed,
     };
     let mut failure = Failure::new(exit, format!("Pennon differs from the vendor in: {names}"));
-    if has(Status::Held) && !is_forced {
-        failure =
-            failure.hint("held: make the same edit at the vendor, or overwrite it with --force.");
+    if has(Status::Held) {
+        failure = failure.hint(match is_forced {
+            false => "held: make the same edit at the vendor, or overwrite it with --force.",
+            true => {
+                "held: end its rollout or experiment, or lift its hold with pennon flag enable."
+            }
+        });
     }
     if has(Status::Conflict) {
         failure =
