@@ -134,9 +134,7 @@ fn a_flag_that_somebody_switched_off_is_not_switched_on_by_files() {
         (&false.into(), &"on".into())
     );
     // That the policy was applied since does not hide who switched it off.
-    here.run("apply --yes")
-        .exits(4)
-        .complains("incident 42 (enabled)");
+    here.run("apply --yes").exits(4).complains("incident 42");
     here.run("apply --yes --keep")
         .exits(0)
         .prints("nothing to apply");

@@ -94,7 +94,8 @@ fn show(
     }
     if let Some(record) = &explanation.kill_switch {
         terminal.line(format!(
-            "  Every subject gets the off variant. The flag was {}\n  To enable it: pennon flag enable {flag} --env {env}",
+            "  Every subject gets the off variant. The flag was {}\n  \
+             To enable it: pennon flag enable {flag} --env {env}",
             shown(record)
         ))?;
     } else if tree.lines.is_empty() {

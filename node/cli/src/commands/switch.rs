@@ -90,7 +90,10 @@ impl DisableCommand {
                 .is_err_and(|why| why.is(Code::UnknownPath))
         {
             let text = "this node is not upgraded, so it cannot select flags; nothing was disabled";
-            return Err(Failure::new(Exit::Failure, text).hint("Name the flags, which pennon flag list --tag TAG shows, or use an upgraded node with --url."));
+            return Err(Failure::new(Exit::Failure, text).hint(
+                "Name the flags, which pennon flag list --tag TAG shows, \
+                 or use an upgraded node with --url.",
+            ));
         }
         if !is_unknown || is_selection || !self.hold && self.flags.len() == 1 {
             return disabled;

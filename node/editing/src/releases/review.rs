@@ -120,9 +120,11 @@ impl Review<'_> {
     /// Why it awaits an approval again.
     fn why_returned(&self) -> Option<&str> {
         let change = self.change;
-        let is_returned =
-            change.state == PendingState::AwaitingApproval && change.latest("approved").is_some();
-        Some(&change.latest("requested").filter(|_| is_returned)?.detail)
+        let request = change.latest("requested")?;
+        let is_returned = change.state == PendingState::AwaitingApproval
+            && request.version > change.created()
+            && !request.detail.is_empty();
+        is_returned.then_some(&request.detail)
     }
 
     fn diff(&self, write: &PendingWrite, effect: Option<PendingEffect>) -> Option<ObjectDiff> {
@@ -196,7 +198,7 @@ impl Review<'_> {
         }
         let mut note = |message: String| found.push(Code::PendingChange.warning(message));
         if let Some(why) = self.why_returned() {
-            note(format!("it needs a new approval: {why}"));
+            note(format!("it returned to the approvers: {why}"));
         }
         for (write, object) in change.writes.iter().zip(change.objects()) {
             let is_on =

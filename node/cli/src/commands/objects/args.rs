@@ -134,9 +134,14 @@ fn kind_command(spec: &KindSpec) -> Command {
     let generic = Verb::augment_subcommands(empty()).mut_subcommands(|verb| specialize(verb, spec));
     let command = match spec.kind {
         Kind::Flag => FlagVerb::augment_subcommands(generic.mut_subcommands(with_flag_options)),
-        Kind::Environment => EnvironmentVerb::augment_subcommands(generic).mut_subcommand("undo", |undo| {
-            undo.about("Undo all changes to an environment's settings after a version. For its flags, use pennon undo --since")
-        }),
+        Kind::Environment => {
+            EnvironmentVerb::augment_subcommands(generic).mut_subcommand("undo", |undo| {
+                undo.about(
+                    "Undo all changes to an environment's settings after a version. \
+                 For its flags, use pennon undo --since",
+                )
+            })
+        }
         Kind::KillSwitch => {
             let is_read = |verb: &&Command| matches!(verb.get_name(), "list" | "get" | "history");
             empty().subcommands(generic.get_subcommands().filter(is_read).cloned())

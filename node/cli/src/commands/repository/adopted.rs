@@ -110,7 +110,8 @@ impl Adopted {
             if let Err(failure) = asking.call(post.applies_files(true).reason(&*reason)).await {
                 let why = shown(&failure.refusal().detail);
                 asking.terminal.note(format!(
-                    "warning: could not record that the files include a manual change, so undoing it there would count as drift; run pennon export: {why}"
+                    "warning: could not record that the files include a manual change, \
+                     so undoing it there would count as drift; run pennon export: {why}"
                 ));
             }
         }

@@ -209,6 +209,7 @@ fn report(
         failure = failure.hint(object);
     }
     Err(failure.hint(super::SETTLE).hint(
-        "To keep all local values: pennon apply --force. To keep all of the cluster's: pennon export --force.",
+        "To keep all local values: pennon apply --force. \
+         To keep all of the cluster's: pennon export --force.",
     ))
 }

@@ -147,10 +147,17 @@ fn read_owned(root: &Path) -> Result<Vec<String>, Failure> {
                 .map(|name| name.trim_end_matches('/').to_owned()),
         )
     });
-    owned.ok().filter(|names| names.iter().all(is_folder)).ok_or_else(|| {
-        let text = format!("{OWNS:?} in {} must list folders, such as \"flags\" or \"environments/*/segments\"", path.display());
-        Failure::usage(text)
-    })
+    owned
+        .ok()
+        .filter(|names| names.iter().all(is_folder))
+        .ok_or_else(|| {
+            let text = format!(
+                "{OWNS:?} in {} must list folders, \
+                 such as \"flags\" or \"environments/*/segments\"",
+                path.display()
+            );
+            Failure::usage(text)
+        })
 }
 
 impl Files {

@@ -386,7 +386,10 @@ fn undeclared(files: &Files, cluster: &Cluster) -> Vec<String> {
     }
     let sentences = by_folder.into_iter().map(|(folder, keys)| {
         let keys = some_of(&keys, SHOWN_MAX);
-        format!("{folder} has no files, but its objects stay: {keys}. To delete them, add the folder to \"owns\" in pennon.json")
+        format!(
+            "{folder} has no files, but its objects stay: {keys}. \
+             To delete them, add the folder to \"owns\" in pennon.json"
+        )
     });
     sentences.collect()
 }

@@ -45,7 +45,8 @@ pub(super) const ROUTES: &[Route] = &[
         errors: WRITE_ERRORS,
         ..derived(
             ops::ReviewChanges::SPEC,
-            "Validate a change set of any size, and say whether the caller may make it. A viewer may send 1 MiB.",
+            "Validate a change set of any size, and say whether the caller may make it. \
+             A viewer may send 1 MiB.",
             |call| Box::pin(changes::review(call)),
         )
         .body_max(64 * MIB)

@@ -127,7 +127,8 @@ impl Plan {
                 Cause::Manual(line) | Cause::KillSwitch(_, Some(line)) => json!(line),
                 _ => Value::Null,
             };
-            json!({"fields": kept.fields, "change": change, "text": in_words(kept), "conflicts": kept.is_conflict})
+            json!({"fields": kept.fields, "change": change, "text": in_words(kept),
+                "conflicts": kept.is_conflict})
         });
         line["by_hand"] = by_hand.collect();
         line["warnings"] = json!(self.warnings(one));
