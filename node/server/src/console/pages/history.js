@@ -87,8 +87,10 @@ async function entryBody(page, lines, all) {
 /** @param {Page} page @param {Json[]} lines @param {boolean} isWhole Whether they are all of their change set. */
 function entry(page, lines, isWhole) {
   const [{ version, updated_at: at, updated_by: by, reason, approved_by: approver, is_override: isOverride }] = lines;
+  // A hold has a line beside that of its policy.
+  const more = new Set(lines.map(({ kind, environment, key }) => [kind === 'kill-switch' ? 'policy' : kind, environment, key].join())).size - 1;
   const details = h('details', null, h(
-    'summary', null, sentence(headline(lines)), lines.length > 1 && `, and ${lines.length - 1} more`,
+    'summary', null, sentence(headline(lines)), more > 0 && `, and ${more} more`,
     h('span', { class: 'about' }, ` · version ${version} · `, moment(at), ` by ${by}`),
     approver && badge(`${isOverride ? 'override' : 'approved'} by ${approver}`, isOverride ? 'warn' : 'yes'), reason && h('q', null, reason),
   ));
