@@ -157,9 +157,7 @@ fn a_flag_that_somebody_switched_off_is_not_switched_on_by_files() {
         .prints("write policy web/new:ui in prod");
     here.run("diff").exits(0);
     std::fs::write(here.path(POLICY), before).unwrap();
-    here.run("apply --yes")
-        .exits(4)
-        .complains("incident 43");
+    here.run("apply --yes").exits(4).complains("incident 43");
     here.run("apply --yes --force").exits(0);
 
     // So it is with what was deleted, until an export knows of it.
