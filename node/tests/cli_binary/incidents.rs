@@ -488,3 +488,22 @@ fn a_scheduled_enable_says_who_moves_after_the_edits_before_it() {
         .exits(0)
         .prints("% go from off to on");
 }
+
+#[test]
+fn a_pending_creation_without_a_file_is_cancelled_only_by_pruning() {
+    let site = Site::new();
+    let file = site.file("flags/new.json");
+    std::fs::write(
+        &file,
+        r#"{"type": "boolean", "variants": {"on": true}, "off_variant": "on"}"#,
+    )
+    .unwrap();
+    site.apply("--request-approval").exits(0);
+    std::fs::remove_file(file).unwrap();
+    for options in ["", "--request-approval"] {
+        site.apply(options).exits(0).complains("is still pending");
+        assert_eq!(site.pending().len(), 1);
+    }
+    site.apply("--prune").exits(0).complains("cancelled");
+    assert_eq!(site.pending().len(), 0);
+}

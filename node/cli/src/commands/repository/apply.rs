@@ -214,18 +214,16 @@ async fn replace_requests(
             .authors
             .first()
             .is_some_and(|author| author.id == holder || author.id.starts_with("name/"));
-        // A reverted creation leaves no file, so only its author tells it from that of another repository.
-        let is_reverted = |write: &PendingWrite| {
-            let is_creation = write.op == PendingOp::Put && write.before.is_null();
-            is_own && is_creation
-                || write
-                    .object()
-                    .is_some_and(|object| plan.files.contains_key(&object))
-        };
+        let has_file = change
+            .objects()
+            .any(|object| plan.files.contains_key(&object));
+        // A reverted creation leaves no file, and neither does that of another repository.
+        let creates = |write: &PendingWrite| write.op == PendingOp::Put && write.before.is_null();
+        let may_be_reverted = is_own && change.writes.iter().any(creates);
         let is_replaced = change
             .objects()
             .any(|object| differences.contains_key(&object));
-        if !is_replaced && !change.writes.iter().any(is_reverted) {
+        if !is_replaced && !has_file && !may_be_reverted {
             continue;
         }
         let reason = match is_replaced {
@@ -237,9 +235,10 @@ async fn replace_requests(
         // Someone else may have deferred it on purpose, from other files.
         let is_same_kind =
             why.is_deferred() && (is_replaced || change.at_ms.is_some() == why.is_scheduled());
-        let text = match (is_same_kind || is_own, why.is_dry_run()) {
+        let is_ours = is_replaced || has_file || plan.prunes;
+        let text = match (is_ours && (is_same_kind || is_own), why.is_dry_run()) {
             (false, _) => {
-                format!("warning: {what} is still pending, although these files overtake it")
+                format!("warning: {what} is still pending, and differs from these files")
             }
             (true, true) => format!("this would cancel {what}: {reason}"),
             (true, false) => {

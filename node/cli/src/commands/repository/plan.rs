@@ -53,6 +53,8 @@ pub(super) struct Plan {
     /// The objects that have a file, each with the version that it names.
     pub(super) files: BTreeMap<ObjectId, u64>,
     pub(super) adopted: Adopted,
+    /// Whether a missing file means that its object is not wanted.
+    pub(super) prunes: bool,
     /// The cluster once the plan is applied.
     after: Configuration,
     /// The rollouts that manage changed policies.
@@ -120,6 +122,7 @@ impl Plan {
             base: has_records.then_some(Version::ZERO),
             files: BTreeMap::new(),
             adopted: Adopted::default(),
+            prunes: scope.prune,
             after: cluster.configuration(),
             rollouts: BTreeMap::new(),
         };
