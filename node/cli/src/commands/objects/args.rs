@@ -143,8 +143,13 @@ fn kind_command(spec: &KindSpec) -> Command {
             })
         }
         Kind::KillSwitch => {
-            let is_read = |verb: &&Command| matches!(verb.get_name(), "list" | "get" | "history");
-            empty().subcommands(generic.get_subcommands().filter(is_read).cloned())
+            let verbs = [
+                ("list", "List the kill switches of an environment"),
+                ("get", "Show who disabled a flag, when and why"),
+                ("history", "Show a flag's earlier kill switches"),
+            ];
+            let verb = |(name, about)| Some(generic.find_subcommand(name)?.clone().about(about));
+            empty().subcommands(verbs.into_iter().filter_map(verb))
         }
         Kind::Policy => generic.mut_subcommand("put", |put| put.after_help(POLICY_HELP)),
         Kind::Application => generic.after_help(APPLICATION_HELP),
