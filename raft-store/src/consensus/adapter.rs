@@ -96,13 +96,7 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
         start: u64,
         end: u64,
     ) -> Result<Vec<RaftEntry>, io::Error> {
-        let mut entries = self.read(start, end, READ_BYTES_MAX).await?;
-        // After a follower has lost entries, openraft may purge what its old stream still asks for. It would send the
-        // rest as if that followed `start - 1`. For no entries it sends a heartbeat.
-        if entries.first().is_some_and(|one| one.log_id.index != start) {
-            entries.clear();
-        }
-        Ok(entries)
+        self.read(start, end, READ_BYTES_MAX).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<RaftVote>, io::Error> {
@@ -196,8 +190,6 @@ mod tests {
     //! openraft's own storage suite, over the real log, snapshot files and history.
 
     use openraft::StorageError;
-    use openraft::entry::RaftEntry as _;
-    use openraft::storage::RaftLogStorageExt;
     use openraft::testing::log::{StoreBuilder, Suite};
     use tempfile::TempDir;
 
@@ -206,7 +198,7 @@ mod tests {
     use crate::history::{HistoryOptions, MemoryHistory};
     use crate::model::command::ClusterId;
     use crate::storage::disk::{Disk, MemoryDisk, RealDisk};
-    use crate::storage::log::{Flushing, LogId, LogIdentity, LogOptions, SegmentLog};
+    use crate::storage::log::{Flushing, LogIdentity, LogOptions, SegmentLog};
     use crate::storage::snapshot_file::SnapshotStore;
 
     fn build(disk: Arc<dyn Disk>, flushing: Flushing) -> (LogAdapter, StateMachine) {
@@ -271,18 +263,5 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn openrafts_storage_suite_passes_in_memory() {
         Suite::test_all(InMemory).await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn replication_gets_no_entries_that_follow_a_purged_start() {
-        let (mut log, _) = build(Arc::new(MemoryDisk::new()), Flushing::Inline);
-        let id = |index| raft_log_id(LogId { term: 1, index });
-        let entries = Vec::from_iter((0..10).map(|index| RaftEntry::new_blank(id(index))));
-        log.blocking_append(entries).await.unwrap();
-        log.purge(id(4)).await.unwrap();
-        for (start, count) in [(3, 0), (4, 0), (5, 5)] {
-            let entries = log.limited_get_log_entries(start, 10).await.unwrap();
-            assert_eq!(entries.len(), count, "from {start}");
-        }
     }
 }

@@ -565,7 +565,8 @@ impl Raft {
                 respond(result.map(wire::AppendResponse::from))
             }
             Rpc::PreVote | Rpc::Vote => {
-                let request = self.open::<wire::VoteRequest>(body)?.1.into();
+                let request: wire::VoteRequest = self.open(body)?.1;
+                let request = request.received_by(self.inner.metrics().borrow_watched().vote);
                 let result = match rpc {
                     Rpc::PreVote => self.inner.pre_vote(request).await,
                     _ => self.inner.vote(request).await,
@@ -691,13 +692,6 @@ impl Raft {
             .inner
             .install_full_snapshot(chunk.vote, Snapshot { meta, snapshot })
             .await;
-        // openraft skips a snapshot of entries that it knows to be committed, and answers although they may not be durable
-        // here yet. The log answers calls in order. (I9)
-        let flushed = LogAdapter::new(self.log.clone());
-        flushed
-            .durable(|log, done| log.append(Vec::new(), done))
-            .await
-            .map_err(|why| why.to_string())?;
         installed
             .map(|response| SnapshotReply::Done(response.vote))
             .map_err(|why| why.to_string())
@@ -738,7 +732,7 @@ fn config(cluster: ClusterId, options: &RaftOptions) -> io::Result<Config> {
         purge_batch_size: (options.snapshot_every / 8).clamp(1, 256),
         // Entries for who cannot be reached are tried again after one heartbeat, then after every two.
         // openraft would pause for a second, by which a kill switch is later when a partition ends.
-        backoff: format!("{heartbeat_ms}ms ...{}ms", 2 * heartbeat_ms),
+        backoff: Some(format!("{heartbeat_ms}ms ...{}ms", 2 * heartbeat_ms)),
         enable_pre_vote: Some(true),
         // Otherwise a member whose log went back would never be sent anything again. See `reversion.rs`.
         allow_log_reversion: Some(true),

@@ -12,25 +12,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use openraft::OptionalSend;
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
-use openraft::{EntryPayload, OptionalSend, Snapshot};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use self::pipeline::Answers;
+use self::pipeline::{Answer, Answers};
 use crate::consensus::adapter::Settled;
 use crate::consensus::raft::Member;
 use crate::consensus::reversion::Acknowledged;
-use crate::consensus::state_machine::{Blocking, SnapshotFile};
-use crate::consensus::types::{CommittedLeaderId, RaftVote, TypeConfig};
+use crate::consensus::state_machine::{Blocking, RaftSnapshot, SnapshotFile};
+use crate::consensus::types::{RaftVote, TypeConfig};
 use crate::model::command::ClusterId;
 use crate::storage::codec;
 use crate::storage::snapshot_file::SnapshotReader;
@@ -47,11 +47,8 @@ const RPC_FORMAT: u8 = 1;
 /// Bytes of a snapshot file sent at once.
 const CHUNK_LEN: usize = 1 << 20;
 
-/// Shortest deadline of a message with entries.
-const ENTRIES_DEADLINE_MIN: Duration = Duration::from_secs(1);
-
-/// The slowest network and disk that are waited for.
-const ENTRIES_BYTES_PER_SECOND: f64 = 4.0 * 1024.0 * 1024.0;
+/// Longest silence after a message with entries.
+const ENTRIES_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Longest wait for one chunk of a snapshot to be stored.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(10);
@@ -125,7 +122,8 @@ pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + 'static>>;
 
 /// Carries messages to other nodes. Implemented by the node over HTTP, or by a simulation.
 pub trait PeerTransport: Send + Sync + 'static {
-    /// Sends one message and waits for its answer, at most until the deadline.
+    /// Sends one message and waits for its answer. `deadline` limits the time without progress: a large message takes as
+    /// long as its bytes keep arriving.
     fn call(
         &self,
         to: &Member,
@@ -250,8 +248,8 @@ impl Peer {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
         deadline: Duration,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let request = wire::AppendRequest::from(request).without_later_commit();
+    ) -> Result<wire::AppendResponse, RPCError<TypeConfig>> {
+        let request = wire::AppendRequest::from(request);
         let (acknowledged, to, term) = (
             &self.network.acknowledged,
             self.envelope.to,
@@ -282,7 +280,7 @@ impl Peer {
             }
             _ => {}
         }
-        Ok(response.into())
+        Ok(response)
     }
 
     async fn request_vote(
@@ -413,21 +411,12 @@ impl Told {
     }
 }
 
-/// openraft offers one heartbeat interval, which is too short for a large entry on a busy disk. A
-/// heartbeat gets two; entries get a second and the time that their bytes need.
+/// openraft offers one heartbeat interval, which is too short for a busy disk. A heartbeat gets two.
 fn append_deadline(rpc: &AppendEntriesRequest<TypeConfig>, offered: Duration) -> Duration {
-    if rpc.entries.is_empty() {
-        return 2 * offered;
+    match rpc.entries.is_empty() {
+        true => 2 * offered,
+        false => ENTRIES_DEADLINE,
     }
-    let bytes: usize = rpc
-        .entries
-        .iter()
-        .map(|entry| match &entry.payload {
-            EntryPayload::Normal(payload) => payload.0.len(),
-            EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-        })
-        .sum();
-    ENTRIES_DEADLINE_MIN + Duration::from_secs_f64(bytes as f64 / ENTRIES_BYTES_PER_SECOND)
 }
 
 impl RaftNetworkV2<TypeConfig> for Peer {
@@ -437,9 +426,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Answer {
         let deadline = append_deadline(&rpc, option.hard_ttl());
-        self.append(rpc, deadline).await
+        let prev = rpc.prev_log_id;
+        let last = rpc.entries.last().map(|entry| entry.log_id).or(prev);
+        pipeline::answer(self.append(rpc, deadline).await, prev, last)
     }
 
     fn stream_append<'s, S>(
@@ -491,7 +482,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn full_snapshot(
         &mut self,
         vote: RaftVote,
-        snapshot: Snapshot<CommittedLeaderId, u64, Member, SnapshotFile>,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {

@@ -74,6 +74,8 @@ impl Blocking {
     }
 }
 
+pub(crate) type RaftSnapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
+
 /// A snapshot as openraft passes it around: a complete, durable file and where it is.
 #[derive(Clone)]
 pub(crate) struct SnapshotFile {
@@ -88,13 +90,6 @@ impl SnapshotFile {
             .map_err(io::Error::other)
     }
 }
-
-type RaftSnapshot = openraft::Snapshot<
-    crate::consensus::types::CommittedLeaderId,
-    u64,
-    crate::consensus::raft::Member,
-    SnapshotFile,
->;
 
 #[derive(Serialize, Deserialize)]
 struct SnapshotHeader {

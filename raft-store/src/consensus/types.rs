@@ -53,10 +53,11 @@ openraft::declare_raft_types!(
 
 pub(crate) type CommittedLeaderId = <LeaderId<u64, u64> as RaftLeaderId>::Committed;
 pub(crate) type RaftLogId = openraft::LogId<CommittedLeaderId>;
-pub(crate) type RaftEntry = openraft::Entry<CommittedLeaderId, EntryPayload<Payload, u64, Member>>;
+pub(crate) type Membership = openraft::Membership<u64, Member>;
+pub(crate) type RaftEntry = openraft::Entry<CommittedLeaderId, EntryPayload<Payload, Membership>>;
 pub(crate) type RaftVote = openraft::Vote<LeaderId<u64, u64>>;
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, Member>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, u64, Member>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 
 const KIND_BLANK: u8 = 0;
 const KIND_COMMAND: u8 = 1;

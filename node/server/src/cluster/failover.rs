@@ -57,7 +57,7 @@ impl Failover {
             raft,
             peers,
             connect,
-            // One may be late, and openraft sends them up to a fifth further apart than it is told.
+            // One may be late.
             quiet: heartbeat * 3 / 2,
         }
     }

@@ -6,29 +6,22 @@
 //! whose disk is slower than those of others need not finish before its clients hear of it. Only entries wait
 //! for entries, since messages may overtake each other, and an append that arrives before the one it follows is
 //! refused; so news follows what the node has acknowledged.
-//!
-//! What must hold (I1): an answer counts for the append that it was given to. openraft finds that by the last log id, of
-//! which there can be several under way, and takes the newest: that a majority heard of this leader since then is
-//! what a linearizable read goes by. So of appends with the same last id, only the answer to the newest is passed on.
-//! It says the same of the log, and nobody waits for it: news is sent of what a majority has.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, FuturesOrdered, Stream, StreamExt, unfold};
 use openraft::errors::{NetworkError, RPCError};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
-};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 
+use super::wire::AppendResponse;
 use super::{CallError, append_deadline};
 use crate::consensus::adapter::Settled;
 use crate::consensus::types::{RaftLogId, TypeConfig};
 
 type Request = AppendEntriesRequest<TypeConfig>;
-type Reply = Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>>;
-type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type Reply = Result<AppendResponse, RPCError<TypeConfig>>;
+pub(super) type Answer = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// What a node said to the appends, in their order; it ends with the first that was not taken whole.
 pub(super) type Answers<'a> = BoxStream<'a, Answer>;
@@ -49,7 +42,6 @@ pub(super) fn answers<'a>(
         settled,
         requests: Some(requests),
         under_way: FuturesOrdered::new(),
-        lasts: VecDeque::new(),
         entries: None,
         held: None,
     };
@@ -86,8 +78,6 @@ struct Pipeline<'a, S, F> {
     requests: Option<S>,
     /// Oldest first.
     under_way: FuturesOrdered<BoxFuture<'a, Said>>,
-    /// The last log id of each of them.
-    lasts: VecDeque<Option<RaftLogId>>,
     entries: Option<Entries>,
     /// Came instead of news, and waits for the entries under way.
     held: Option<Request>,
@@ -111,11 +101,7 @@ where
                             self.put_under_way(held);
                         }
                     }
-                    let last = self.lasts.pop_front();
-                    let comes_again = last == self.lasts.front().copied();
-                    if !(said.is_whole && comes_again) {
-                        return Some(said); // I1
-                    }
+                    return Some(said);
                 }
                 request = next(&mut self.requests), if asks => match request {
                     Some(request) if self.entries.is_some() && !request.entries.is_empty() => {
@@ -160,21 +146,12 @@ where
             });
         }
         let prev = request.prev_log_id;
-        self.lasts.push_back(last);
         let reply = (self.send)(request, deadline);
         self.under_way.push_back(Box::pin(async move {
-            let (answer, is_whole) = match reply.await {
-                Ok(AppendEntriesResponse::Success) => (Ok(Ok(last)), true),
-                Ok(AppendEntriesResponse::PartialSuccess(part)) => (Ok(Ok(part)), part == last),
-                Ok(AppendEntriesResponse::HigherVote(vote)) => {
-                    (Ok(Err(StreamAppendError::HigherVote(vote))), false)
-                }
-                Ok(AppendEntriesResponse::Conflict) => (conflict(prev), false),
-                Err(why) => (Err(why), false),
-            };
+            let answer = answer(reply.await, prev, last);
             Said {
+                is_whole: matches!(answer, Ok(Ok(matched)) if matched == last),
                 answer,
-                is_whole,
                 to_entries,
             }
         }));
@@ -185,21 +162,17 @@ async fn next(requests: &mut Option<impl Stream<Item = Request> + Unpin>) -> Opt
     requests.as_mut()?.next().await
 }
 
-/// A node without what an append follows; it cannot lack what is before the log's beginning.
-fn conflict(prev: Option<RaftLogId>) -> Answer {
-    match prev {
-        Some(prev) => Ok(Err(StreamAppendError::Conflict(prev))),
-        None => {
-            let text = "the follower is missing preceding entries".to_owned();
-            Err(RPCError::Network(NetworkError::new(&CallError::Refused(
-                text,
-            ))))
-        }
-    }
+/// What a reply says of the entries after `prev`, up to `last`.
+pub(super) fn answer(reply: Reply, prev: Option<RaftLogId>, last: Option<RaftLogId>) -> Answer {
+    reply?.result(prev, last).ok_or_else(|| {
+        let why = CallError::Refused("the follower is missing preceding entries".into());
+        RPCError::Network(NetworkError::new(&why))
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::VecDeque;
     use std::sync::{Arc, Mutex};
 
     use futures_util::{FutureExt, stream};
@@ -262,13 +235,13 @@ mod tests {
             waiting.iter().map(|(request, _)| last(request)).collect()
         }
 
-        fn answer(&self, at: usize, reply: AppendEntriesResponse<TypeConfig>) {
+        fn answer(&self, at: usize, reply: AppendResponse) {
             let (_, answer) = self.0.lock().unwrap().remove(at).unwrap();
             answer.send(Ok(reply)).unwrap();
         }
     }
 
-    const OK: AppendEntriesResponse<TypeConfig> = AppendEntriesResponse::Success;
+    const OK: AppendResponse = AppendResponse::Success;
 
     fn pipeline(node: &Node, requests: Vec<Request>) -> Answers<'static> {
         let settled = watch::Sender::new(None);
@@ -349,8 +322,7 @@ mod tests {
         assert_eq!(next(&mut answers), None);
         assert_eq!(node.waiting(), [4, 3]);
         node.answer(0, OK);
-        // The answer would count for the news, which was sent later. (I1)
-        assert_eq!(next(&mut answers), None);
+        assert_eq!(next(&mut answers), Some(4));
         assert_eq!(node.waiting(), [3, 6]);
         node.answer(0, OK);
         assert_eq!(
@@ -358,23 +330,6 @@ mod tests {
             Some(4),
             "it has what the news was about"
         );
-    }
-
-    // I1
-    #[test]
-    fn an_answer_does_not_count_for_what_was_sent_later() {
-        let node = Node::default();
-        let requests = vec![news(1), news(1), with_entries(1, 2)];
-        let mut answers = pipeline(&node, requests);
-        assert_eq!(next(&mut answers), None);
-        assert_eq!(node.waiting(), [1, 1, 2]);
-        node.answer(0, OK);
-        assert_eq!(next(&mut answers), None);
-        node.answer(1, OK);
-        assert_eq!(next(&mut answers), None);
-        node.answer(0, OK);
-        assert_eq!(next(&mut answers), Some(1));
-        assert_eq!(next(&mut answers), Some(2));
     }
 
     /// They were proposed when the news was due.
@@ -405,13 +360,10 @@ mod tests {
     #[test]
     fn what_is_not_taken_whole_ends_it() {
         for (reply, whole) in [
-            (AppendEntriesResponse::PartialSuccess(Some(id(2))), false),
-            (AppendEntriesResponse::PartialSuccess(Some(id(3))), true),
-            (AppendEntriesResponse::Conflict, false),
-            (
-                AppendEntriesResponse::HigherVote(RaftVote::new(2, 2)),
-                false,
-            ),
+            (AppendResponse::PartialSuccess(Some(id(2))), false),
+            (AppendResponse::PartialSuccess(Some(id(3))), true),
+            (AppendResponse::Conflict, false),
+            (AppendResponse::HigherVote(RaftVote::new(2, 2)), false),
         ] {
             let node = Node::default();
             let mut answers = pipeline(&node, vec![with_entries(1, 3), news(3)]);
@@ -433,7 +385,7 @@ mod tests {
         let node = Node::default();
         let mut answers = pipeline(&node, vec![with_entries(0, 1)]);
         assert_eq!(next(&mut answers), None);
-        node.answer(0, AppendEntriesResponse::Conflict);
+        node.answer(0, AppendResponse::Conflict);
         assert!(answers.next().now_or_never().flatten().unwrap().is_err());
     }
 }

@@ -1,5 +1,7 @@
 //! A real follower that receives hand-made consensus messages.
 
+use openraft::EntryPayload;
+
 use super::*;
 use crate::consensus::raft::{Raft, RaftOptions, RaftParts};
 use crate::consensus::types::{RaftEntry, raft_log_id};
@@ -78,4 +80,25 @@ async fn a_commit_from_a_later_term_does_not_apply_entries_of_an_old_leader() {
     assert_eq!(applied_after(id(3, 13)).await, Some(8));
     assert_eq!(applied_after(id(1, 9)).await, Some(9));
     raft.shutdown().await;
+}
+
+#[test]
+fn a_transfer_ends_only_the_lease_of_the_term_before() {
+    let request = |leadership_transfer| wire::VoteRequest {
+        vote: RaftVote::new(4, 2),
+        last_log_id: None,
+        leadership_transfer,
+    };
+    for (is_transfer, own, is_authorized) in [
+        (true, RaftVote::new_committed(3, 1), true),
+        (false, RaftVote::new_committed(3, 1), false),
+        (true, RaftVote::new(3, 1), false),
+        (true, RaftVote::new_committed(2, 1), false),
+        (true, RaftVote::new_committed(4, 3), false),
+    ] {
+        let from = request(is_transfer)
+            .received_by(own)
+            .leadership_transfer_from;
+        assert_eq!(from, is_authorized.then_some(own), "{own}");
+    }
 }

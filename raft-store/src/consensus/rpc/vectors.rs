@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use std::path::Path;
 
 use bytes::Bytes;
-use openraft::Membership;
+use openraft::{EntryPayload, Membership};
 use pennon_evaluator::Version;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

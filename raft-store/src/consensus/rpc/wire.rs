@@ -44,20 +44,44 @@ mirror!(VoteResponse = VoteResponse {
     last_log_id: Option<RaftLogId>,
 });
 
-mirror!(VoteRequest = VoteRequest {
-    vote: RaftVote,
-    last_log_id: Option<RaftLogId>,
-    leadership_transfer: bool,
-});
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct VoteRequest {
+    pub(crate) vote: RaftVote,
+    pub(crate) last_log_id: Option<RaftLogId>,
+    /// Whether the leader of the term before has handed over, so that its lease does not count.
+    pub(crate) leadership_transfer: bool,
+}
+
+impl From<raft::VoteRequest<TypeConfig>> for VoteRequest {
+    fn from(request: raft::VoteRequest<TypeConfig>) -> Self {
+        Self {
+            vote: request.vote,
+            last_log_id: request.last_log_id,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
+        }
+    }
+}
+
+impl VoteRequest {
+    /// The message does not name the leader that handed over. A term has one leader, so it is the one that the
+    /// receiver follows, if that leads the term before the candidate's.
+    pub(crate) fn received_by(self, own: RaftVote) -> raft::VoteRequest<TypeConfig> {
+        let is_next_term = own.leader_id.term + 1 == self.vote.leader_id.term;
+        let is_authorized = self.leadership_transfer && own.committed && is_next_term;
+        raft::VoteRequest {
+            vote: self.vote,
+            last_log_id: self.last_log_id,
+            leadership_transfer_from: is_authorized.then_some(own),
+        }
+    }
+}
 
 impl AppendRequest {
     /// Drops a commit index from a later term than the request's own.
     ///
-    /// openraft 0.10.0-alpha.37 checks leadership before it reads the commit index (its issue 2245).
-    /// A replication task that is descheduled in between can pair its old vote with a commit made
-    /// after a re-election, and the follower would apply entries that were overwritten. A leader
-    /// only publishes commits of its own term, so the term identifies every such request. Sender
-    /// and receiver both check, because either may run a release without this check.
+    /// A leader of release 0.3.0 or earlier can pair its old vote with a commit made after its re-election
+    /// (openraft issue 2245), and the follower would apply entries that were overwritten. A leader only
+    /// publishes commits of its own term, so the term identifies every such request.
     pub(crate) fn without_later_commit(mut self) -> Self {
         let term = self.vote.leader_id.term;
         self.leader_commit
@@ -74,25 +98,34 @@ pub(crate) enum AppendResponse {
     HigherVote(RaftVote),
 }
 
-impl From<raft::AppendEntriesResponse<TypeConfig>> for AppendResponse {
-    fn from(response: raft::AppendEntriesResponse<TypeConfig>) -> Self {
-        match response {
-            raft::AppendEntriesResponse::Success => Self::Success,
-            raft::AppendEntriesResponse::PartialSuccess(matched) => Self::PartialSuccess(matched),
-            raft::AppendEntriesResponse::Conflict => Self::Conflict,
-            raft::AppendEntriesResponse::HigherVote(vote) => Self::HigherVote(vote),
+impl From<raft::AppendResult<TypeConfig>> for AppendResponse {
+    fn from(result: raft::AppendResult<TypeConfig>) -> Self {
+        match result {
+            // A follower accepts all entries of a request, or none.
+            Ok(_) => Self::Success,
+            Err(raft::AppendError::Conflict { .. }) => Self::Conflict,
+            Err(raft::AppendError::HigherVote(vote)) => Self::HigherVote(vote),
         }
     }
 }
 
-impl From<AppendResponse> for raft::AppendEntriesResponse<TypeConfig> {
-    fn from(response: AppendResponse) -> Self {
-        match response {
-            AppendResponse::Success => Self::Success,
-            AppendResponse::PartialSuccess(matched) => Self::PartialSuccess(matched),
-            AppendResponse::Conflict => Self::Conflict,
-            AppendResponse::HigherVote(vote) => Self::HigherVote(vote),
-        }
+impl AppendResponse {
+    /// Its meaning for a request of the entries after `prev`, up to `last`. `None` for a conflict at the start of the
+    /// log, which no follower can have.
+    pub(crate) fn result(
+        self,
+        prev: Option<RaftLogId>,
+        last: Option<RaftLogId>,
+    ) -> Option<raft::AppendResult<TypeConfig>> {
+        Some(match self {
+            Self::Success => Ok(last),
+            Self::PartialSuccess(matched) => Ok(matched),
+            Self::Conflict => Err(raft::AppendError::Conflict {
+                log_id: prev?,
+                hint: None,
+            }),
+            Self::HigherVote(vote) => Err(raft::AppendError::HigherVote(vote)),
+        })
     }
 }
 
