@@ -4,6 +4,7 @@
 //! one version (I4), are seen whenever they exist for a moment.
 
 mod returning;
+mod worst_day;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -175,6 +176,8 @@ pub(crate) struct Cluster {
     pub(crate) parameters: Parameters,
     pub(crate) members: Vec<Member>,
     operator: Operator,
+    /// Sends large writes, and the requests of the worst day.
+    visitor: Host,
     /// A node that is to leave: and whether it is kept down until then.
     leaving: Option<(usize, bool)>,
     /// What autopilot is given to do next.
@@ -207,6 +210,7 @@ impl Cluster {
             parameters: parameters.clone(),
             members,
             operator,
+            visitor: Host::new(universe, "visitor", parameters.seed),
             leaving: None,
             next: None,
             voter_target: parameters.nodes,
@@ -227,6 +231,7 @@ impl Cluster {
             self.bury(at, now_ms);
         }
         self.tick_copy()?;
+        self.visitor.tick();
         self.operate(now_ms)?;
         if now_ms.is_multiple_of(20) {
             self.watch(now_ms);

@@ -83,6 +83,9 @@ impl Faults {
         if let Fault::Applications { suspended } = planned.fault {
             acted = clients.stand_still(suspended);
         }
+        if let Fault::Narrow { ids, .. } = planned.fault {
+            cluster.write_segment(ids);
+        }
         acted += begin_links(cluster, &planned.fault, &links);
         let kind = planned.fault.kind().as_str();
         cluster.universe.count(&format!("fault {kind}"), acted);
@@ -118,6 +121,7 @@ impl Faults {
                     let link = state.net.link_mut(from, to);
                     (link.delay_ms, link.lost_permille) = (usual.delay_ms, usual.lost_permille);
                 }
+                Fault::Narrow { .. } => state.net.link_mut(from, to).bytes_per_second = None,
                 _ => {}
             }
         }
@@ -180,6 +184,9 @@ fn links(
             let both: BTreeSet<_> = between.chain(clients).collect();
             both.into_iter().collect()
         }
+        Fault::Narrow { .. } => pairs
+            .filter(|(from, to)| hit.contains(from) || hit.contains(to))
+            .collect(),
         _ => Vec::new(),
     }
 }
@@ -223,6 +230,12 @@ fn begin_links(cluster: &Cluster, fault: &Fault, links: &[(Machine, Machine)]) -
             } => {
                 let link = state.net.link_mut(from, to);
                 (link.delay_ms, link.lost_permille) = (*delay_ms, *lost_permille);
+                acted += 1;
+            }
+            Fault::Narrow {
+                bytes_per_second, ..
+            } => {
+                state.net.link_mut(from, to).bytes_per_second = Some(*bytes_per_second);
                 acted += 1;
             }
             Fault::Reset => acted += state.reset(from, to, &mut wakers),
@@ -300,6 +313,7 @@ fn begin_at(cluster: &mut Cluster, now_ms: u64, fault: &Fault, at: usize) -> boo
         | Fault::Clients
         | Fault::Applications { .. }
         | Fault::Reset
+        | Fault::Narrow { .. }
         | Fault::Quality { .. } => false,
         // Counted when it is a member again.
         Fault::Replace { alive } => {
@@ -363,6 +377,7 @@ fn end_at(cluster: &mut Cluster, now_ms: u64, fault: &Fault, at: usize) {
         // Goes on until it is done.
         | Fault::Replace { .. }
         | Fault::Rolling
+        | Fault::Narrow { .. }
         | Fault::Quality { .. } => {}
     }
 }

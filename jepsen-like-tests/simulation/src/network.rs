@@ -39,6 +39,12 @@ pub(crate) struct Link {
     pub(crate) delay_ms: (u64, u64),
     /// Of a thousand packets, lost and sent again.
     pub(crate) lost_permille: u32,
+    /// What all its connections can send together, through one queue of any length.
+    pub(crate) bytes_per_second: Option<usize>,
+    /// When that queue is empty.
+    pub(crate) free_at_us: u64,
+    /// Bytes that went through it.
+    pub(crate) queued_bytes: u64,
 }
 
 pub(crate) struct Net {
@@ -120,6 +126,9 @@ impl Net {
                 cuts: 0,
                 delay_ms: (1, 2),
                 lost_permille: 0,
+                bytes_per_second: None,
+                free_at_us: 0,
+                queued_bytes: 0,
             },
         }
     }
@@ -194,6 +203,12 @@ impl State {
             What::End => ('e', 0, 0),
             What::Reset => ('r', 0, 0),
         };
+        if let Some(rate) = link.bytes_per_second {
+            let link = self.net.link_mut(from, to);
+            link.free_at_us = link.free_at_us.max(now_ms * 1_000) + (len * 1_000_000 / rate) as u64;
+            link.queued_bytes += len as u64;
+            delay += link.free_at_us / 1_000 - now_ms;
+        }
         self.note(format_args!(
             "net {id}.{side} {from}>{to} {kind} {len} {hashed:016x}"
         ));

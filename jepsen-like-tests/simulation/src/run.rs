@@ -18,7 +18,7 @@ use jepsen_like_tests::history::{Event, Header, History, Outcome, Recorder};
 use super::clients::Clients;
 use super::cluster::{Cluster, addresses};
 use super::faults::Faults;
-use super::swarm::{Parameters, Planned};
+use super::swarm::{Kind, Parameters, Planned};
 use super::trace::Trace;
 use super::universe::Universe;
 
@@ -105,11 +105,14 @@ pub fn run(parameters: &Parameters, options: &Options) -> Result<Report> {
     let mut complaints = world.play(parameters)?;
     let mut unknown = Vec::new();
     complaints.append(&mut world.cluster.seen.wrong);
+    world.judge(&mut complaints, &mut unknown);
+    if parameters.kinds.contains(&Kind::WorstDay) && complaints.is_empty() {
+        complaints.extend(world.cluster.worst_day()?);
+    }
     let panicked = panics.load(Ordering::Relaxed);
     if panicked > 0 {
         complaints.push(format!("{panicked} panics"));
     }
-    world.judge(&mut complaints, &mut unknown);
     let judgement = match (complaints.is_empty(), unknown.is_empty()) {
         (false, _) => Judgement::Invalid,
         (true, false) => Judgement::Unknown,

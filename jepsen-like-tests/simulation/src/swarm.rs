@@ -64,6 +64,10 @@ pub enum Kind {
     Address,
     /// The event files of a node are deleted.
     Events,
+    /// Links between nodes have little bandwidth, beside a large write.
+    Narrow,
+    /// The run ends with slow links, a restart without a quorum, and a recovery whose old majority returns.
+    WorstDay,
 }
 
 /// How many of [`Kind::ALL`] are common. The rest make a run quieter, or exclude others.
@@ -76,7 +80,7 @@ const LONE_MAX: usize = 2;
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Kind; 20] = [
+    pub const ALL: [Kind; 22] = [
         Kind::Kill,
         Kind::Power,
         Kind::Stop,
@@ -97,6 +101,8 @@ impl Kind {
         Kind::Copy,
         Kind::Address,
         Kind::Events,
+        Kind::Narrow,
+        Kind::WorstDay,
     ];
 
     /// The word for it.
@@ -122,6 +128,8 @@ impl Kind {
             Kind::Copy => "copy",
             Kind::Address => "address",
             Kind::Events => "events",
+            Kind::Narrow => "narrow",
+            Kind::WorstDay => "worst-day",
         }
     }
 
@@ -205,6 +213,10 @@ pub(crate) enum Fault {
     Copy,
     Address,
     Events,
+    Narrow {
+        bytes_per_second: usize,
+        ids: usize,
+    },
 }
 
 impl Fault {
@@ -235,6 +247,7 @@ impl Fault {
             Fault::Copy => Kind::Copy,
             Fault::Address => Kind::Address,
             Fault::Events => Kind::Events,
+            Fault::Narrow { .. } => Kind::Narrow,
         }
     }
 }
@@ -390,6 +403,15 @@ impl Parameters {
         // A node that was down meanwhile does not know which members have left with the last copy of an event.
         let loses_events = chosen.contains(&Kind::Events);
         chosen.retain(|kind| !(loses_events && matches!(kind, Kind::Members | Kind::Rolling)));
+        // A leader with much shorter timeouts than a real node's cannot share a slow link.
+        let raft = match chosen.contains(&Kind::WorstDay) {
+            true => RaftOptions {
+                snapshot_every: raft.snapshot_every,
+                keep_behind_snapshot: raft.keep_behind_snapshot,
+                ..RaftOptions::default()
+            },
+            false => raft,
+        };
         let least = pick(random, &[1, 1, 2, 20], 1);
         let gap = pick(random, &[300, 1_000, 3_000, 8_000], 1_000);
         let lasts = pick(random, &[500, 2_000, 6_000, 15_000], 2_000);
@@ -584,6 +606,11 @@ impl Parameters {
             Kind::Copy => Fault::Copy,
             Kind::Address => Fault::Address,
             Kind::Events => Fault::Events,
+            // The worst day itself comes after the plan.
+            Kind::Narrow | Kind::WorstDay => Fault::Narrow {
+                bytes_per_second: pick(random, &[30_000, 100_000, 250_000], 100_000),
+                ids: pick(random, &[300, 1_000, 3_000], 1_000),
+            },
         }
     }
 }

@@ -16,5 +16,6 @@ mod restore;
 pub mod run;
 mod screen;
 pub mod settings;
+mod worst_day;
 
 pub use crate::nemesis::fleet;

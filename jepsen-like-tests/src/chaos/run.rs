@@ -322,6 +322,9 @@ async fn work(
         }
     }
     broken.extend(finish::said_by_nodes(fleet));
+    if settings.worst_day && back.is_some() {
+        broken.extend(super::worst_day::run(fleet).await?);
+    }
     let tally = arena.tally();
     broken.extend(tally.complaints.clone());
     broken.extend(clients.complaints());

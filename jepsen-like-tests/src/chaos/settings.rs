@@ -77,6 +77,9 @@ pub struct Settings {
     /// Kinds or families of faults, all, or none [default: most of them, by the seed]
     #[arg(long = "nemesis", value_name = "N,…", value_parser = kinds)]
     pub kinds: Option<Box<[Kind]>>,
+    /// Ends with slow links, a restart without a quorum, and a recovery whose old majority returns
+    #[arg(long)]
+    pub worst_day: bool,
     /// Entries between two snapshots [default: by the seed]
     #[arg(long, value_name = "N", value_parser = number::<u64>(10..=10_000_000))]
     pub snapshot_every: Option<u64>,

@@ -73,7 +73,7 @@ kinds! {
     PartitionPeers: "partition-peers", Partition, 500..=3_000;
     /// Some directions take long.
     LinkSlow: "link-slow", Link, 1_000..=8_000;
-    /// Some directions are narrow.
+    /// Some directions are narrow, beside a large write.
     LinkNarrow: "link-narrow", Link, 1_000..=6_000;
     /// Some directions give a few bytes at a time.
     LinkDrip: "link-drip", Link, 1_000..=4_000;

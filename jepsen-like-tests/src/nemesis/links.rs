@@ -16,6 +16,10 @@ use super::fleet::{Fleet, client_host};
 use super::{Act, Kind, TARGET_MAX};
 use crate::failure::{Failure, Result};
 use crate::proxy::{Counts, Mode, Net, Slow};
+use crate::workloads::worst_day::Target;
+
+/// The ids of the segment that is written while links are narrow.
+const LARGE_IDS: usize = 3_000;
 
 /// How much longer a fault goes on that nobody has met yet.
 const MET_MAX: Duration = Duration::from_secs(5);
@@ -212,7 +216,21 @@ async fn quality(act: &mut Act) -> Result<()> {
         Kind::LinkCut => Mode::CutAfter(random.random_range(1..=30_000)),
         _ => Mode::Stall,
     };
+    let large = act
+        .fleet()
+        .leader()
+        .filter(|_| act.planned.kind == Kind::LinkNarrow);
+    let large = large.map(|leader| {
+        let target = Target {
+            dial: act.fleet().dial(),
+            address: act.fleet().members()[leader.at].api.to_string(),
+        };
+        let seed = act.planned.number;
+        tokio::spawn(async move { target.write_segment(LARGE_IDS, seed).await })
+    });
     during(act, &ways, mode).await;
+    // Other faults may have taken the quorum, so any outcome will do.
+    large.inspect(|write| write.abort());
     Ok(())
 }
 

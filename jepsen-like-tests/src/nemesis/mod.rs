@@ -35,6 +35,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 pub use kinds::{Family, Kind, parse};
+pub(crate) use returning::copy as copy_directory;
 
 use self::fleet::Fleet;
 use crate::failure::{Failure, Result};

@@ -178,7 +178,7 @@ fn image(act: &Act, at: usize) -> Result<PathBuf> {
     copied.map(|()| image)
 }
 
-fn copy(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
     let copied = Command::new("cp")
         .arg("-R")
         .arg(from.join("."))

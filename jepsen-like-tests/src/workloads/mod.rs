@@ -11,6 +11,7 @@ pub mod programs;
 pub mod registers;
 pub mod releases;
 pub mod streams;
+pub mod worst_day;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
