@@ -23,6 +23,7 @@ use openraft::errors::{
     ClientWriteError, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
 };
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
+use openraft::storage::RaftLogStorage;
 use openraft::{Config, EntryPayload, ReadPolicy, Snapshot, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
@@ -248,7 +249,14 @@ impl Raft {
         };
         let (machine, views) = opening?;
         let shared = machine.shared();
-        let adapter = LogAdapter::new(log.clone());
+        let mut adapter = LogAdapter::new(log.clone());
+        // A recovered directory has a snapshot and no vote. Its first leader needs a later term than the snapshot's.
+        let applied = views.borrow().applied();
+        if let (None, Some(applied)) = (log.state().vote, applied) {
+            adapter
+                .save_vote(&RaftVote::new(applied.term, node))
+                .await?;
+        }
         let acknowledged = Arc::<Acknowledged>::default();
         let network = Network {
             acknowledged: acknowledged.clone(),
@@ -697,12 +705,18 @@ impl Raft {
             .map_err(|why| why.to_string())
     }
 
-    /// Stops consensus, then the log and the history, so that everything accepted is on disk.
-    pub async fn shutdown(&self) {
+    /// Stops consensus alone; the history can still be read.
+    #[doc(hidden)]
+    pub async fn halt(&self) {
         self.space.end();
         if let Err(why) = self.inner.shutdown().await {
             tracing::error!(%why, "the raft core did not stop cleanly");
         }
+    }
+
+    /// Stops consensus, then the log and the history, so that everything accepted is on disk.
+    pub async fn shutdown(&self) {
+        self.halt().await;
         let (log, shared) = (self.log.clone(), self.shared.clone());
         let closed = self.shared.blocking.run(move || {
             log.close();
