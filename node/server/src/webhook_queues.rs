@@ -291,7 +291,7 @@ impl WebhookQueues {
         let json = serde_json::json!(call).to_string();
         let peers = &self.sharing.peers;
         let request = peers.encode(WebhookQueueCall { json }, self.sharing.blocking);
-        let response = peers.ask_bulk(peer, request.await?, Instant::now() + within);
+        let response = peers.ask_bulk(peer, request.await?, within);
         let json = response.await?;
         let decode = move || Ok(serde_json::from_str(&json)?);
         let decoded = self.sharing.blocking.run(decode).await.flatten();

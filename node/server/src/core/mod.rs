@@ -27,8 +27,8 @@ use crate::exposures::recorder::Recorder;
 use crate::exposures::sharing::Sharing;
 use crate::exposures::usage::Usage;
 use crate::exposures::{Collector, ExposureError, retention};
-use crate::peer::PeerClient;
 use crate::peer::compat::ClientKey;
+use crate::peer::{PeerClient, Transfers};
 use crate::sinks::Sinks;
 pub use crate::store::read_index::ReadError;
 use crate::store::replica::{self, Replica};
@@ -41,6 +41,9 @@ use crate::webhook_queues::WebhookQueues;
 mod peer_handler;
 pub(crate) mod results;
 
+/// How long after its start a node waits for a leader before it serves its stored state.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+
 /// A facade over a node's services, none of which depends on it.
 pub struct Core {
     pub(crate) name: String,
@@ -50,6 +53,9 @@ pub struct Core {
     pub(crate) writer: Writer,
     pub(crate) space: Arc<SpaceWatch>,
     pub(crate) peers: PeerClient,
+    pub(crate) transfers: Transfers,
+    /// When it began to serve, on the monotonic clock.
+    pub(crate) started: Duration,
     pub(crate) hub: Arc<Hub>,
     pub(crate) tracker: Arc<Tracker>,
     pub(crate) membership: Arc<Membership>,
@@ -133,8 +139,7 @@ impl Core {
         (self.view(), staleness)
     }
 
-    /// Waits until this node is proved fresh for the first time since it started; before that it
-    /// serves no streams and no evaluations.
+    /// Waits until this node is proved fresh for the first time since it started.
     ///
     /// # Errors
     /// `NoQuorum` when that takes longer than `within`.
@@ -142,6 +147,13 @@ impl Core {
         tokio::time::timeout(within, self.replica.confirm.first_proof())
             .await
             .map_err(|_| ReadError::NoQuorum)
+    }
+
+    /// Gives a node that has just started a moment to catch up. Without a quorum it then serves what it has stored.
+    pub(crate) async fn catch_up_briefly(&self, within: Duration) {
+        let left = (self.started + CATCH_UP_MAX).saturating_sub(self.now());
+        // Either outcome will do.
+        let _ = self.proved(within.min(left)).await;
     }
 
     /// A view that holds everything committed before this call (I1), at most after `within`.
@@ -385,7 +397,7 @@ impl Core {
     /// Asks every member how it is, at most for `within`.
     pub async fn cluster_view(&self, within: Duration) -> ClusterView {
         let own_status = || peer_handler::own_status(self);
-        cluster_view(&self.sharing, own_status, within).await
+        cluster_view(&self.membership, own_status, within).await
     }
 
     /// Changes what a member is, through the leader, wherever it is.
@@ -486,7 +498,7 @@ impl Core {
 
 impl Hub {
     /// Opens a stream; the request began at `started` of the node's monotonic clock. The caller
-    /// has made sure that this node is proved fresh and has reached `since`.
+    /// has made sure that this node has reached `since`.
     pub fn open(core: &Arc<Core>, subscription: Subscription, started: Duration) -> Streaming {
         let client = subscription.client.as_deref().map(ClientKey::plain);
         core.open_stream(subscription, client.as_ref(), started)

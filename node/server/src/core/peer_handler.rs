@@ -15,7 +15,7 @@ use super::Core;
 use crate::net::BoxFuture;
 use crate::peer::calls::*;
 use crate::peer::messages::WriteReply;
-use crate::peer::{Handler, PeerStatus, Reply, bad_request};
+use crate::peer::{Handler, PeerStatus, Reply, Transfers, bad_request};
 use crate::store::writer::{Writer, Written};
 
 /// The longest that a member waits for another.
@@ -37,6 +37,7 @@ impl Handler for Core {
             WritesCall => write_all,
             StatusCall => status,
             VitalsCall => vitals,
+            StallsCall => stalls,
             ClockCall => clock,
             SpaceCall => space,
             StandingCall => standing,
@@ -57,6 +58,10 @@ impl Handler for Core {
             MissedCall => missed,
             OldCountsCall => old_counts,
         }
+    }
+
+    fn transfers(&self) -> &Transfers {
+        &self.transfers
     }
 }
 
@@ -122,6 +127,10 @@ async fn status(core: &Core, _: StatusCall) -> Served<StatusCall> {
 
 async fn vitals(core: &Core, call: VitalsCall) -> Served<VitalsCall> {
     Ok(Some(core.sharing.vitals().await).filter(|_| call.node == core.node()))
+}
+
+async fn stalls(core: &Core, _: StallsCall) -> Served<StallsCall> {
+    Ok(core.membership.stalls())
 }
 
 async fn clock(core: &Core, _: ClockCall) -> Served<ClockCall> {

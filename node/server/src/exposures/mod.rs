@@ -30,6 +30,7 @@ pub(crate) mod progress;
 mod quorum;
 pub(crate) mod rate;
 pub(crate) mod recorder;
+mod refusals;
 pub(crate) mod retention;
 pub(crate) mod reuse;
 mod scrub;
@@ -99,6 +100,7 @@ pub struct Collector {
     requests: Semaphore,
     /// Whether a majority said which period it is.
     ready: watch::Sender<bool>,
+    pub(crate) refusals: refusals::Refusals,
 }
 
 impl Collector {
@@ -144,6 +146,7 @@ impl Collector {
             browsers: Mutex::default(),
             requests: Semaphore::new(REQUESTS_MAX),
             ready: watch::channel(false).0,
+            refusals: Default::default(),
         }
     }
 

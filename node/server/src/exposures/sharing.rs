@@ -39,7 +39,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The first one: who has just begun takes nothing before it has heard from a majority.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 
-/// Longest wait for one answer.
+/// Longest wait for a peer's first reply.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
 /// How long a node that has just started may take for its first round before it says that it is still copying.
@@ -47,6 +47,7 @@ const FIRST_ROUND_MAX: Duration = Duration::from_millis(500);
 
 /// Pages read from one member before it is somebody else's turn.
 const PAGES_MAX: usize = 16;
+const TURN_MAX: Duration = Duration::from_secs(3);
 
 /// Events of one page.
 const PAGE_LEN: usize = 1_000;
@@ -177,6 +178,18 @@ impl Sharing {
     /// not the first time.
     pub async fn take_exposures(
         &self,
+        events: Vec<Event>,
+        tried: Option<Duration>,
+        within: Duration,
+    ) -> Result<Vec<Taken>, ExposureError> {
+        let began = Instant::now();
+        let taken = self.store_on_majority(events, tried, within).await;
+        self.exposures.refusals.note(began, taken.as_ref().err());
+        taken
+    }
+
+    async fn store_on_majority(
+        &self,
         mut events: Vec<Event>,
         tried: Option<Duration>,
         within: Duration,
@@ -268,7 +281,12 @@ impl Sharing {
                 // Goes on when enough others have answered: what it stores need not be copied later.
                 let answer = tokio::spawn(async move {
                     let to = &voter.member;
-                    peers.ask_bulk(to, call, deadline).await.ok()
+                    let within = deadline.saturating_duration_since(Instant::now());
+                    // The deadline bounds how many of these there are. Copying brings the rest.
+                    timeout_at(deadline, peers.ask_bulk(to, call, within))
+                        .await
+                        .ok()?
+                        .ok()
                 });
                 asked.push(async move { (voter.id, answer.await.ok().flatten()) });
             }
@@ -341,9 +359,8 @@ impl Sharing {
         to: &Member,
         call: impl Call<Response = Option<A>>,
     ) -> Option<A> {
-        let deadline = Instant::now() + ANSWER_MAX;
         let call = self.peers.encode(call, self.blocking).await.ok()?;
-        self.peers.ask_bulk(to, call, deadline).await.ok()?
+        self.peers.ask_bulk(to, call, ANSWER_MAX).await.ok()?
     }
 
     /// Copies from a member, up to `end` in its store, which the first response sets. Returns whether that was
@@ -354,7 +371,9 @@ impl Sharing {
         if !store.is_isolated() {
             return self.copy_from(&store, member).await.map(|()| true);
         }
-        for page in 0..PAGES_MAX {
+        let began = Instant::now();
+        // A slow link to one member must not hold up the round.
+        for page in (0..PAGES_MAX).take_while(|_| began.elapsed() < TURN_MAX) {
             let from = store.reader(member.id);
             let with_events = page > 0;
             let offer: Offer = self

@@ -17,7 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use super::messages::{
     FORMAT, Held, Hello, Invitation, Judgement, MembershipError, Missed, OldCounts, PeerStatus,
-    Reign, Roll, Said, SpaceReport, Tally, TallyQuery, Vitals, WriteReply,
+    PieceReply, Reign, Roll, Said, SpaceReport, Stalls, Succession, Tally, TallyQuery, Vitals,
+    WriteReply,
 };
 
 /// How a call travels.
@@ -26,7 +27,7 @@ pub(crate) enum Transport {
     /// On the multiplexed connection, if the peer has one and the call is short enough.
     Multiplexed,
     Http,
-    /// By HTTP, so that it delays no heartbeat (I10). It is encoded and decoded off the async threads.
+    /// In pieces by HTTP, so that it delays no heartbeat (I10). It is encoded and decoded off the async threads.
     Bulk,
 }
 
@@ -98,6 +99,13 @@ calls! {
     "join", Http: JoinCall { invitation: Invitation } -> Result<(), String>;
     /// A member of a cluster has this peer address.
     "cluster-exists", Http: ClusterExistsCall { address: String } -> ();
+    /// Each side says which clusters its own has replaced.
+    "succession", Http: SuccessionCall { caller: Option<Succession> } -> Option<Succession>;
+    /// `bytes` from `offset` of a request of `length` bytes to `path`. It asks for `wanted` bytes of the response after those
+    /// `received`. The first piece has no `transfer`; the reply is `None` if the peer does not know it.
+    "piece", Multiplexed: PieceCall {
+        transfer: Option<u64>, path: String, length: u64, offset: u64, bytes: Bytes, received: u64, wanted: u64
+    } -> Option<PieceReply>;
 }
 
 // Reads and writes.
@@ -112,6 +120,7 @@ calls! {
 calls! {
     "status", Http: StatusCall -> PeerStatus;
     "vitals", Http: VitalsCall { node: u64 } -> Option<Vitals>;
+    "stalls", Http: StallsCall -> Stalls;
     "clock", Http: ClockCall -> u64;
     "space", Http: SpaceCall -> SpaceReport;
     "standing", Http: StandingCall { node: u64 } -> Option<Standing>;

@@ -21,8 +21,9 @@ use super::line::Called;
 use super::lines::Lines;
 use super::messages::{
     Hello, Invitation, Judgement, MembershipError, PeerStatus, Reign, Roll, Said, SpaceReport,
-    Tally, TallyQuery, Vitals, Written,
+    Stalls, Succession, Tally, TallyQuery, Vitals, Written,
 };
+use super::pieces::{Carried, Elapsed, FIRST_LEN, Paces, Transfer};
 use super::transport::{Http, PeerError, post, read_answer};
 use crate::auth::AdminTokens;
 use crate::net::Connect;
@@ -39,6 +40,7 @@ pub struct PeerClient {
     found: Arc<RwLock<BTreeMap<Member, String>>>,
     pub(super) outbox: Arc<Outbox>,
     lines: Lines,
+    paces: Arc<Paces>,
 }
 
 impl PeerClient {
@@ -50,6 +52,7 @@ impl PeerClient {
             found: Arc::default(),
             outbox: Arc::default(),
             lines: Lines::default(),
+            paces: Arc::default(),
         }
     }
 
@@ -256,6 +259,11 @@ impl PeerClient {
         self.ask(&member.member, call, deadline).await.ok()?
     }
 
+    /// What makes no progress on a member; `None` without an answer, as from release 0.3.0.
+    pub(crate) async fn stalls(&self, member: &MemberStatus, deadline: Instant) -> Option<Stalls> {
+        self.ask(&member.member, StallsCall {}, deadline).await.ok()
+    }
+
     /// A member's own time of day, in Unix milliseconds.
     pub(crate) async fn clock(
         &self,
@@ -325,36 +333,81 @@ impl PeerClient {
         })
     }
 
+    /// `within` limits the time without progress.
     pub(crate) async fn ask_bulk<C: Call>(
         &self,
         to: &Member,
         request: BulkRequest<C>,
-        deadline: Instant,
+        within: Duration,
     ) -> Result<C::Response, PeerError> {
         let address = self.address(to);
-        let response = post(&self.http, &address, C::PATH, request.body);
-        let response = timeout_at(deadline, response).await.map_err(late)??;
+        let response = self.post_in_pieces(&address, C::PATH, request.body, within);
+        let response = response.await.map_err(late)??;
         let decoded = request.blocking.run(move || C::decode_response(&response));
         decoded.await.map_err(unanswered)?.map_err(unanswered)
     }
 
-    async fn carry(
+    fn transfer<'a>(
+        &'a self,
+        address: &'a str,
+        path: &'a str,
+        body: Bytes,
+        within: Duration,
+    ) -> Transfer<'a> {
+        Transfer {
+            paces: &self.paces,
+            address,
+            path,
+            body,
+            within,
+        }
+    }
+
+    async fn post_in_pieces(
+        &self,
+        address: &str,
+        path: &str,
+        body: Bytes,
+        within: Duration,
+    ) -> Carried {
+        let transfer = self.transfer(address, path, body, within);
+        transfer
+            .run(|path, body, deadline| self.post(address, path, body, deadline))
+            .await
+    }
+
+    async fn post(&self, address: &str, path: &str, body: Bytes, deadline: Instant) -> Carried {
+        let response = timeout_at(deadline, post(&self.http, address, path, body)).await;
+        response.map_err(|_| Elapsed)
+    }
+
+    /// Sends a request on the multiplexed connection. A large one outlasts the deadline while it makes progress.
+    async fn carry(&self, address: &str, path: &str, body: Bytes, deadline: Instant) -> Carried {
+        if body.len() <= FIRST_LEN {
+            return self.multiplexed(address, path, body, deadline).await;
+        }
+        let within = deadline.saturating_duration_since(Instant::now());
+        let transfer = self.transfer(address, path, body, within);
+        // Boxed, so that the futures of the many small calls stay small.
+        Box::pin(
+            transfer.run(|path, body, deadline| self.multiplexed(address, path, body, deadline)),
+        )
+        .await
+    }
+
+    async fn multiplexed(
         &self,
         address: &str,
         path: &str,
         body: Bytes,
         deadline: Instant,
-    ) -> Result<Result<Bytes, PeerError>, Elapsed> {
+    ) -> Carried {
         let lines = self.lines.call(&self.http, address, path, &body, deadline);
         match lines.await {
             Some(Called::Answered(status, body)) => Ok(read_answer(status, body)),
             Some(Called::Failed(why)) => Ok(Err(why)),
             Some(Called::Late) => Err(Elapsed),
-            None => {
-                let post = post(&self.http, address, path, body);
-                let answer = timeout_at(deadline, post).await;
-                answer.map_err(|_| Elapsed)
-            }
+            None => self.post(address, path, body, deadline).await,
         }
     }
 }
@@ -366,9 +419,6 @@ pub(crate) struct BulkRequest<C> {
     blocking: Blocking,
     call: PhantomData<C>,
 }
-
-/// The deadline passed; the message may have arrived.
-struct Elapsed;
 
 impl PeerTransport for PeerClient {
     fn call(
@@ -385,11 +435,10 @@ impl PeerTransport for PeerClient {
             let answer = match rpc {
                 Rpc::Append => client.carry(&address, &path, body, deadline).await,
                 // Seldom, and not to wait behind anything.
-                Rpc::PreVote | Rpc::Vote | Rpc::TransferLeader | Rpc::Snapshot => {
-                    let post = post(&client.http, &address, &path, body);
-                    let answer = timeout_at(deadline, post).await;
-                    answer.map_err(|_| Elapsed)
+                Rpc::PreVote | Rpc::Vote | Rpc::TransferLeader => {
+                    client.post(&address, &path, body, deadline).await
                 }
+                Rpc::Snapshot => client.post_in_pieces(&address, &path, body, within).await,
             };
             match answer {
                 Ok(Ok(answer)) => Ok(answer),
@@ -448,6 +497,23 @@ impl Greeter {
         };
         // It is repeated, and an older node does not know it.
         let _ = call(&self.http, address, (), body, Instant::now() + within).await;
+    }
+
+    /// Tells a node which clusters the caller's has replaced, and returns the same of its own.
+    pub(crate) async fn succession(
+        &self,
+        address: &str,
+        caller: Option<Succession>,
+        within: Duration,
+    ) -> Result<Option<Succession>, PeerError> {
+        call(
+            &self.http,
+            address,
+            (),
+            SuccessionCall { caller },
+            Instant::now() + within,
+        )
+        .await
     }
 
     /// Invites a node; Ok means that it stored the cluster id and runs its Raft.

@@ -155,13 +155,17 @@ mod tests {
     use crate::auth::AdminTokens;
     use crate::http::serve::serve_peers;
     use crate::net::{self, BoxedIo, Connect, Listen, MemoryListener, MemoryNetwork};
-    use crate::peer::messages::{Hello, Invitation};
+    use crate::peer::messages::{Hello, Invitation, Succession};
 
     /// A node that says hello, to those who have the same tokens.
     struct Alone(AdminTokens);
 
     impl Answering for Alone {
         fn cluster_exists(&self, _: String) {}
+
+        fn succession(&self, _: Option<Succession>) -> Option<Succession> {
+            None
+        }
 
         fn tokens(&self) -> &AdminTokens {
             &self.0

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use bytes::Bytes;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{ClusterId, Outcome};
 use pennon_raft_store::exposures::{Counted, Dated, Place};
@@ -85,6 +86,42 @@ pub(crate) struct Vitals {
     pub(crate) has_own_events: bool,
     /// How far its clock is ahead of the voters' median.
     pub(crate) skew_ms: i64,
+}
+
+/// For how long a node's work has made no progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Stalls {
+    /// How long the leader's oldest uncommitted entry has waited.
+    pub(crate) uncommitted_ms: u64,
+    /// How long it has refused all events, and the latest reason.
+    pub(crate) refused: Option<(u64, String)>,
+}
+
+/// A cluster, and those that it has replaced.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Succession {
+    pub(crate) cluster: ClusterId,
+    /// Each with the version up to which it has all their writes.
+    pub(crate) replaced: Vec<(ClusterId, u64)>,
+}
+
+/// The reply to one piece of a large call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PieceReply {
+    pub(crate) transfer: u64,
+    pub(crate) state: PieceState,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum PieceState {
+    /// So many bytes of the request have arrived. If that is all, the handler is at work.
+    Has(u64),
+    /// The next bytes of a response of `length` bytes.
+    Response {
+        status: u16,
+        length: u64,
+        bytes: Bytes,
+    },
 }
 
 /// Why a membership was not changed, or may not have been.

@@ -2,7 +2,7 @@
 //! read-index, status, and the formation of the cluster.
 //!
 //! Bodies are bincode behind the format tag, length and crc of `codec`, over HTTP/1.1 with kept
-//! connections; what is small and frequent goes over one connection of its own (`peer/line.rs`). Every request is bounded in size and every call has a deadline. A forwarded write
+//! connections; what is small and frequent goes over one connection of its own (`peer/line.rs`). Every request is bounded in size and every call has a deadline, which for a large one (`peer/pieces.rs`) limits silence. A forwarded write
 //! says whether it certainly was not sent; everything else has an unknown outcome. With an admin token file nodes
 //! show each other on every connection that they have the same one, and take nothing from others (I12).
 
@@ -14,6 +14,7 @@ mod forward;
 pub(crate) mod line;
 mod lines;
 pub(crate) mod messages;
+mod pieces;
 mod server;
 mod transport;
 #[cfg(test)]
@@ -22,5 +23,6 @@ mod vectors;
 pub(crate) use client::Greeter;
 pub use client::PeerClient;
 pub use messages::PeerStatus;
+pub(crate) use pieces::Transfers;
 pub(crate) use server::{Answering, Handler, Reply, answer, bad_request};
 pub use transport::{BODY_LEN_MAX, PeerError};

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::StatusCode;
 
-use super::calls::{Call, ClusterExistsCall, HelloCall, JoinCall};
-use super::messages::{Hello, Invitation};
+use super::calls::{Call, ClusterExistsCall, HelloCall, JoinCall, PieceCall, SuccessionCall};
+use super::messages::{Hello, Invitation, Succession};
+use super::pieces::{self, Transfers};
 use crate::auth::AdminTokens;
 use crate::net::BoxFuture;
 
@@ -20,6 +21,7 @@ pub(crate) fn bad_request(why: impl ToString) -> (StatusCode, String) {
 /// Handles the requests that need a running Raft.
 pub(crate) trait Handler: Send + Sync {
     fn handle<'a>(&'a self, path: &'a str, body: &'a [u8]) -> BoxFuture<'a, Reply>;
+    fn transfers(&self) -> &Transfers;
 }
 
 /// What a node does when a peer calls it. Implemented by the server, which exists before there is
@@ -31,6 +33,8 @@ pub(crate) trait Answering: Send + Sync + 'static {
     fn hello(&self) -> Hello;
     /// A member of a cluster has this peer address.
     fn cluster_exists(&self, address: String);
+    /// Learns what the caller's cluster has replaced, and says what this one has.
+    fn succession(&self, caller: Option<Succession>) -> Option<Succession>;
     fn join(&self, invitation: Invitation) -> BoxFuture<'_, Result<(), String>>;
 }
 
@@ -48,6 +52,11 @@ pub(crate) async fn answer(node: &dyn Answering, path: &str, body: &[u8]) -> Rep
             node.cluster_exists(call.address);
             return ClusterExistsCall::encode_response(()).map_err(bad_request);
         }
+        SuccessionCall::PATH => {
+            let ((), call) = SuccessionCall::decode(body).map_err(bad_request)?;
+            return SuccessionCall::encode_response(node.succession(call.caller))
+                .map_err(bad_request);
+        }
         _ => {}
     }
     let Some(handler) = node.handler() else {
@@ -56,5 +65,12 @@ pub(crate) async fn answer(node: &dyn Answering, path: &str, body: &[u8]) -> Rep
             "this node does not belong to a cluster yet".into(),
         ));
     };
-    handler.handle(path, body).await
+    if path != PieceCall::PATH {
+        return handler.handle(path, body).await;
+    }
+    let ((), call) = PieceCall::decode(body).map_err(bad_request)?;
+    let inner = handler.clone();
+    let handle = |path: String, body: Bytes| async move { inner.handle(&path, &body).await };
+    let reply = pieces::serve(handler.transfers(), call, handle).await;
+    PieceCall::encode_response(reply).map_err(bad_request)
 }

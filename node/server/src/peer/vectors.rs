@@ -122,6 +122,43 @@ fn member() -> Member {
 }
 
 #[test]
+fn pieces_stalls_and_successions_are_frozen() {
+    let bytes = bytes::Bytes::from_static(b"piece");
+    let piece = PieceCall {
+        transfer: Some(1),
+        path: "raft/append".into(),
+        length: 20,
+        offset: 8,
+        bytes: bytes.clone(),
+        received: 0,
+        wanted: 16,
+    };
+    frozen("piece", &((), piece));
+    let states = [
+        PieceState::Has(13),
+        PieceState::Response {
+            status: 200,
+            length: 9,
+            bytes,
+        },
+    ];
+    frozen(
+        "piece-replies",
+        &states.map(|state| Some(PieceReply { transfer: 1, state })),
+    );
+    let stalls = Stalls {
+        uncommitted_ms: 3,
+        refused: Some((4, "why".into())),
+    };
+    frozen("stalls-reply", &stalls);
+    let caller = Some(Succession {
+        cluster: cluster(),
+        replaced: vec![(ClusterId::new(7), 51)],
+    });
+    frozen("succession", &((), SuccessionCall { caller }));
+}
+
+#[test]
 fn calls_before_there_is_a_cluster_are_frozen() {
     frozen("hello", &());
     let hello = Hello {
