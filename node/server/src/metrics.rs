@@ -21,7 +21,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
-use crate::peer::messages::SpaceReport;
+use crate::peer::messages::{SpaceReport, Stalls};
 use crate::store::replica::Replica;
 use crate::webhook_queues::queue::QueueHealth;
 
@@ -66,6 +66,9 @@ pub(crate) struct MemberSample {
     pub(crate) space: SpaceReport,
     /// The probed members, each with its lag in versions if it is reachable.
     pub(crate) members: Vec<(MemberStatus, Option<u64>)>,
+    /// The ids of those that serve an old state.
+    pub(crate) stale: Vec<u64>,
+    pub(crate) stalls: Stalls,
     pub(crate) failure_tolerance: i64,
     pub(crate) voter_target: Option<u32>,
     pub(crate) streams: u64,
@@ -234,7 +237,7 @@ impl Page {
         if sample.members.is_empty() {
             return; // Not probed yet.
         }
-        let [reachable, lag] = [(); 2].map(|()| Family::<Labels<2>, Value>::default());
+        let [reachable, lag, stale] = [(); 3].map(|()| Family::<Labels<2>, Value>::default());
         for (member, behind) in &sample.members {
             let role = if member.vote.counts() {
                 "voter"
@@ -253,6 +256,9 @@ impl Page {
                 .set(truth(behind.is_some()));
             if let Some(behind) = behind {
                 lag.get_or_create(&labels).set(whole(*behind));
+                stale
+                    .get_or_create(&labels)
+                    .set(truth(sample.stale.contains(&member.id)));
             }
         }
         self.0.register(
@@ -264,6 +270,11 @@ impl Page {
             "pennon_member_lag_versions",
             "Versions by which a reachable member is behind this node",
             lag,
+        );
+        self.0.register(
+            "pennon_member_stale",
+            "Whether a reachable member has not been fresh for 10 seconds",
+            stale,
         );
         let voters = sample
             .members
@@ -479,6 +490,16 @@ impl Page {
                 "pennon_log_snapshot_index",
                 "Index of the last log entry included in a snapshot",
                 index(status.snapshot),
+            ),
+            (
+                "pennon_log_uncommitted_seconds",
+                "Time for which the leader has had entries and committed none",
+                whole(member.stalls.uncommitted_ms) / 1e3,
+            ),
+            (
+                "pennon_events_refused_seconds",
+                "Time for which this node has refused every request with events",
+                whole(member.stalls.refused.as_ref().map_or(0, |(ms, _)| *ms)) / 1e3,
             ),
             ("pennon_streams", "Open streams", whole(member.streams)),
             (

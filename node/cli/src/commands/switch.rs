@@ -75,6 +75,10 @@ impl EnableCommand {
 
 impl DisableCommand {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
+        self.send(asking).await.map_err(unconfirmed)
+    }
+
+    async fn send(&self, asking: &Asking) -> Result<(), Failure> {
         let is_selection = self.tag.is_some() || self.project.is_some();
         let disabled = match &self.flags[..] {
             [flag] if !is_selection => self.disable(asking, flag, self.hold).await,
@@ -160,6 +164,21 @@ impl DisableCommand {
         }
         check_held(&written.warnings)?;
         delivery::report(asking, written.into_inner().delivery)
+    }
+}
+
+/// Adds the next steps to a failure without a quorum, unless the node has named them.
+fn unconfirmed(failure: Failure) -> Failure {
+    const NEXT: &str = "Try the other nodes with --url; it is safe to repeat a disable. \
+        If none has a quorum, follow docs/runbook.md#recover-from-a-lost-majority.";
+    if failure.is(Code::ReadWithoutQuorum) {
+        let text = "this node reaches no quorum; nothing was changed";
+        return failure.reworded(text.into()).hint(NEXT);
+    }
+    let is_explained = failure.is(Code::NoQuorum) || failure.is(Code::OutcomeUnknown);
+    match failure.exit() {
+        Exit::Unreachable | Exit::OutcomeUnknown if !is_explained => failure.hint(NEXT),
+        _ => failure,
     }
 }
 

@@ -126,7 +126,7 @@ async fn observe(here: &Membership, probe: &Probe, needs_spare: bool) -> Observa
     let member = &probe.member;
     let is_ready = probe.lag.is_some_and(|lag| lag <= LAG_MAX)
         && !probe.has_health_error
-        && probe.shortfall.is_none();
+        && probe.obstacle().is_none();
     let may_vote = async {
         here.peers
             .hello(&member.member, Instant::now() + PROBE_INTERVAL)

@@ -2,13 +2,13 @@
 //! probes that look at the members once a second.
 
 use std::fmt;
-use std::sync::Weak;
+use std::sync::{PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use pennon_evaluator::Version;
 use pennon_raft_store::level::GUARDS;
-use pennon_raft_store::raft::{MemberStatus, Vote};
+use pennon_raft_store::raft::{MemberStatus, Role, Vote};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -17,12 +17,14 @@ use super::membership::Membership;
 use super::status::tolerance;
 use crate::exposures::sharing::Sharing;
 use crate::peer::PeerStatus;
-use crate::peer::messages::EventCopy;
+use crate::peer::messages::{EventCopy, Stalls};
 
 /// The time between two rounds, and the longest wait for a response.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// A member that lacks changes and has not been fresh for this long is not merely catching up with the latest write.
+/// A member that has not been fresh for this long is not merely catching up with the latest write.
 const STALE_MAX_MS: u64 = 10_000;
+/// A member that was fresh this recently follows a leader now.
+const FRESH_MAX_MS: u64 = 3_000;
 
 /// What a member lacks to survive the loss of another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +32,8 @@ pub(crate) enum Shortfall {
     Unreachable,
     /// By so many versions.
     Behind(u64),
+    /// It has not been fresh for so many seconds, or since it started.
+    Stale(Option<u64>),
     /// It has copied this percentage.
     Copying(u8),
     EventsUnknown,
@@ -39,7 +43,10 @@ impl fmt::Display for Shortfall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unreachable => write!(f, "is unreachable"),
+            Self::Behind(1) => write!(f, "is 1 version behind"),
             Self::Behind(versions) => write!(f, "is {versions} versions behind"),
+            Self::Stale(Some(seconds)) => write!(f, "has been stale for {seconds} s"),
+            Self::Stale(None) => write!(f, "has not reached a leader since it started"),
             Self::Copying(percent) => write!(f, "is copying events ({percent}%)"),
             Self::EventsUnknown => write!(f, "did not say whether it has the events"),
         }
@@ -47,6 +54,11 @@ impl fmt::Display for Shortfall {
 }
 
 impl Shortfall {
+    /// Whether the member serves an old state.
+    pub(crate) fn is_stale(self) -> bool {
+        matches!(self, Self::Behind(_) | Self::Stale(_))
+    }
+
     fn of_events(copy: Option<EventCopy>) -> Option<Self> {
         match copy {
             Some(EventCopy::Complete) => None,
@@ -68,7 +80,13 @@ impl Shortfall {
             return Some(Self::Behind(version.get() - said.version.get()));
         }
         // An older release cannot say.
-        Self::of_events(copy).filter(|_| said.feature_level >= GUARDS)
+        let events = Self::of_events(copy).filter(|_| said.feature_level >= GUARDS);
+        match said.staleness_ms {
+            Some(ms) if ms > STALE_MAX_MS => Some(Self::Stale(Some(ms / 1_000))),
+            Some(_) => events,
+            // Complete events show that it has reached a leader after it said this.
+            None => events.map(|_| Self::Stale(None)),
+        }
     }
 }
 
@@ -97,6 +115,21 @@ pub(crate) struct Probe {
 }
 
 impl Probe {
+    /// Whether it is another member that follows a leader now.
+    pub(crate) fn is_fresh(&self) -> bool {
+        let staleness_ms = self.state.and_then(|state| state.staleness_ms);
+        staleness_ms.is_some_and(|ms| ms <= FRESH_MAX_MS)
+    }
+
+    /// Why it must not get a vote now. A stale voter would be needed for the very change that adds it.
+    pub(super) fn obstacle(&self) -> Option<Shortfall> {
+        let seconds = self
+            .state
+            .and_then(|state| Some(state.staleness_ms? / 1_000));
+        self.shortfall
+            .or((!self.is_fresh()).then_some(Shortfall::Stale(seconds)))
+    }
+
     pub(super) async fn of(sharing: &Sharing, member: MemberStatus, deadline: Instant) -> Self {
         let view = sharing.raft.view();
         let version = view.version();
@@ -133,6 +166,27 @@ impl Probe {
     }
 }
 
+impl Membership {
+    /// Notes since when the leader has had entries and applied none.
+    fn note_log(&self) {
+        let status = self.raft.status();
+        let is_waiting = status.role == Role::Leader && status.last_log > status.applied;
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let same = waiting.filter(|(applied, _)| *applied == status.applied);
+        *waiting = is_waiting.then(|| same.unwrap_or((status.applied, Instant::now())));
+    }
+
+    /// What makes no progress on this node.
+    pub(crate) fn stalls(&self) -> Stalls {
+        let waiting = *self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = waiting.filter(|(applied, _)| *applied == self.raft.status().applied);
+        Stalls {
+            uncommitted_ms: waiting.map_or(0, |(_, since)| since.elapsed().as_millis() as u64),
+            refused: self.sharing.exposures.refusals.streak(),
+        }
+    }
+}
+
 /// Publishes each round until the node stops. A learner probes only voters, because learners can be many.
 pub(crate) async fn probe(membership: Weak<Membership>, rounds: watch::Sender<Vec<Probe>>) {
     let mut agreement = Agreement::default();
@@ -163,6 +217,7 @@ pub(crate) async fn probe(membership: Weak<Membership>, rounds: watch::Sender<Ve
             probe.is_diverged |= agreement.on_probe(probe.member.id, probe.state);
         }
         rounds.send_replace(round);
+        here.note_log();
         drop(probes);
         drop(here);
         sleep_until(deadline).await;

@@ -60,6 +60,8 @@ pub(crate) struct Membership {
     pub(crate) is_learner: bool,
     /// By voter: when another node last asked to join under its name.
     pub(crate) successors: Mutex<BTreeMap<u64, Instant>>,
+    /// The applied index behind which entries wait on the leader, and since when.
+    pub(crate) waiting: Mutex<Option<(Option<u64>, Instant)>>,
 }
 
 impl Membership {
@@ -500,12 +502,12 @@ impl Membership {
             + COPY_WAIT_MAX.min(deadline.saturating_duration_since(Instant::now()) / 2);
         let probe = loop {
             let probe = Probe::of(&self.sharing, target.clone(), Instant::now() + ALIVE_MAX).await;
-            if probe.shortfall.is_none() || Instant::now() >= patience {
+            if probe.obstacle().is_none() || Instant::now() >= patience {
                 break probe;
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         };
-        probe.shortfall.map_or(Ok(()), |shortfall| {
+        probe.obstacle().map_or(Ok(()), |shortfall| {
             let name = &target.member.name;
             Err(MembershipError::Refused(format!(
                 "{name} {shortfall}: promote it after it has caught up"

@@ -13,10 +13,14 @@ use pennon_raft_store::raft::{Change, Role, Vote};
 use tokio::time::Instant;
 
 use super::health::{Shortfall, failure_tolerance};
+use super::membership::Membership;
 use super::{autopilot, clocks};
 use crate::clock::agreed::SKEW_MAX_MS;
-use crate::exposures::sharing::Sharing;
 use crate::peer::PeerStatus;
+use crate::peer::messages::Stalls;
+
+/// How long an entry may stay uncommitted, and how long a node may refuse all events, in a healthy cluster.
+const STALL_MAX_MS: u64 = 3_000;
 
 /// One member as `/v1/cluster` shows it.
 #[derive(Clone, Debug)]
@@ -61,18 +65,20 @@ pub struct ClusterView {
 }
 
 /// What is known of a member beside its [`MemberView`].
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct Condition {
+    stalls: Stalls,
     shortfall: Option<Shortfall>,
     skew_ms: i64,
 }
 
 /// Asks every member how it is.
 pub(crate) async fn cluster_view(
-    sharing: &Sharing,
+    here: &Membership,
     own_status: impl Fn() -> PeerStatus,
     within: Duration,
 ) -> ClusterView {
+    let sharing = &here.sharing;
     let (status, version) = (sharing.raft.status(), sharing.raft.view().version());
     let deadline = Instant::now() + within;
     let members = join_all(status.members.iter().map(|member| async {
@@ -82,8 +88,17 @@ pub(crate) async fn cluster_view(
                 false => sharing.peers.status(member, deadline).await,
             }
         };
-        let (said, vitals) = tokio::join!(said, sharing.vitals_of(member, deadline));
+        let stalls = async {
+            match member.id == sharing.node {
+                true => Some(here.stalls()),
+                false => sharing.peers.stalls(member, deadline).await,
+            }
+        };
+        let (said, vitals, stalls) =
+            tokio::join!(said, sharing.vitals_of(member, deadline), stalls);
         let condition = Condition {
+            // A member that does not answer is reported as that.
+            stalls: stalls.unwrap_or_default(),
             shortfall: Shortfall::of(said.as_ref(), vitals.map(|vitals| vitals.events), version),
             skew_ms: vitals.map_or(0, |vitals| vitals.skew_ms),
         };
@@ -150,17 +165,32 @@ fn defects(members: &[MemberView], conditions: &[Condition], target: Option<u32>
         .count();
     let missed = target.filter(|target| voters < *target as usize);
     found.extend(missed.map(|target| format!("{voters} of {target} voters")));
-    // What a learner lacks matters once it is needed as a voter.
-    let needed = members
-        .iter()
-        .zip(conditions)
-        .filter(|(member, _)| member.vote.counts() || missed.is_some());
-    found.extend(needed.filter_map(|(member, condition)| {
-        let shortfall = condition
-            .shortfall
-            .filter(|one| *one != Shortfall::Unreachable)?;
-        Some(format!("{} {shortfall}", member.name))
-    }));
+    for (
+        member,
+        Condition {
+            shortfall, stalls, ..
+        },
+    ) in members.iter().zip(conditions)
+    {
+        let name = &member.name;
+        // The events that a learner lacks matter once it is needed as a voter.
+        let is_needed = member.vote.counts() || missed.is_some();
+        let matters =
+            |one: &Shortfall| one.is_stale() || is_needed && *one != Shortfall::Unreachable;
+        found.extend(shortfall.filter(matters).map(|one| format!("{name} {one}")));
+        if stalls.uncommitted_ms > STALL_MAX_MS {
+            let seconds = stalls.uncommitted_ms / 1_000;
+            found.push(format!(
+                "writes wait for an entry that {name} has not committed in {seconds} s"
+            ));
+        }
+        if let Some((ms, why)) = stalls.refused.as_ref().filter(|(ms, _)| *ms > STALL_MAX_MS) {
+            found.push(format!(
+                "{name} has refused events for {} s ({why})",
+                ms / 1_000
+            ));
+        }
+    }
     let skewed = members
         .iter()
         .zip(conditions)
@@ -267,7 +297,7 @@ mod tests {
     fn lacking(shortfall: Option<Shortfall>) -> Condition {
         Condition {
             shortfall,
-            skew_ms: 0,
+            ..Condition::default()
         }
     }
 
@@ -309,6 +339,54 @@ mod tests {
                 Some(target),
             );
             assert_eq!(found, (tolerance, expected.into()));
+        }
+    }
+
+    #[test]
+    fn a_lack_of_progress_is_not_healthy_and_costs_no_tolerance() {
+        let members = [Vote::Voter, Vote::Voter, Vote::Voter, Vote::None];
+        let members = Vec::from_iter((1..).zip(members).map(|(id, vote)| member(id, vote, true)));
+        let stalled = |uncommitted_ms, refused| Condition {
+            stalls: Stalls {
+                uncommitted_ms,
+                refused,
+            },
+            ..Condition::default()
+        };
+        for (at, condition, defect) in [
+            (0, stalled(900, Some((900, "full".into()))), ""),
+            (3, lacking(Some(Shortfall::Copying(40))), ""),
+            (
+                0,
+                stalled(4_200, None),
+                "writes wait for an entry that n1 has not committed in 4 s",
+            ),
+            (
+                3,
+                stalled(0, Some((5_000, "full".into()))),
+                "n4 has refused events for 5 s (full)",
+            ),
+            (
+                3,
+                lacking(Some(Shortfall::Stale(Some(12)))),
+                "n4 has been stale for 12 s",
+            ),
+            (
+                3,
+                lacking(Some(Shortfall::Behind(1))),
+                "n4 is 1 version behind",
+            ),
+        ] {
+            let mut conditions = vec![Condition::default(); 4];
+            conditions[at] = condition;
+            let expected = match defect {
+                "" => "healthy".into(),
+                _ => format!("degraded: {defect}; 1 more may fail"),
+            };
+            assert_eq!(
+                super::verdict(Some(1), &members, &conditions, Some(3)),
+                (1, expected)
+            );
         }
     }
 

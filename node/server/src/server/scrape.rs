@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::cluster::autopilot;
-use crate::cluster::health::failure_tolerance;
+use crate::cluster::health::{Shortfall, failure_tolerance};
 use crate::http::App;
 use crate::http::health::{self, PURPOSES};
 use crate::metrics::{MemberSample, Sample, Source};
@@ -24,6 +24,11 @@ impl Source for Arc<App> {
                     .iter()
                     .map(|probe| (probe.member.clone(), probe.lag))
                     .collect(),
+                stale: (core.probes.borrow().iter())
+                    .filter(|probe| probe.shortfall.is_some_and(Shortfall::is_stale))
+                    .map(|probe| probe.member.id)
+                    .collect(),
+                stalls: core.membership.stalls(),
                 failure_tolerance: failure_tolerance(
                     core.probes
                         .borrow()

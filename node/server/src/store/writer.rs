@@ -8,7 +8,7 @@
 //! refusals, are still answered. A new leader's Writer begins only when an entry of its own term is applied.
 //!
 //! A kill switch goes ahead of queued writes, in a small batch, and has places of its own in the queue. It also
-//! interrupts the planning of a large change set.
+//! interrupts the planning of a large change set, and stays queued when its caller gives up.
 //!
 //! `write_through_leader` is the way in on every node: to the local Writer, or once to the leader's.
 
@@ -22,7 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pennon_evaluator::document;
 use pennon_raft_store::codec;
-use pennon_raft_store::command::{Batch, Expected, Item, ObjectId, Outcome};
+use pennon_raft_store::command::{Batch, Expected, Item, Kind, ObjectId, Outcome};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, View};
 use pennon_raft_store::plan::{ChangeRequest, Draft, Operation, Planned, Request, RequestedWrite};
@@ -191,6 +191,8 @@ impl Writer {
         }
         match tokio::time::timeout_at(deadline, answered).await {
             Ok(Ok(written)) => written,
+            // It stays in the queue, so that it commits as soon as the entry in flight has.
+            Err(_) if is_kill_switch => Written::Unknown,
             Ok(Err(_)) | Err(_) if claim(&taken, GIVEN_UP) => Written::NotLeader,
             // The Writer has it, or had it when it stopped: it may have been proposed.
             Ok(Err(_)) | Err(_) => Written::Unknown,
@@ -398,12 +400,14 @@ impl Task {
         kill_switches_first(&mut self.backlog, |waiting| &waiting.request, is_off)
     }
 
-    /// Whether it is a kill switch or a deletion for which the log has room: that goes on while space is short.
+    /// Whether it is a kill switch, a deletion or an event limit for which the log has room: that goes on while space is short.
     fn has_room_for(&self, view: &View, request: &Request) -> bool {
-        let switches = |operation: &Operation| {
-            matches!(operation, Operation::Enable(_) | Operation::Delete) || operation.is_stop()
+        let is_urgent = |write: &RequestedWrite| {
+            matches!(write.operation, Operation::Enable(_) | Operation::Delete)
+                || write.operation.is_stop()
+                || write.object.stored_kind() == Kind::Retention
         };
-        if !request.changes().all(|write| switches(&write.operation)) {
+        if !request.changes().all(is_urgent) {
             return false;
         }
         match aside(request_bytes(view, request), || {
@@ -565,7 +569,9 @@ fn answer_all(decided: Vec<(Waiting, Outcome)>, written: &Written) {
 }
 
 fn latest(decided: &[(Waiting, Outcome)]) -> Option<Instant> {
-    decided.iter().map(|(waiting, _)| waiting.deadline).max()
+    let latest = decided.iter().map(|(waiting, _)| waiting.deadline).max()?;
+    // A kill switch is proposed even after its deadline.
+    Some(latest.max(Instant::now() + LEADER_PAUSE))
 }
 
 /// Does work that is proportional to `bytes`.

@@ -238,9 +238,9 @@ impl Hub {
         open.collect()
     }
 
-    /// Offers the newest view to every channel; returns when to do so again at the latest, and the proof that
-    /// was offered if a channel waits for a newer one.
-    fn offer_all(&self) -> (Duration, Option<Duration>) {
+    /// Offers the newest view to every channel; returns when to do so again at the latest, the proof that was offered,
+    /// and whether a channel waits for a newer one.
+    fn offer_all(&self) -> (Duration, Option<Duration>, bool) {
         let (fresh_at, view) = self.source.newest();
         let now = self.source.clock.monotonic();
         let mut reached = self.reached.lock().unwrap_or_else(PoisonError::into_inner);
@@ -251,7 +251,7 @@ impl Hub {
             due = due.min(channel.offer(&view, fresh_at, now));
             wants_proof |= channel.wants_proof(now);
         }
-        (due.saturating_sub(now), fresh_at.filter(|_| wants_proof))
+        (due.saturating_sub(now), fresh_at, wants_proof)
     }
 }
 
@@ -279,7 +279,7 @@ async fn pump(hub: Arc<Hub>) {
     let mut views = hub.source.raft.views();
     loop {
         views.mark_unchanged();
-        let (pause, running_out) = hub.offer_all();
+        let (pause, fresh_at, wants_proof) = hub.offer_all();
         tokio::select! {
             changed = views.changed() => {
                 if changed.is_err() {
@@ -287,7 +287,7 @@ async fn pump(hub: Arc<Hub>) {
                 }
             }
             // Not for every proof: readers ask for thousands a second.
-            true = hub.source.confirm.proof_after(running_out), if running_out.is_some() => {}
+            true = hub.source.confirm.proof_after(fresh_at), if wants_proof => {}
             () = hub.added.notified() => {}
             () = tokio::time::sleep(pause) => {}
         }
@@ -503,7 +503,7 @@ impl Streaming {
 
     fn queue(&mut self, shown: &Shown, encoded: &Encoded) {
         let now = self.now();
-        // A node that was never proved fresh serves no stream; were it so, the age is unbounded. (I5)
+        // The age is unbounded until the first proof. (I5)
         let fresh_age = shown
             .fresh_at
             .map_or(Duration::MAX, |at| now.saturating_sub(at));

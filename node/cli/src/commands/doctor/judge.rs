@@ -222,7 +222,7 @@ fn verdict(cluster: &Cluster) -> Finding {
             "Start the unreachable nodes. If quorum is permanently lost: pennon recover --help."
         }
         (_, None) => "Retry in a few seconds, after the leader election.",
-        _ => "See the member checks below.",
+        _ => "See the member checks below, and docs/runbook.md.",
     };
     Finding::new(
         State::Bad,

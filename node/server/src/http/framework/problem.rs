@@ -426,7 +426,7 @@ impl Problem {
         self
     }
 
-    fn retry(self) -> Self {
+    pub(crate) fn retry(self) -> Self {
         self.header(RETRY_AFTER, HeaderValue::from(RETRY_AFTER_S))
     }
 

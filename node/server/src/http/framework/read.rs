@@ -212,8 +212,7 @@ async fn fetch(
         }
         Consistency::Bounded | Consistency::LastGood | Consistency::Stale => {
             if how == Consistency::LastGood && core.fresh_at().is_none() {
-                // A restarted node gets a moment to catch up. Without a quorum it serves what it stored.
-                let _ = core.proved(left().min(ROUND_MIN)).await;
+                core.catch_up_briefly(left()).await;
             }
             if how == Consistency::Bounded && core.fresh_at().is_none() {
                 core.proved(left()).await.map_err(|_| Problem::unproved())?;

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::api;
+use pennon_evaluator::wire::HEADER_CLUSTER;
 use pennon_evaluator::{Code, Environment, Freshness, judge};
 use pennon_raft_store::machine::View;
 
-use crate::cluster::health::Shortfall;
+use crate::cluster::health::{Probe, Shortfall};
 use crate::core::Core;
 use crate::http::App;
 use crate::http::framework::answer::{Answer, Decided, millis_up};
@@ -29,7 +30,10 @@ const GRACE: Duration = Duration::from_secs(5);
 const COMPLAINT: &str = "this node has a health error; see its log or GET /v1/cluster";
 
 /// What readiness can be asked about.
-pub(crate) const PURPOSES: [&str; 4] = ["write", "evaluate", "stream", "ofrep"];
+pub(crate) const PURPOSES: [&str; 5] = ["write", "evaluate", "stream", "ofrep", "startup"];
+
+/// After so long without a leader, a node with state has started: it serves that state as stale.
+const OUTAGE_MIN: Duration = Duration::from_secs(30);
 
 /// Says that the process lives.
 pub(crate) async fn live(call: Call) -> Result<Answer, Problem> {
@@ -65,6 +69,11 @@ pub(crate) fn look(app: &App, purpose: &str) -> Looked {
     };
     let fresh_at = core.fresh_at();
     let view = core.view();
+    let purpose = match purpose {
+        "startup" if is_in_outage(&core) => "ofrep",
+        "startup" => "everything",
+        other => other,
+    };
     if core.status().leader.is_none() && !matches!(purpose, "evaluate" | "stream" | "ofrep") {
         reasons.push("no leader is known".to_owned());
     }
@@ -86,6 +95,19 @@ pub(crate) fn look(app: &App, purpose: &str) -> Looked {
     }
     let on = Some((core, view, fresh_at));
     Looked { reasons, on }
+}
+
+/// A node that hears a leader and is still catching up is in no outage, and neither is one whose peers have a quorum.
+fn is_in_outage(core: &Core) -> bool {
+    let unproved = core
+        .now()
+        .saturating_sub(core.fresh_at().unwrap_or(core.started));
+    let is_unheard = core
+        .raft
+        .heard()
+        .is_none_or(|at| at.elapsed() >= OUTAGE_MIN);
+    let has_fresh_peer = core.probes.borrow().iter().any(Probe::is_fresh);
+    unproved >= OUTAGE_MIN && is_unheard && !has_fresh_peer
 }
 
 /// Says whether the node should get traffic, and why not.
@@ -120,7 +142,7 @@ pub(crate) async fn ready(call: Call) -> Result<Answer, Problem> {
         warning_code: warning.as_ref().map(|one| one.code.clone()),
         warning: warning.map(|one| one.message)
     });
-    Ok(Answer::json(decided, json::text(&body)))
+    Ok(Answer::json(decided, json::text(&body)).named(HEADER_CLUSTER, core.cluster()))
 }
 
 /// Gives the numbers of this node to Prometheus.

@@ -3,12 +3,12 @@
 //! A client that asks to have the connection switched to frames gets them without HTTP around them
 //! (`bare.rs`); proxies that do not know that leave it an ordinary answer without end.
 //!
-//! Order: choose the encoding; wait until this node was proved fresh once; find the environment,
+//! Order: choose the encoding; let a node that has just started catch up; find the environment,
 //! and do not deny one that this node may only not have seen yet; wait until this node has what
 //! the client already has, or refuse so that the client tries another node. Everything after the
 //! first byte is the hub's.
 //!
-//! A node beyond the staleness bound still opens streams: every message says how old it may be,
+//! A node beyond the staleness bound, or restarted without a quorum, still opens streams: every message says how old it may be,
 //! and a client that knows nothing yet is served better by something marked stale than by nothing.
 
 use std::convert::Infallible;
@@ -51,7 +51,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     let since = since(&call, core)?;
     let deadline = Instant::now() + call.wait()?;
     let left = || deadline.saturating_duration_since(Instant::now());
-    core.proved(left()).await.map_err(|_| Problem::unproved())?;
+    core.catch_up_briefly(left()).await;
     let object = ObjectId::environment_object(environment.shared());
     if core.view().object(&object).is_none() {
         let view = core

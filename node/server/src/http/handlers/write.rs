@@ -28,8 +28,12 @@ use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
-use crate::http::framework::problem::Problem;
+use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
+use crate::store::writer::WriteError;
+
+/// A node that was fresh this recently reaches a quorum.
+const QUORUM_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The longest Idempotency-Key, in bytes.
 pub(crate) const KEY_LEN_MAX: usize = 255;
@@ -289,6 +293,31 @@ pub(super) fn timeout(call: &Call) -> Result<Duration, Problem> {
         .ok_or_else(|| Problem::parameter("timeout", "must be greater than 0"))
 }
 
+/// Says why a kill switch has no outcome, and what to do next.
+fn unconfirmed(core: &Core, why: &WriteError) -> Problem {
+    let is_unknown = *why == WriteError::Unknown;
+    let has_quorum = core.staleness().is_some_and(|age| age < QUORUM_AGE_MAX);
+    let effect = match is_unknown {
+        true => "the write may still commit",
+        false => "nothing was changed",
+    };
+    let detail = match has_quorum {
+        true => format!(
+            "the leader is slow to commit; {effect}. The cluster status shows what it waits for"
+        ),
+        false => format!(
+            "this node, {} of cluster {}, reaches no quorum; {effect}. Try the other nodes. If none has a quorum, \
+             follow docs/runbook.md#recover-from-a-lost-majority",
+            core.name(),
+            core.cluster()
+        ),
+    };
+    match is_unknown {
+        true => Problem::new(Slug::OutcomeUnknown, detail), // I9
+        false => Problem::new(Slug::NoQuorum, detail).retry(),
+    }
+}
+
 /// Has the leader decide a change set in the caller's name.
 pub(super) async fn decide(
     call: &Call,
@@ -302,10 +331,12 @@ pub(super) async fn decide(
     let relied = call.caller.relies_on(&core.view()); // I12
     request.writes.extend(relied.clone());
     let repeatable = request.origin.request.is_some();
-    let outcome = core
-        .submit(request, timeout(call)?)
-        .await
-        .map_err(|why| Problem::write(&why, repeatable))?;
+    let is_kill_switch = request.is_kill_switch();
+    let outcome = core.submit(request, timeout(call)?).await;
+    let outcome = outcome.map_err(|why| match why {
+        WriteError::NoQuorum | WriteError::Unknown if is_kill_switch => unconfirmed(core, &why),
+        _ => Problem::write(&why, repeatable),
+    })?;
     let decided = Decided {
         version: outcome.version(),
         fresh_at: core.fresh_at(),

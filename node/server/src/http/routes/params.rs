@@ -327,7 +327,8 @@ pub(super) const CHANNEL: &[Param] = &[param(
 pub(super) const PURPOSE: &[Param] = &[param(
     "for",
     ParamKind::Word(&health::PURPOSES),
-    "The traffic to check readiness for; all by default. With ofrep, a stale node stays ready.",
+    "The traffic to check readiness for; all by default. With ofrep, a stale node stays ready. \
+     With startup, a node with state is also ready after 30 s without a leader.",
 )];
 
 pub(super) const READ_ERRORS: &[Slug] = &[Slug::NotFound, Slug::NoQuorum, Slug::NotFreshEnough];

@@ -22,7 +22,7 @@ pub struct Cursor {
     bound: Option<Duration>,
     next_heartbeat: Duration,
     /// The proof that was sent last, if it does not last until then.
-    running_out: Option<Duration>,
+    running_out: Option<Option<Duration>>,
     /// The part that is left out of an interval that begins with something all streams get at once.
     skipped: f64,
     /// Receipts were asked for up to this version.
@@ -70,12 +70,12 @@ impl Cursor {
 
     /// Decides what comes next and assumes that it is sent; `now` is a reading of any monotonic clock.
     pub fn next(&mut self, shown: &Shown, now: Duration) -> Step {
-        if self.running_out.is_some() && shown.fresh_at > self.running_out {
+        if self.running_out.is_some_and(|sent| shown.fresh_at > sent) {
             self.next_heartbeat = AT_ONCE;
         }
         let step = self.step(shown, now);
         if !matches!(step, Step::Wait(_)) {
-            self.running_out = shown.fresh_at.filter(|_| shown.runs_out(now));
+            self.running_out = shown.runs_out(now).then_some(shown.fresh_at);
         }
         step
     }

@@ -216,7 +216,7 @@ impl Shown {
     /// Whether a client that is sent this now turns stale before its next heartbeat: a newer proof is news then.
     pub(crate) fn runs_out(&self, now: Duration) -> bool {
         let next = now + heartbeat_of(self.bound());
-        self.fresh_at.is_some_and(|at| at + self.bound() <= next)
+        self.fresh_at.is_none_or(|at| at + self.bound() <= next)
     }
 
     /// Whether this proof is such news.
