@@ -18,12 +18,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::Membership;
+use openraft::{EntryPayload, Membership};
 use pennon_evaluator::Version;
 
 use crate::consensus::raft::Member;
 use crate::consensus::state_machine::{
-    apply_to, head_of, header_of, load_machine, refill, write_records,
+    apply_to, head_of, header_of, load_machine, membership_of, refill, write_records,
 };
 use crate::consensus::types::{StoredMembership, from_log, raft_log_id};
 use crate::exposures::{ExposureOptions, Exposures, Loss, LossCause};
@@ -31,7 +31,7 @@ use crate::history::{History, HistoryOptions, Keep, MemoryHistory};
 use crate::machine::Machine;
 use crate::model::command::{ClusterId, Expected, ObjectId};
 use crate::model::level::{Features, TAILS, TooOld};
-use crate::model::values::Webhook;
+use crate::model::values::{Predecessor, Webhook};
 use crate::plan::{AskedWrite, Operation, RequestedWrite};
 use crate::storage::codec::BODY_LEN_MAX;
 use crate::storage::directory;
@@ -40,15 +40,11 @@ use crate::storage::identity::Identity;
 use crate::storage::log::{Flushing, LogOptions, LogStore};
 use crate::storage::snapshot_file::{SnapshotError, SnapshotReader, SnapshotStore};
 
+mod amendments;
+
+pub use self::amendments::Amendments;
+pub use crate::model::values::{VERSIONS_PER_MS, VERSIONS_SKIPPED};
 pub use crate::storage::snapshot_file::MAGIC;
-
-/// How far the first version of a recovered cluster is beyond the last one that is known of the old
-/// one: more writes than a lost majority can have been ahead.
-pub const VERSIONS_SKIPPED: u64 = 1_000_000_000;
-
-/// The first version is also this many times the milliseconds since 1970, at least: who recovers twice, from a better
-/// survivor for example, gets past what the first new cluster issued meanwhile, which is less than that.
-pub const VERSIONS_PER_MS: u64 = 10;
 
 /// Payload bytes of the log read at once.
 const LOG_READ_BYTES: usize = 8 << 20;
@@ -226,58 +222,137 @@ pub fn recover_checked(
     to: &Arc<dyn Disk>,
     first: &FirstNode,
 ) -> io::Result<(Recovered, Option<String>)> {
-    let left: Vec<String> = to.list("")?;
+    check_empty(to.as_ref())?;
+    Remains::read(source)?.recover(to, first, &Amendments::default())
+}
+
+fn check_empty(disk: &dyn Disk) -> io::Result<()> {
     // Whoever asks has locked it.
-    if let Some(name) = left
+    match disk
+        .list("")?
         .iter()
         .find(|name| *name != crate::storage::identity::LOCK)
     {
-        let text = format!("the new data directory is not empty: it contains {name}");
-        return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
-    }
-    let history = MemoryHistory::new(HistoryOptions::default());
-    let old = match source {
-        Source::Backup(backup) => {
-            let applied = backup.machine.applied().map_or(0, |id| id.index);
-            history.keep(Keep::by(&backup.machine));
-            refill(&history, applied, &backup.reader)?;
-            backup.machine.clone()
+        None => Ok(()),
+        Some(name) => {
+            let text = format!("the new data directory is not empty: it contains {name}");
+            Err(io::Error::new(io::ErrorKind::AlreadyExists, text))
         }
-        Source::Node(disk) => survivor(disk, &history)?,
-    };
-    let (old_cluster, old_version) = (old.cluster(), old.version());
-    let by_time = first.unix_ms.saturating_mul(VERSIONS_PER_MS);
-    let version = old_version.get().saturating_add(VERSIONS_SKIPPED);
-    let machine = old
-        .into_new_cluster(first.cluster, version.max(by_time))
-        .ok_or_else(|| {
-            io::Error::other(format!("there are no versions left after {old_version}"))
-        })?;
-    let members = BTreeMap::from([(first.node, first.member.clone())]);
-    let membership =
-        Membership::new(vec![BTreeSet::from([first.node])], members).map_err(io::Error::other)?;
-    let membership = StoredMembership::new(machine.applied().map(raft_log_id), membership);
-    let version = machine.version();
-    let snapshots = SnapshotStore::open(to.clone())?;
-    let mut file = snapshots.create(version.get(), &header_of(&machine, &membership)?)?;
-    write_records(&machine, &history, file.encoder())?;
-    file.finish()?;
-    let damage = recover_events(source, to, first, machine.level())?;
-    if let Source::Node(disk) = source {
-        copy_webhook_queues(disk.as_ref(), to.as_ref())?;
     }
-    let identity = Identity::new(
-        Some(first.cluster.get()),
-        first.node,
-        first.member.name.as_str(),
-    );
-    identity.save(to.as_ref()).map_err(io::Error::other)?;
-    let recovered = Recovered {
-        old_cluster,
-        old_version,
-        version,
-    };
-    Ok((recovered, damage))
+}
+
+/// What a [`Source`] has of the old cluster.
+#[doc(hidden)]
+pub struct Remains<'a> {
+    source: &'a Source<'a>,
+    machine: Machine,
+    history: MemoryHistory,
+    membership: StoredMembership,
+    /// Later entries of a survivor may have been replaced by others.
+    committed: Version,
+}
+
+impl<'a> Remains<'a> {
+    /// Reads the state and its history.
+    ///
+    /// # Errors
+    /// The source cannot be read.
+    pub fn read(source: &'a Source<'a>) -> io::Result<Self> {
+        let history = MemoryHistory::new(HistoryOptions::default());
+        let (machine, membership, committed) = match source {
+            Source::Backup(backup) => {
+                let applied = backup.machine.applied().map_or(0, |id| id.index);
+                history.keep(Keep::by(&backup.machine));
+                refill(&history, applied, &backup.reader)?;
+                (
+                    backup.machine.clone(),
+                    membership_of(&backup.reader)?,
+                    backup.machine.version(),
+                )
+            }
+            Source::Node(disk) => survivor(disk, &history)?,
+        };
+        Ok(Self {
+            source,
+            machine,
+            history,
+            membership,
+            committed,
+        })
+    }
+
+    /// The old state.
+    pub fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
+    /// The old members, voters first.
+    pub fn members(&self) -> Vec<Member> {
+        let membership = self.membership.membership();
+        let ids = membership
+            .voter_ids()
+            .chain(membership.non_write_voter_ids());
+        ids.filter_map(|id| membership.get_node(&id).cloned())
+            .collect()
+    }
+
+    /// As [`recover_checked`], with amendments. Nothing is written if one of them is refused.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn recover(
+        mut self,
+        to: &Arc<dyn Disk>,
+        first: &FirstNode,
+        amendments: &Amendments,
+    ) -> io::Result<(Recovered, Option<String>)> {
+        check_empty(to.as_ref())?;
+        let (old_cluster, old_version) = (self.machine.cluster(), self.machine.version());
+        let used_up =
+            || io::Error::other(format!("there are no versions left after {old_version}"));
+        let old = Predecessor {
+            version: old_version.get(),
+            ..Predecessor::default()
+        };
+        self.machine
+            .skip_to(old.next_version(first.unix_ms))
+            .ok_or_else(used_up)?;
+        self.amend(amendments, first.unix_ms)?;
+        let Self {
+            source,
+            machine,
+            history,
+            ..
+        } = self;
+        let machine = machine
+            .into_new_cluster(first.cluster)
+            .ok_or_else(used_up)?;
+        let members = BTreeMap::from([(first.node, first.member.clone())]);
+        let membership = Membership::new(vec![BTreeSet::from([first.node])], members)
+            .map_err(io::Error::other)?;
+        let membership = StoredMembership::new(machine.applied().map(raft_log_id), membership);
+        let version = machine.version();
+        let snapshots = SnapshotStore::open(to.clone())?;
+        let mut file = snapshots.create(version.get(), &header_of(&machine, &membership)?)?;
+        write_records(&machine, &history, file.encoder())?;
+        file.finish()?;
+        let damage = recover_events(source, to, first, machine.level())?;
+        if let Source::Node(disk) = source {
+            copy_webhook_queues(disk.as_ref(), to.as_ref())?;
+        }
+        let identity = Identity::new(
+            Some(first.cluster.get()),
+            first.node,
+            first.member.name.as_str(),
+        );
+        identity.save(to.as_ref()).map_err(io::Error::other)?;
+        let recovered = Recovered {
+            old_cluster,
+            old_version,
+            version,
+        };
+        Ok((recovered, damage))
+    }
 }
 
 /// Keeps a survivor's events. It may lack some of any time, because events are copied apart from the log; a backup has none.
@@ -326,8 +401,12 @@ fn copy_webhook_queues(from: &dyn Disk, to: &dyn Disk) -> io::Result<()> {
     to.sync_dir("")
 }
 
-/// The state of a stopped node: its newest snapshot and everything in its log after it.
-fn survivor(disk: &Arc<dyn Disk>, history: &dyn History) -> io::Result<Machine> {
+/// The state of a stopped node: its newest snapshot and everything in its log after it. Also its members, and the last
+/// version that it knows to be committed.
+fn survivor(
+    disk: &Arc<dyn Disk>,
+    history: &dyn History,
+) -> io::Result<(Machine, StoredMembership, Version)> {
     let identity = Identity::load(disk.as_ref()).map_err(io::Error::other)?;
     let mut identity =
         identity.ok_or_else(|| io::Error::other("the directory contains no node data"))?;
@@ -340,15 +419,18 @@ fn survivor(disk: &Arc<dyn Disk>, history: &dyn History) -> io::Result<Machine> 
     };
     let opened = directory::open(disk, &mut identity, options, Space::unbounded());
     let (log, snapshots) = opened.map_err(io::Error::other)?;
+    let mut membership = StoredMembership::default();
     let mut machine = match snapshots.newest()? {
         None => Machine::new(ClusterId::new(cluster)),
         Some(reader) => {
             let machine = load_machine(&head_of(&reader)?, &reader, Features::THIS)?;
             history.keep(Keep::by(&machine));
             refill(history, machine.applied().map_or(0, |id| id.index), &reader)?;
+            membership = membership_of(&reader)?;
             machine
         }
     };
+    let mut committed = machine.version();
     let last = log.state().last.map_or(0, |id| id.index);
     loop {
         let next = machine.applied().map_or(0, |id| id.index + 1);
@@ -361,16 +443,20 @@ fn survivor(disk: &Arc<dyn Disk>, history: &dyn History) -> io::Result<Machine> 
                 let text = format!("the log has {} where {next} should be", entry.id);
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             }
-            apply_to(
-                &mut machine,
-                history,
-                &from_log(entry).map_err(io::Error::other)?,
-            )?;
+            let is_committed = Some(entry.id) <= log.state().committed;
+            let entry = from_log(entry).map_err(io::Error::other)?;
+            apply_to(&mut machine, history, &entry)?;
+            if let EntryPayload::Membership(members) = entry.payload {
+                membership = StoredMembership::new(Some(entry.log_id), members);
+            }
+            if is_committed {
+                committed = machine.version();
+            }
         }
     }
     log.close();
     match machine.applied() {
-        Some(id) if id.index >= last => Ok(machine),
+        Some(id) if id.index >= last => Ok((machine, membership, committed)),
         _ if last == 0 => Err(io::Error::other("the source node has no state yet")),
         _ => Err(io::Error::other(
             "there is a gap between the source node's snapshot and log",

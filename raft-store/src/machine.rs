@@ -18,6 +18,7 @@ mod derived;
 mod downgrade;
 mod large;
 mod packed;
+mod predecessors;
 mod projects;
 mod records;
 mod releases;
@@ -272,6 +273,7 @@ impl Machine {
                 }
             },
         };
+        self.pass_predecessors(&changes);
         Applied {
             version,
             answer,

@@ -5,7 +5,8 @@
 
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{
-    AutopilotConfig, EventRetention, ExperimentConfig, KillSwitch, Metric, PendingChange, Webhook,
+    AutopilotConfig, EventRetention, ExperimentConfig, KillSwitch, Metric, PendingChange,
+    Predecessor, Webhook,
 };
 use schemars::{Schema, SchemaGenerator};
 
@@ -219,6 +220,18 @@ pub static KINDS: [KindSpec; Kind::ALL.len()] = [
         exported: false,
         command: "kill-switch",
         about: "Show who disabled flags, when and why",
+    },
+    KindSpec {
+        kind: Kind::Predecessor,
+        plural: "predecessors",
+        key_parameter: "cluster",
+        schema: "Predecessor",
+        generate: Some(SchemaGenerator::subschema_for::<Predecessor>),
+        value_len_max: 64 * KIB,
+        access: Access::Admin,
+        exported: false,
+        command: "predecessor",
+        about: "Manage the earlier clusters that this one was restored or recovered from",
     },
 ];
 

@@ -18,7 +18,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Settings", "app webhook setting retention autopilot"),
     (
         "Running a cluster",
-        "dev serve cluster doctor backup restore recover tls",
+        "dev serve cluster doctor backup restore recover predecessor tls",
     ),
 ];
 

@@ -28,7 +28,7 @@ use pennon_cli::remote::connection::ConnectionArgs;
 use pennon_cli::remote::hints;
 use pennon_raft_store::level::FEATURE_LEVEL;
 
-use crate::cli::commands::{backup, completions, dev, schema, serve, tls};
+use crate::cli::commands::{backup, completions, dev, recover, schema, serve, tls};
 
 /// How long threads that still work may take once everything else has ended.
 const THREADS_GRACE: Duration = Duration::from_secs(2);
@@ -140,7 +140,7 @@ enum Command {
     /// Restore a backup into a running cluster
     Restore(backup::RestoreCommand),
     /// Create a new cluster from a backup or a surviving node's data
-    Recover(backup::RecoverCommand),
+    Recover(recover::RecoverCommand),
     /// Print the JSON Schema of a configuration file
     Schema(schema::SchemaCommand),
     /// Print a shell completion script
@@ -155,15 +155,18 @@ fn command() -> clap::Command {
         .filter(|argument| argument.is_global_set());
     let hidden: Vec<Arg> = global.map(|argument| argument.clone().hide(true)).collect();
     let without = |command: clap::Command| command.args(hidden.clone());
-    let but_output = |command: clap::Command| {
-        let is_output = |argument: &&Arg| argument.get_id() == "output";
-        command.args(hidden.iter().filter(|one| !is_output(one)).cloned())
+    let but = |shown: &[&str], command: clap::Command| {
+        let is_shown = |argument: &&Arg| shown.contains(&argument.get_id().as_str());
+        command.args(hidden.iter().filter(|one| !is_shown(one)).cloned())
     };
+    let but_output = |command| but(&["output"], command);
     command
         .mut_subcommand("serve", without)
         .mut_subcommand("dev", without)
         .mut_subcommand("completions", without)
-        .mut_subcommand("recover", but_output)
+        .mut_subcommand("recover", |command| {
+            but(&["output", "url", "ca_file"], command)
+        })
         .mut_subcommand("schema", but_output)
         .mut_subcommand("tls", |command| {
             command.mut_subcommand("create", but_output)
@@ -318,7 +321,7 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Doctor(command) => doctor::run(command, asking()?).await,
         Command::Backup(command) => backup::backup(command, asking()?).await,
         Command::Restore(command) => backup::restore(command, asking()?).await,
-        Command::Recover(command) => backup::recover(command, &connection.terminal()),
+        Command::Recover(command) => command.run(&connection).await,
         Command::Schema(command) => command.run(&connection.terminal()),
         Command::Completions(args) => args.run(command(), &connection.terminal()),
     }

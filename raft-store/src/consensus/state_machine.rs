@@ -572,6 +572,11 @@ pub(crate) fn head_of(reader: &SnapshotReader) -> io::Result<MachineHead> {
     Ok(any_header(reader)?.head)
 }
 
+/// The members in a snapshot, of whichever cluster.
+pub(crate) fn membership_of(reader: &SnapshotReader) -> io::Result<StoredMembership> {
+    Ok(any_header(reader)?.membership)
+}
+
 /// The machine of a snapshot, of whichever cluster.
 pub(crate) fn load_machine(
     head: &MachineHead,

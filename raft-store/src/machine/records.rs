@@ -116,21 +116,12 @@ impl Machine {
         }
     }
 
-    /// The same state as the first of a new cluster, with versions from `first` on; `None` when there are not so
-    /// many (D1). Whoever has an earlier version starts over.
-    pub(crate) fn into_new_cluster(mut self, cluster: ClusterId, first: u64) -> Option<Self> {
-        const FIRST: LogId = LogId { term: 1, index: 1 };
-        let version = Version::new(first)?;
+    /// The same state, at the same version, as the first entry of a new cluster.
+    pub(crate) fn into_new_cluster(mut self, cluster: ClusterId) -> Option<Self> {
+        let version = self.version().get();
         self.cluster = cluster;
-        self.version_base = first - FIRST.index;
-        self.applied = Some(FIRST);
-        let environments: Vec<EnvironmentKey> = self.environments.keys().cloned().collect();
-        for environment in environments {
-            if let Some(here) = self.environments.get_mut(&environment) {
-                here.recent.clear();
-                (here.changed_at, here.floor) = (version, version); // I6, I8
-            }
-        }
+        self.applied = Some(LogId { term: 1, index: 1 });
+        self.skip_to(version)?;
         Some(self)
     }
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::level::{AUTOPILOT, EXPERIMENTS, KILL_SWITCHES, RELEASES};
 use super::values::{
     AutopilotConfig, EventRetention, ExperimentConfig, KillSwitch, MemberRecord, Metric,
-    PendingChange, StoredValue, Webhook,
+    PendingChange, Predecessor, StoredValue, Webhook,
 };
 
 /// One row of the table.
@@ -169,6 +169,14 @@ object_kinds! {
         check_key: check_key::<FlagKey>,
         check_value: |_, json| KillSwitch::parse(json).map(drop),
     },
+    /// A cluster whose state this one continues.
+    Predecessor => KindSpec {
+        name: "predecessor",
+        scoped: false,
+        level: KILL_SWITCHES,
+        check_key: check_cluster_id,
+        check_value: |_, json| Predecessor::parse(json).map(drop),
+    },
 }
 
 impl Kind {
@@ -181,7 +189,12 @@ impl Kind {
     pub const fn is_operational(self) -> bool {
         matches!(
             self,
-            Self::Token | Self::Autopilot | Self::Pending | Self::Webhook | Self::KillSwitch
+            Self::Token
+                | Self::Autopilot
+                | Self::Pending
+                | Self::Webhook
+                | Self::KillSwitch
+                | Self::Predecessor
         )
     }
 
@@ -206,6 +219,13 @@ fn check_key<K: FromStr<Err: Display>>(key: &str) -> Result<(), String> {
     K::from_str(key)
         .map(drop)
         .map_err(|error| error.to_string())
+}
+
+fn check_cluster_id(key: &str) -> Result<(), String> {
+    match u128::from_str_radix(key, 16).is_ok_and(|id| format!("{id:032x}") == key) {
+        true => Ok(()),
+        false => Err("the key must be a cluster id: 32 lowercase hexadecimal digits".into()),
+    }
 }
 
 fn parse_key<K: FromStr<Err: Display>>(key: &str) -> Result<K, Vec<Fault>> {

@@ -7,6 +7,7 @@ mod kill_switch;
 mod metric;
 mod pending;
 mod pending_write;
+mod predecessor;
 mod ramp;
 mod retention;
 mod sums;
@@ -18,7 +19,7 @@ use serde_path_to_error::Segment;
 
 pub use self::{
     autopilot::*, experiment::*, guard::*, kill_switch::*, metric::*, pending::*, pending_write::*,
-    ramp::*, retention::*, sums::*, webhook::*,
+    predecessor::*, ramp::*, retention::*, sums::*, webhook::*,
 };
 
 /// The value of an object kind.

@@ -4,10 +4,12 @@
 use std::sync::Arc;
 
 use jepsen_like_tests::http1::Dial;
-use jepsen_like_tests::workloads::worst_day::{BYTES_PER_SECOND, SENT_MAX, Target};
+use jepsen_like_tests::workloads::worst_day::{
+    BYTES_PER_SECOND, ENVIRONMENT, FLAG, SENT_MAX, Target,
+};
 use jepsen_like_tests::{Failure, Result};
-use pennon_raft_store::backup::{self, FirstNode, Source};
-use pennon_raft_store::command::ClusterId;
+use pennon_raft_store::backup::{Amendments, FirstNode, Remains, Source};
+use pennon_raft_store::command::{ClusterId, ObjectId};
 use pennon_raft_store::disk::{Disk, MemoryDisk};
 use pennon_raft_store::raft::Member;
 use tokio::sync::oneshot;
@@ -136,7 +138,15 @@ impl Cluster {
         };
         let (old, new) = (self.members[survivor].memory.copy(), MemoryDisk::new());
         let (old, to): (Arc<dyn Disk>, Arc<dyn Disk>) = (Arc::new(old), Arc::new(new.clone()));
-        backup::recover(&Source::Node(&old), &to, &first)?;
+        let amendments = Amendments {
+            disable: vec![ObjectId::policy(
+                ENVIRONMENT.parse().map_err(Failure::new)?,
+                FLAG,
+            )],
+            replace: true,
+            origin: None,
+        };
+        Remains::read(&Source::Node(&old))?.recover(&to, &first, &amendments)?;
         self.members[survivor].memory = new;
         self.members[survivor].start(survivor, &self.parameters, &self.universe)?;
         let away_ms = self.visitor.roll() % 10_000;

@@ -3,10 +3,8 @@
 //! Raft compares only the ids of entries. After a restart it could take the two histories for one, or elect this node.
 //! So the reason stays in the data directory, which `pennon recover --survivor` still reads.
 
-use std::io;
 use std::time::Duration;
 
-use pennon_raft_store::disk::{Disk, Open};
 use pennon_raft_store::exposures::{Loss, LossCause};
 
 use super::Shared;
@@ -18,7 +16,6 @@ const FILE: &str = "DIVERGED";
 const HANDOVER: Duration = Duration::from_secs(3);
 /// How long its peers then report it, which is longer than the usual scrape intervals.
 const REPORTED_MS: u64 = 75_000;
-const FINDING_LEN_MAX: usize = 1_024;
 
 /// Waits until this node has diverged, and says how that shows.
 pub(super) async fn found(core: &Core) -> String {
@@ -56,11 +53,7 @@ fn is_outvoted(round: &[Probe]) -> bool {
 impl Shared {
     /// Records the finding and stops consensus. Returns why the node stops.
     pub(super) async fn stop_diverged(&self, core: &Core, finding: String) -> String {
-        let (disk, text) = (self.store.disk.clone(), finding.clone());
-        let stored = self.store.blocking.run(move || store(&*disk, &text));
-        if let Err(why) = stored.await.flatten() {
-            tracing::error!(%why, "cannot write the file {FILE}; do not start this node again");
-        }
+        self.write_marker(FILE, &finding).await;
         // An orderly shutdown takes long enough for an election.
         core.raft.shutdown().await;
         // The voter that forgot writes has also forgotten events, and this node may have their only copy.
@@ -74,18 +67,8 @@ impl Shared {
 
     /// Refuses a data directory that has diverged.
     pub(super) async fn check_not_diverged(&self) -> Result<(), String> {
-        let disk = self.store.disk.clone();
-        match self
-            .store
-            .blocking
-            .run(move || load(&*disk))
-            .await
-            .flatten()
-        {
-            Ok(finding) => Err(with_remedy(&finding)),
-            Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(why) => Err(format!("cannot read the file {FILE}: {why}")),
-        }
+        let finding = self.read_marker(FILE).await?;
+        finding.map_or(Ok(()), |finding| Err(with_remedy(&finding)))
     }
 }
 
@@ -96,18 +79,4 @@ fn with_remedy(finding: &str) -> String {
          directory; to accept the cluster's, replace this member, which loses the writes and events \
          that only it has"
     )
-}
-
-fn store(disk: &dyn Disk, finding: &str) -> io::Result<()> {
-    let file = disk.open(FILE, Open::CreateOrOpen)?;
-    // The name is what counts, and may fit on a disk that has no room for the text.
-    disk.sync_dir("")?;
-    file.write_at(finding.as_bytes(), 0)?;
-    file.sync_all()
-}
-
-fn load(disk: &dyn Disk) -> io::Result<String> {
-    let mut bytes = [0; FINDING_LEN_MAX];
-    let len = disk.open(FILE, Open::Existing)?.read_at(&mut bytes, 0)?;
-    Ok(String::from_utf8_lossy(&bytes[..len]).into_owned())
 }

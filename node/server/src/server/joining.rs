@@ -21,6 +21,7 @@ use super::{FORMATION_MAX, Shared};
 use crate::auth::AdminTokens;
 use crate::cluster::bootstrap::{Decision, Hello, Invitation, decide};
 use crate::net::BoxFuture;
+use crate::peer::messages::Succession;
 use crate::peer::{Answering, Handler, PeerError};
 
 /// An invited node creates and syncs its log before it answers, and starts over if the request is abandoned. With a
@@ -55,6 +56,7 @@ impl Shared {
             if let Some(theirs) = hello
                 .cluster
                 .filter(|theirs| *theirs != ours && hello.formed)
+                && !self.is_succession(address, theirs).await
             {
                 return Err(format!(
                     "this data directory belongs to cluster {ours}, but {} at {address} belongs to \
@@ -310,6 +312,11 @@ impl Answering for Shared {
         if self.autopilot {
             self.survivors.note(address);
         }
+    }
+
+    fn succession(&self, caller: Option<Succession>) -> Option<Succession> {
+        self.note_succession(caller);
+        self.own_succession()
     }
 
     fn join(&self, invitation: Invitation) -> BoxFuture<'_, Result<(), String>> {

@@ -36,7 +36,7 @@ use crate::exposures::usage::Usage;
 use crate::exposures::{Collector, names};
 use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::net::Connect;
-use crate::peer::{Greeter, PeerClient};
+use crate::peer::{Greeter, PeerClient, Transfers};
 use crate::releases::{finalizer, scheduler, webhooks};
 use crate::sinks::{Sink, Sinks};
 use crate::store::read_index::Confirm;
@@ -49,7 +49,9 @@ use crate::streams::hub::Hub;
 use crate::webhook_queues::WebhookQueues;
 
 mod divergence;
+mod fencing;
 mod joining;
+mod markers;
 mod options;
 mod scrape;
 mod store;
@@ -188,6 +190,7 @@ impl Node {
             sinks: sinks.into(),
             autopilot,
             survivors: Default::default(),
+            successor: watch::Sender::default(),
             options,
             member,
             store,
@@ -308,6 +311,7 @@ struct Shared {
     sinks: Arc<[Sink]>,
     autopilot: bool,
     survivors: survivors::Survivors,
+    successor: watch::Sender<Option<fencing::Successor>>,
     raft: OnceLock<Raft>,
     /// Held while Raft is being started, which an invitation and the node itself may both want.
     starting: Arc<tokio::sync::Mutex<()>>,
@@ -349,11 +353,22 @@ impl Shared {
         if let Err(why) = self.check_not_diverged().await {
             return why;
         }
+        if let Err(why) = self.check_not_replaced().await {
+            return why;
+        }
         if let Some(cluster) = self.identity().cluster
             && let Err(why) = self.start_raft(ClusterId::new(cluster)).await
         {
             return why;
         }
+        tokio::select! {
+            biased;
+            successor = self.meet_successor() => self.stop_replaced(successor).await,
+            why = self.take_part(random) => why,
+        }
+    }
+
+    async fn take_part(&self, random: &mut StdRng) -> String {
         if let Err(why) = self.check_neighbours().await {
             return why;
         }
@@ -440,6 +455,7 @@ impl Shared {
             if status.leader.is_none() {
                 for address in &self.options.join {
                     match self.greeter.hello(address, FORMATION_MAX).await {
+                        Ok(hello) if hello.cluster.is_some_and(|id| id != core.cluster()) => {}
                         Ok(hello) => core.peers.learn(&status.members, &hello.member),
                         Err(why) => self.note_stranger(&why),
                     }
@@ -622,8 +638,11 @@ impl Shared {
                 autopilot: self.autopilot,
                 is_learner: self.options.learner,
                 successors: Mutex::default(),
+                waiting: Mutex::default(),
             }),
             probes: watch::Sender::default(),
+            transfers: Transfers::new(self.seed),
+            started: self.clock.monotonic(),
             recorder: Arc::new(Recorder::new(sharing.clone(), self.seed)),
             sinks: Arc::new(Sinks::new(sharing.clone(), self.sinks.clone())),
             indexes: Arc::default(),

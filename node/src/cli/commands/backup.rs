@@ -1,8 +1,7 @@
-//! `pennon backup`, `restore`, `recover`: the whole state as a file, back into a running cluster, and a
-//! new cluster when the old one is lost.
+//! `pennon backup` and `restore`: the whole state as a file, and back into a running cluster.
 //!
 //! What must hold: a file under its final name is whole and was read back; nothing is restored but
-//! what was shown and agreed to; `recover` changes neither backup nor old directory.
+//! what was shown and agreed to.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,23 +21,19 @@ use pennon_cli::output::terminal::{Cell, Joined, Paint, SHOWN_MAX, Terminal, agr
 use pennon_cli::output::warnings;
 use pennon_cli::remote::connection::Asking;
 use pennon_client::Version;
-use pennon_client::api::{Restored, RestoredObject, ops};
+use pennon_client::admin::Expected;
+use pennon_client::api::{ObjectName, Operation as _, Restored, RestoredObject, ops};
 use pennon_editing::kinds::KindSpec;
 use pennon_editing::present::named;
 use pennon_editing::stored;
 use pennon_evaluator::Code;
-use pennon_raft_store::backup::{self, Backup, FirstNode, MAGIC, Recovered, Source};
-use pennon_raft_store::command::{ClusterId, Kind};
-use pennon_raft_store::disk::{Disk, RealDisk};
-use pennon_raft_store::identity::DirectoryLock;
+use pennon_raft_store::backup::{Backup, MAGIC};
+use pennon_raft_store::command::Kind;
+use pennon_raft_store::disk::RealDisk;
 use pennon_raft_store::level::KILL_SWITCHES;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::raft::Member;
-use pennon_server::clock::{Clock, SystemClock};
-use pennon_server::server::NODE_ID_MAX;
-use pennon_server::settings::{LISTEN_DEFAULT, PEER_LISTEN_DEFAULT};
+use pennon_raft_store::values::Predecessor;
 use pennon_server::verify;
-use rand::RngExt;
 use serde_json::{Value, json};
 
 #[derive(Args, Debug)]
@@ -100,34 +95,6 @@ pub(crate) struct RestoreCommand {
     why: WriteArgs,
 }
 
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Examples:
-  pennon recover --backup flags.backup --data /var/lib/pennon-new
-  pennon recover --survivor /var/lib/pennon --data /var/lib/pennon-new
-
-Use this only when quorum is permanently lost; otherwise use pennon cluster replace.
-Choose the most up-to-date node, because writes it did not receive are lost. The new cluster has a
-new ID and higher versions than the old one, so clients switch to it and never switch back.
-Only the new directory is written. A survivor's events are kept; a backup has none.")]
-pub(crate) struct RecoverCommand {
-    /// Data directory of the new node; must be empty or not exist
-    #[arg(long, value_name = "DIR")]
-    data: PathBuf,
-
-    /// Recover from this backup file
-    #[arg(long, value_name = "FILE", required_unless_present = "survivor")]
-    backup: Option<PathBuf>,
-
-    /// Recover from the data directory of a stopped node
-    #[arg(long, value_name = "DIR", conflicts_with = "backup")]
-    survivor: Option<PathBuf>,
-
-    /// Name of the new node
-    #[arg(long, default_value = pennon_server::settings::NAME_DEFAULT)]
-    name: String,
-}
-
 /// `pennon backup`.
 pub(crate) async fn backup(command: BackupCommand, asking: Asking) -> Result<(), Failure> {
     match (command.command, command.file) {
@@ -183,7 +150,7 @@ fn check(terminal: &Terminal, file: &Path) -> Result<(), Failure> {
 }
 
 /// Opens a backup, every byte of it.
-fn open(file: &Path) -> Result<Backup, Failure> {
+pub(super) fn open(file: &Path) -> Result<Backup, Failure> {
     let mut magic = [0; MAGIC.len()];
     let begins = File::open(file).and_then(|mut file| file.read_exact(&mut magic));
     match begins {
@@ -287,8 +254,13 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     });
     let sets = ChangeSets::new(writes.collect());
     sets.announce(&asking);
+    let is_stranding = strands_clients(&asking, machine, preview.version).await?;
     if command.why.is_dry_run() || objects.is_empty() {
-        return report(&asking, &preview, true, sets.count());
+        report(&asking, &preview, true, sets.count())?;
+        return match is_stranding && command.yes && !command.why.is_dry_run() {
+            true => continue_versions(&asking, machine).await,
+            false => Ok(()),
+        };
     }
     if !command.yes {
         report(&asking, &preview, true, sets.count())?;
@@ -316,7 +288,56 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     if asking.terminal.is_table() {
         warnings::report(&asking.terminal, &restored.warnings);
     }
+    // Last, so that clients of the other cluster accept no partial restore.
+    if is_stranding {
+        continue_versions(&asking, machine).await?;
+    }
     delivery::report(&asking, restored.delivery)
+}
+
+/// Whether the clients of the backup's cluster would reject this one for its lower versions. Says so.
+async fn strands_clients(
+    asking: &Asking,
+    backup: &Machine,
+    version: Version,
+) -> Result<bool, Failure> {
+    let cluster = asking.admin.cluster().await?;
+    let old = backup.cluster().to_string();
+    if cluster.cluster_id == old || !predecessor(backup).is_ahead_of(version.get()) {
+        return Ok(false);
+    }
+    let can_skip = cluster.feature_level >= KILL_SWITCHES;
+    asking.terminal.note(match can_skip {
+        true => format!("the backup is of cluster {old}; the restore raises the version so that its clients accept this cluster"),
+        false => format!("warning: clients of cluster {old} reject this cluster's versions; upgrade all nodes and restore again"),
+    });
+    Ok(can_skip)
+}
+
+fn predecessor(backup: &Machine) -> Predecessor {
+    let mut predecessor = Predecessor::default();
+    predecessor.version = backup.version().get();
+    predecessor
+}
+
+async fn continue_versions(asking: &Asking, backup: &Machine) -> Result<(), Failure> {
+    let name = ObjectName::new(
+        Kind::Predecessor.as_str(),
+        None,
+        &backup.cluster().to_string(),
+    );
+    let expected = asking
+        .find(&name)
+        .await?
+        .map_or(Expected::Absent, |_| Expected::Exists);
+    let put = ops::PutObject::new(&name, &json!(predecessor(backup))).expecting(expected);
+    let hint =
+        "The configuration is restored. Run the restore again with --yes to raise the version.";
+    asking
+        .call(put)
+        .await
+        .map(drop)
+        .map_err(|why| why.hint(hint))
 }
 
 fn report(
@@ -386,96 +407,6 @@ fn report(
     })
 }
 
-/// `pennon recover`.
-pub(crate) fn recover(command: RecoverCommand, terminal: &Terminal) -> Result<(), Failure> {
-    let failed = |why: &dyn std::fmt::Display| Failure::other(why.to_string());
-    let mut random = rand::rng();
-    let first = FirstNode {
-        cluster: ClusterId::new(random.random()),
-        node: random.random_range(1..NODE_ID_MAX),
-        // It tells where it is when it starts.
-        member: Member {
-            name: command.name.clone(),
-            api: LISTEN_DEFAULT.into(),
-            peer: PEER_LISTEN_DEFAULT.into(),
-        },
-        unix_ms: SystemClock.unix_ms(),
-    };
-    let backup = command.backup.as_deref().map(open).transpose()?;
-    let survivor = command.survivor.as_deref().map(locked).transpose()?;
-    let source = match (&backup, &survivor) {
-        (Some(backup), _) => Source::Backup(backup),
-        (None, Some((_, disk))) => Source::Node(disk),
-        (None, None) => return Err(Failure::usage("either --backup or --survivor is required")),
-    };
-    std::fs::create_dir_all(&command.data)
-        .map_err(|why| Failure::unwritable(&command.data, &why))?;
-    let _lock = DirectoryLock::acquire(&command.data).map_err(|why| failed(&why))?;
-    let disk =
-        RealDisk::new(&command.data).map_err(|why| Failure::unwritable(&command.data, &why))?;
-    let disk: Arc<dyn Disk> = Arc::new(disk);
-    let (recovered, damage) =
-        backup::recover_checked(&source, &disk, &first).map_err(|why| failed(&why))?;
-    if let Some(damage) = damage {
-        terminal.note(format!(
-            "warning: this survivor's events are damaged, and some are lost: {damage}. \
-             Another survivor may still have them."
-        ));
-    }
-    told(terminal, &command, &first, recovered)
-}
-
-fn told(
-    terminal: &Terminal,
-    command: &RecoverCommand,
-    first: &FirstNode,
-    recovered: Recovered,
-) -> Result<(), Failure> {
-    terminal.note(match command.backup {
-        Some(_) => {
-            "warning: a backup has no events, so running experiments lose their subjects so far. \
-             Tokens that were revoked after the backup work again; revoke them once more. \
-             Scheduled changes that have run since then run again. \
-             Webhooks are sent the retained history again, under new ids."
-        }
-        None => "warning: writes and events that this survivor had not received are lost.",
-    });
-    if !terminal.is_table() {
-        return terminal.value(&json!({
-            "cluster_id": first.cluster.to_string(),
-            "version": recovered.version,
-            "old_cluster_id": recovered.old_cluster.to_string(),
-            "old_version": recovered.old_version,
-        }));
-    }
-    let data = command.data.display();
-    terminal.line(format!(
-        "new cluster {} at version {}, from version {} of cluster {}",
-        first.cluster, recovered.version, recovered.old_version, recovered.old_cluster
-    ))?;
-    terminal.line(format!(
-        "\
-Make sure that no node of the old cluster starts again. Then
-  pennon serve --name {} --data {data} …                   at an address that clients use
-  pennon serve --learner --join PEER --data NEW --name …   each additional node, with an empty \
-         directory
-  pennon cluster add NAME                                  promote it once it has caught up",
-        command.name
-    ))
-}
-
-/// Locks the data directory of a node, which must not run.
-fn locked(directory: &Path) -> Result<(DirectoryLock, Arc<dyn Disk>), Failure> {
-    if !directory.is_dir() {
-        let text = format!("directory not found: {}", directory.display());
-        return Err(Failure::usage(text));
-    }
-    let lock = DirectoryLock::acquire(directory);
-    let lock = lock.map_err(|why| Failure::other(why.to_string()))?;
-    let disk = RealDisk::new(directory).map_err(|why| unreadable(directory, &why))?;
-    Ok((lock, Arc::new(disk)))
-}
-
 fn parts(file: &Path) -> Result<(PathBuf, &str), Failure> {
     let name = file.file_name().and_then(|name| name.to_str());
     let name = name.ok_or_else(|| Failure::usage(format!("{} is not a file", file.display())))?;
@@ -496,6 +427,6 @@ fn sync_directory(file: &Path) -> Result<(), Failure> {
     synced.map_err(|why| Failure::unwritable(file, &why))
 }
 
-fn unreadable(file: &Path, why: &io::Error) -> Failure {
+pub(super) fn unreadable(file: &Path, why: &io::Error) -> Failure {
     Failure::other(format!("cannot read {}: {why}", file.display()))
 }

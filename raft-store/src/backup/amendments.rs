@@ -1,0 +1,107 @@
+//! The writes of a recovery. They are planned and applied like any others, before the new cluster serves anything.
+
+use std::io;
+
+use bytes::Bytes;
+use openraft::EntryPayload;
+
+use super::Remains;
+use crate::consensus::state_machine::apply_to;
+use crate::consensus::types::{Payload, RaftEntry, raft_log_id};
+use crate::machine::COMMAND_FORMAT;
+use crate::model::command::{Batch, ClusterId, Command, Expected, Kind, ObjectId, Origin, Outcome};
+use crate::model::level::KILL_SWITCHES;
+use crate::model::values::Predecessor;
+use crate::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use crate::storage::codec;
+use crate::storage::log::LogId;
+
+/// What a recovery changes in the state.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct Amendments {
+    /// The policies to disable.
+    pub disable: Vec<ObjectId>,
+    /// Whether the old cluster is fenced, along with those that it has replaced.
+    pub replace: bool,
+    /// Who recovers, and why.
+    pub origin: Option<Origin>,
+}
+
+impl Remains<'_> {
+    pub(super) fn amend(&mut self, amendments: &Amendments, unix_ms: u64) -> io::Result<()> {
+        let disable = |policy: &ObjectId| {
+            RequestedWrite::new(policy.clone(), Operation::Enable(false), Expected::Any)
+        };
+        let mut writes = Vec::from_iter(amendments.disable.iter().map(disable));
+        if amendments.replace {
+            let peers = self.members().into_iter().map(|member| member.peer);
+            let old = Predecessor {
+                version: self.committed.get(),
+                replaced: true,
+                peers: peers.take(Predecessor::PEERS_MAX).collect(),
+            };
+            let value = serde_json::json!(old).to_string();
+            writes.push(write(self.machine.cluster(), Operation::Put(value.into())));
+        } else {
+            // A drill fences nothing, and so neither does a later recovery from it.
+            writes.extend(
+                self.machine
+                    .replaced()
+                    .map(|(cluster, _)| write(cluster, Operation::Delete)),
+            );
+        }
+        if writes.is_empty() {
+            return Ok(());
+        }
+        if self.machine.level() < KILL_SWITCHES {
+            self.apply(
+                codec::encode(COMMAND_FORMAT, &Command::Raise(KILL_SWITCHES))
+                    .map_err(io::Error::other)?,
+            )?;
+        }
+        let origin = amendments
+            .origin
+            .clone()
+            .unwrap_or_else(|| Origin::new("recover", None));
+        let time_ms = unix_ms.max(self.machine.time_ms());
+        let mut draft = Draft::on(&self.machine).at(time_ms);
+        let item = match draft.plan_request(&Request::new(writes, origin)) {
+            Planned::Batched(item, Outcome::Written { .. }) => item,
+            Planned::Answered(Outcome::Written { .. }) => return Ok(()),
+            Planned::Batched(_, Outcome::Refused { refusal, .. })
+            | Planned::Answered(Outcome::Refused { refusal, .. }) => {
+                return Err(io::Error::other(format!(
+                    "nothing was recovered: {refusal:?}"
+                )));
+            }
+            Planned::Later => return Err(io::Error::other("the writes cannot be planned")),
+        };
+        let batch = Batch {
+            base: draft.base(),
+            time_ms,
+            items: vec![item],
+        };
+        self.apply(self.machine.encode_batch(batch).map_err(io::Error::other)?)
+    }
+
+    fn apply(&mut self, command: Bytes) -> io::Result<()> {
+        let last = self
+            .machine
+            .applied()
+            .unwrap_or(LogId { term: 1, index: 0 });
+        let entry = RaftEntry {
+            log_id: raft_log_id(LogId {
+                index: last.index + 1,
+                ..last
+            }),
+            payload: EntryPayload::Normal(Payload(command)),
+        };
+        apply_to(&mut self.machine, &self.history, &entry).map(drop)
+    }
+}
+
+fn write(cluster: ClusterId, operation: Operation) -> RequestedWrite {
+    let object = ObjectId::unchecked(Kind::Predecessor, None, cluster.to_string());
+    RequestedWrite::new(object, operation, Expected::Any)
+}
