@@ -16,8 +16,10 @@ from typing import Any
 
 from deploy.control_plane import api
 from deploy.sandbox import HOSTS, Sandbox, volume
+from rig.processes import run
 
 NAMESPACE = "/api/v1/namespaces/flags"
+MACHINE = "sandboxes"
 # A kubelet does not verify the certificate of a probed pod.
 UNVERIFIED = ssl.create_default_context()
 UNVERIFIED.check_hostname, UNVERIFIED.verify_mode = False, ssl.CERT_NONE
@@ -46,7 +48,9 @@ class Pod(Sandbox):
         (self.container,) = spec["containers"]
         self.has_started = False
         self.reported: tuple[str, bool] | None = None
-        fields = {"metadata.name": self.name}
+        fields = {"metadata.name": self.name, "spec.nodeName": MACHINE}
+        for label, value in pod["metadata"].get("labels", {}).items():
+            fields[f"metadata.labels['{label}']"] = value
         environment = {
             entry["name"]: entry.get("value")
             or fields[entry["valueFrom"]["fieldRef"]["fieldPath"]]
@@ -77,6 +81,9 @@ class Pod(Sandbox):
     def passes(self, probe: str) -> bool:
         if probe not in self.container:
             return True
+        if "exec" in self.container[probe]:
+            command = self.enter(self.container[probe]["exec"]["command"])
+            return run(*command, codes=range(256)).returncode == 0
         get = self.container[probe]["httpGet"]
         ports = {p["name"]: p["containerPort"] for p in self.container["ports"]}
         url = f"{get['scheme']}://{self.address}:{ports[get['port']]}{get['path']}"
@@ -131,7 +138,7 @@ class Pods:
             api(path, "DELETE", options)
             return
         if "nodeName" not in pod["spec"]:
-            binding = {"metadata": {"name": name}, "target": {"name": "sandboxes"}}
+            binding = {"metadata": {"name": name}, "target": {"name": MACHINE}}
             api(f"{path}/binding", "POST", binding)
         if uid not in self.by_uid:
             self.by_uid[uid] = Pod(pod)

@@ -3,7 +3,9 @@
 import contextlib
 import json
 import os
+import re
 import secrets
+import shutil
 import signal
 from pathlib import Path
 
@@ -15,6 +17,7 @@ from rig.processes import PENNON, run, until
 
 CHART = DEPLOY / "helm"
 REQUIRED = "image=pennon:test,tokenSecret=pennon-token,tlsSecret=pennon-tls"
+READY = "curl -fsk https://127.0.0.1:7400/readyz"
 SERVICE = "https://pennon.flags.svc.cluster.local:7400"
 
 
@@ -29,7 +32,55 @@ def names(count):
     return [f"pennon-{ordinal}" for ordinal in range(count)]
 
 
+def parent_chart(directory):
+    """A chart that has Pennon's as a conditional dependency."""
+    shutil.copytree(CHART, directory / "charts/pennon")
+    dependency = {"name": "pennon", "version": "*", "condition": "pennon.enabled"}
+    chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0"}
+    chart["dependencies"] = [dependency]
+    (directory / "Chart.yaml").write_text(json.dumps(chart))
+    values = dict(pair.split("=") for pair in REQUIRED.split(","))
+    values = {"global": {"region": "eu"}, "pennon": values}
+    (directory / "values.yaml").write_text(json.dumps(values))
+    return directory
+
+
 class TestValues:
+    def test_every_pod_can_be_governed(self):
+        values = """backup.claimName=b,resources.limits.memory=1Gi,priorityClassName=high,serviceAccountName=flags,
+            podLabels.team=t,podAnnotations.mesh=on,podAnnotations.owner=o,jobAnnotations.mesh=off,jobLabels.batch=b"""
+        values = "".join(values.split())
+        rendered = cli(f"helm template pennon {CHART} --set {REQUIRED},{values}")
+        # Two StatefulSets, three hooks and the backup.
+        for text, count in {
+            '"limits":{"memory":"1Gi"}': 6,
+            'priorityClassName: "high"': 6,
+            'serviceAccountName: "flags"': 6,
+            "team: t": 2,
+            '{"mesh":"on","owner":"o"}': 2,
+            '"app.kubernetes.io/name":"pennon-job","batch":"b","team":"t"}': 4,
+            '{"mesh":"off","owner":"o"}': 4,
+        }.items():
+            assert rendered.count(text) == count, text
+
+    def test_labels_cannot_change_what_is_selected(self):
+        values = r"podLabels.app\.kubernetes\.io/name=other"
+        line = f"helm template pennon {CHART} --set {REQUIRED},{values}"
+        assert "other" not in re.findall(r'io/name"?: ?"?(\w+)', cli(line))
+
+    def test_names_of_a_dependency(self, tmp_path):
+        line = f"helm template shop {parent_chart(tmp_path)} --set pennon.voters=3"
+        assert "kind:" not in cli(f"{line},pennon.enabled=false")
+        for values, name in {
+            "": "shop",
+            ",pennon.enabled=true": "shop-pennon",
+            ",pennon.enabled=true,pennon.fullnameOverride=flags": "flags",
+        }.items():
+            rendered = cli(line + values)
+            services = re.findall(r"kind: Service\nmetadata:\n  name: (.+)", rendered)
+            assert services == [name, f"{name}-nodes"]
+            assert f"--join={name}-0.{name}-nodes." in rendered
+
     def test_lint(self):
         cli(f"helm lint --strict {CHART} --set {REQUIRED}")
 
@@ -111,6 +162,7 @@ class TestRelease:
             self.every_value_is_valid,
             self.hook_passes_before_the_installation,
             self.install,
+            self.a_dependency_keeps_its_name,
             self.refuse_to_upgrade_without_a_spare_voter,
             self.rolling_update,
             self.grow,
@@ -120,6 +172,7 @@ class TestRelease:
             self.roll_back,
             self.back_up,
             self.lose_quorum,
+            self.only_an_unchanged_pod_starts_without_a_leader,
         ]:
             print(step.__name__, end=" ", flush=True)
             step()
@@ -141,7 +194,8 @@ class TestRelease:
     def every_value_is_valid(self):
         values = """voters=9,learners=2,sinksSecret=s,oidcSecret=o,prometheusSecret=p,backup.claimName=b,storage.className=fast,
             proxySecret=x,noProxy=corp.example,outboundCaSecret=c,
-            imagePullSecrets[0].name=registry,env.PENNON_MIN_FREE=1GiB,podAnnotations.a=b,nodeSelector.disk=ssd,
+            imagePullSecrets[0].name=registry,env.PENNON_MIN_FREE=1GiB,podAnnotations.a=b,podLabels.c=d,jobLabels.e=f,
+            jobAnnotations.g=h,priorityClassName=p,serviceAccountName=s,hookResources.limits.cpu=1,nodeSelector.disk=ssd,
             tolerations[0].operator=Exists,resources.limits.memory=1Gi,readinessPath=/readyz,ipFamily=IPv6,assignedUser=true,
             affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].weight=1"""
         values = "".join(values.split())
@@ -173,10 +227,15 @@ class TestRelease:
         assert pod.passes("livenessProbe")
         assert [json.loads(line) for line in pod.log.read_text().splitlines()]
 
+    def a_dependency_keeps_its_name(self):
+        line = f"helm template pennon {parent_chart(Path('shop'))} --set pennon.enabled=true"
+        assert "pennon-pennon" in cli(line)
+        assert "pennon-pennon" not in cli(f"{line} --dry-run=server --take-ownership")
+
     def refuse_to_upgrade_without_a_spare_voter(self):
         process = self.pods["pennon-1"].process
         process.send_signal(signal.SIGSTOP)
-        until(lambda: self.pods["pennon-0"].passes("startupProbe"))
+        until(lambda: self.pods["pennon-0"].run(READY), ignore=CHANGING)
         values = "voters=3,env.PENNON_MIN_FREE=2MiB,hookDeadlineSeconds=10"
         error = self.helm("upgrade", values, code=1)
         process.send_signal(signal.SIGCONT)
@@ -264,6 +323,14 @@ class TestRelease:
         for name in names(5)[2:]:
             self.pods[name].process.send_signal(signal.SIGSTOP)
         survivor = self.pods["pennon-0"]
-        until(lambda: survivor.passes("startupProbe"), False)
+        until(lambda: survivor.run(READY, code=22), "", CHANGING)
         assert survivor.passes("readinessProbe")
         assert survivor.passes("livenessProbe")
+
+    def only_an_unchanged_pod_starts_without_a_leader(self):
+        pod = self.pods["pennon-0"]
+        until(lambda: pod.passes("startupProbe"))
+        unchanged = pod.environment
+        for name in ["POD_REVISION", "POD_MACHINE"]:
+            pod.environment = unchanged | {name: "other"}
+            assert not pod.passes("startupProbe"), name

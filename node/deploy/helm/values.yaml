@@ -1,3 +1,7 @@
+# The name of the resources, which is part of the DNS names. Default: the release's name; RELEASE-pennon for a dependency
+# that sets `enabled`. Changing it after installation starts an empty cluster.
+fullnameOverride: ""
+
 # Required: the image that you built from node/deploy/Dockerfile, with its tag or digest.
 image: ""
 imagePullSecrets: []
@@ -53,11 +57,22 @@ backup:
 
 # More node settings, for example PENNON_MIN_FREE or PENNON_WEBHOOK_ALLOW. PENNON_SHUTDOWN_DELAY defaults to 5.
 env: {}
+# For nodes and backups.
 resources:
   requests:
     cpu: 250m
     memory: 512Mi
+# For the hooks. Default: requests of 50m and 64Mi, and the limits of `resources`.
+hookResources: {}
+# For all pods. They cannot replace app.kubernetes.io/name, instance or component.
+podLabels: {}
 podAnnotations: {}
+# Override those two for hook and backup pods, for example to turn off a sidecar that would keep a job from finishing.
+jobLabels: {}
+jobAnnotations: {}
+priorityClassName: ""
+# An existing ServiceAccount. Its token is not mounted.
+serviceAccountName: ""
 nodeSelector: {}
 tolerations: []
 # Replaces the default, which prefers a different machine and zone for each voter.

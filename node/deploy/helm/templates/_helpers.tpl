@@ -1,6 +1,25 @@
+{{/*
+The name of the resources. A change of it would start an empty cluster, so a dependency keeps the name that it has. Charts up
+to 0.3.0 refused `enabled`, which tells a new dependency apart where lookup finds nothing, as in Argo CD.
+*/}}
+{{- define "pennon.name" -}}
+{{- $name := .Release.Name }}
+{{- if .Values.fullnameOverride }}
+{{- $name = .Values.fullnameOverride }}
+{{- else if contains "/charts/" .Template.BasePath }}
+{{- $suffixed := printf "%s-%s" .Release.Name .Chart.Name }}
+{{- $name = ternary $suffixed $name (hasKey .Values "enabled") }}
+{{- range list $suffixed .Release.Name }}
+{{- $labels := dig "spec" "selector" "matchLabels" dict (lookup "apps/v1" "StatefulSet" $.Release.Namespace .) }}
+{{- if eq (get $labels "app.kubernetes.io/name") "pennon" }}{{ $name = . }}{{ end }}
+{{- end }}
+{{- end }}
+{{- $name }}
+{{- end }}
+
 {{/* The DNS suffix of the pods. */}}
 {{- define "pennon.domain" -}}
-{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{ include "pennon.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
 {{/* The first three voters, which exist at every size. Takes the root context and a format for each host. */}}
@@ -8,20 +27,34 @@
 {{- $root := first . }}
 {{- range $ordinal := until 3 }}
 {{- if $ordinal }},{{ end }}
-{{- printf (last $) (printf "%s-%d.%s" $root.Release.Name $ordinal (include "pennon.domain" $root)) }}
+{{- printf (last $) (printf "%s-%d.%s" (include "pennon.name" $root) $ordinal (include "pennon.domain" $root)) }}
 {{- end }}
 {{- end }}
 
 {{/* Selects voters and learners. */}}
 {{- define "pennon.labels" -}}
 app.kubernetes.io/name: pennon
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/instance: {{ include "pennon.name" . | quote }}
+{{- end }}
+
+{{/* The metadata of a job's pod. Takes the root context and the component. Its name keeps it out of the Services. */}}
+{{- define "pennon.jobMetadata" -}}
+{{- $values := (first .).Values }}
+{{- $own := dict "app.kubernetes.io/name" "pennon-job" "app.kubernetes.io/instance" (include "pennon.name" (first .)) "app.kubernetes.io/component" (last .) -}}
+labels: {{ mergeOverwrite (dict) ($values.podLabels | default dict) ($values.jobLabels | default dict) $own | toJson }}
+annotations: {{ mergeOverwrite (dict) ($values.podAnnotations | default dict) ($values.jobAnnotations | default dict) | toJson }}
 {{- end }}
 
 {{/* The fields that all pods share. They end with the list of volumes, which the caller may continue. */}}
 {{- define "pennon.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
+{{- with .Values.serviceAccountName }}
+serviceAccountName: {{ quote . }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}

@@ -2,7 +2,7 @@
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ .Release.Name }}-backup
+  name: {{ include "pennon.name" . }}-backup
   labels: {{- include "pennon.labels" . | nindent 4 }}
 spec:
   schedule: {{ quote .Values.backup.schedule }}
@@ -13,6 +13,7 @@ spec:
       # A stuck job would block all later ones.
       activeDeadlineSeconds: 1800
       template:
+        metadata: {{- include "pennon.jobMetadata" (list . "backup") | nindent 10 }}
         spec:
           restartPolicy: Never
           {{- include "pennon.pod" . | nindent 10 }}
@@ -26,7 +27,7 @@ spec:
               command: [bash, -c, {{ .Files.Get "files/backup.sh" | toJson }}]
               env:
                 {{- include "pennon.clientEnv" . | nindent 16 }}
-                - {name: PREFIX, value: {{ quote .Release.Name }}}
+                - {name: PREFIX, value: {{ include "pennon.name" . | quote }}}
                 - {name: KEEP, value: {{ quote .Values.backup.keep }}}
               # Verification loads the whole configuration, as a node does.
               resources: {{ toJson .Values.resources }}

@@ -1,19 +1,20 @@
-{{- if not (regexMatch "^[a-z][-a-z0-9]{0,39}$" .Release.Name) }}
-{{- fail "the release name is part of DNS names: use at most 40 lowercase letters, digits and hyphens, starting with a letter" }}
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,39}$" (include "pennon.name" .)) }}
+{{- fail "the release name is part of DNS names: use at most 40 lowercase letters, digits and hyphens, starting with a letter, or set fullnameOverride" }}
 {{- end }}
 {{- $domain := include "pennon.domain" . }}
 {{- $host := ternary "[::]" "0.0.0.0" (eq (toString .Values.ipFamily) "IPv6") }}
+{{- $loopback := ternary "[::1]" "127.0.0.1" (eq (toString .Values.ipFamily) "IPv6") }}
 {{- range $role, $replicas := dict "voter" .Values.voters "learner" .Values.learners }}
 {{- with $ }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}{{ if eq $role "learner" }}-learner{{ end }}
+  name: {{ include "pennon.name" . }}{{ if eq $role "learner" }}-learner{{ end }}
   labels: {{- include "pennon.labels" . | nindent 4 }}
 spec:
   replicas: {{ $replicas }}
-  serviceName: {{ .Release.Name }}-nodes
+  serviceName: {{ include "pennon.name" . }}-nodes
   # Nodes become ready only after they find each other.
   podManagementPolicy: Parallel
   # Lets clients reconnect before a rolling update stops the next pod.
@@ -28,6 +29,9 @@ spec:
       labels:
         {{- include "pennon.labels" . | nindent 8 }}
         app.kubernetes.io/component: {{ $role }}
+        {{- with omit (.Values.podLabels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "pennon.pod" . | nindent 6 }}
@@ -112,6 +116,10 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_REVISION
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['controller-revision-hash']"}}
+            - name: POD_MACHINE
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             # For the CLI in kubectl exec.
             {{- include "pennon.clientEnv" . | nindent 12 }}
             {{- $defaults := dict "PENNON_SHUTDOWN_DELAY" "5" }}
@@ -132,9 +140,10 @@ spec:
             - {name: peer, containerPort: 7500}
           # A new pod gets up to an hour to catch up. Until then it receives no traffic and holds back a rolling update.
           startupProbe:
-            httpGet: {scheme: HTTPS, port: api, path: /readyz}
+            exec:
+              command: [bash, -c, {{ .Files.Get "files/startup.sh" | toJson }}, startup, "https://{{ $loopback }}:7400/readyz"]
             periodSeconds: 2
-            timeoutSeconds: 2
+            timeoutSeconds: 5
             failureThreshold: 1800
           readinessProbe:
             httpGet: {scheme: HTTPS, port: api, path: {{ quote .Values.readinessPath }}}

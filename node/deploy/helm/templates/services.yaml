@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "pennon.name" . }}
   labels: {{- include "pennon.labels" . | nindent 4 }}
 spec:
   selector: {{- include "pennon.labels" . | nindent 4 }}
@@ -12,7 +12,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-nodes
+  name: {{ include "pennon.name" . }}-nodes
   labels: {{- include "pennon.labels" . | nindent 4 }}
 spec:
   clusterIP: None

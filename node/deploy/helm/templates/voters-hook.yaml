@@ -8,7 +8,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-{{ $name }}
+  name: {{ include "pennon.name" . }}-{{ $name }}
   labels: {{- include "pennon.labels" . | nindent 4 }}
   annotations:
     # Before the StatefulSet changes, so that pods lose their votes before they stop.
@@ -19,6 +19,7 @@ spec:
   # The script has its own deadline, which keeps the pod and its log. This one covers a pod that cannot start.
   activeDeadlineSeconds: {{ add .Values.hookDeadlineSeconds 50 }}
   template:
+    metadata: {{- include "pennon.jobMetadata" (list . "hook") | nindent 6 }}
     spec:
       restartPolicy: Never
       {{- include "pennon.pod" . | nindent 6 }}
@@ -30,11 +31,11 @@ spec:
             {{- include "pennon.clientEnv" . | nindent 12 }}
             - {name: HOOK, value: {{ $hooks }}}
             - {name: ALLOW_DEGRADED, value: {{ .Values.allowDegradedUpgrade | default false | quote }}}
-            - {name: STATEFULSET, value: {{ quote .Release.Name }}}
+            - {name: STATEFULSET, value: {{ include "pennon.name" . | quote }}}
             - {name: VOTERS, value: {{ quote .Values.voters }}}
             - {name: REMOVE_AFTER, value: {{ quote .Values.removeAfter }}}
             - {name: DEADLINE_SECONDS, value: {{ int .Values.hookDeadlineSeconds | quote }}}
-          resources:
-            requests: {cpu: 50m, memory: 64Mi}
+          {{- $default := pick (.Values.resources | default dict) "limits" | merge (dict "requests" (dict "cpu" "50m" "memory" "64Mi")) }}
+          resources: {{ .Values.hookResources | default $default | toJson }}
 {{- end }}
 {{- end }}
