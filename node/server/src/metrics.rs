@@ -18,7 +18,6 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
-use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
 use crate::peer::messages::SpaceReport;
@@ -182,10 +181,13 @@ impl Metrics {
         if let Some(member) = &sample.member {
             about.push(("cluster", member.replica.raft.cluster().to_string()));
         }
+        // Parsers of the classic text format refuse the type `info`.
+        let info = Family::<_, Gauge>::default();
+        info.get_or_create(&about).set(1);
         page.0.register(
-            "pennon_node",
+            "pennon_node_info",
             "Node name, release and cluster ID",
-            Info::new(about),
+            info,
         );
         let ready = sample.ready.into_iter();
         let ready = ready.map(|(purpose, is_ready)| ("for", purpose, truth(is_ready)));
