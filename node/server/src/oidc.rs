@@ -8,21 +8,19 @@ mod config;
 mod roles;
 #[cfg(test)]
 mod tests;
+mod tokens;
 
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use http::Request;
 use http::header::AUTHORIZATION;
-use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreIdToken, CoreProviderMetadata};
+use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreProviderMetadata};
 use openidconnect::{
-    AsyncHttpClient, AuthorizationCode, ClientSecret, CsrfToken, DiscoveryError, EndpointMaybeSet,
-    EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, Nonce, OAuth2TokenResponse,
-    PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, RequestTokenError, TokenResponse,
+    AsyncHttpClient, CsrfToken, DiscoveryError, HttpRequest, HttpResponse, Nonce,
+    PkceCodeChallenge, RedirectUrl,
 };
 use pennon_client::api;
 use serde_json::Value;
@@ -33,6 +31,7 @@ use self::claims::Claims;
 use self::config::Config;
 use self::roles::Roles;
 pub(crate) use self::roles::write_roles;
+use self::tokens::TokenClient;
 use crate::net::BoxFuture;
 use crate::outbound::{self, OutboundError, Sender, attempt, excerpt, explained};
 
@@ -44,15 +43,6 @@ const CONCURRENT_MAX: usize = 32;
 const SECRET_FIELDS: [&str; 3] = ["client_secret", "code", "code_verifier"];
 /// Anyone can make a sign-in fail, so only this many failures a minute are logged.
 const FAILURES_LOGGED_MAX: u32 = 60;
-
-type Client = CoreClient<
-    EndpointSet,
-    EndpointNotSet,
-    EndpointNotSet,
-    EndpointNotSet,
-    EndpointMaybeSet,
-    EndpointMaybeSet,
->;
 
 pub struct Provider {
     config: Config,
@@ -102,13 +92,21 @@ impl<'c> AsyncHttpClient<'c> for Provider {
             let fields = fields.filter(|(name, _)| SECRET_FIELDS.contains(name));
             let mut secrets = Vec::from_iter(fields.map(|(_, value)| value.to_owned()));
             secrets.extend(outbound::password(self.config.client_secret_file.as_ref()).ok());
+            let is_discovery = request.uri().path().ends_with("/openid-configuration");
             let response = attempt(
                 REQUEST_MAX,
                 self.sender.send(request.map(Bytes::from), RESPONSE_LEN_MAX),
             )
             .await
             .map_err(io::Error::other)?;
-            Ok(outbound::redacted(response, &secrets).map(Vec::from))
+            let mut response = outbound::redacted(response, &secrets).map(Vec::from);
+            if is_discovery
+                && response.status().is_success()
+                && let Some(used) = tokens::used_metadata(response.body())
+            {
+                *response.body_mut() = used;
+            }
+            Ok(response)
         })
     }
 }
@@ -164,7 +162,10 @@ impl Provider {
         })
     }
 
-    async fn client(&self, redirect: &str) -> Result<(Client, CoreProviderMetadata), SignInError> {
+    async fn prepare(
+        &self,
+        redirect: &str,
+    ) -> Result<(RedirectUrl, CoreProviderMetadata), SignInError> {
         let redirect = RedirectUrl::new(redirect.into())
             .map_err(|why| SignInError::Invalid(format!("redirect_uri: {why}")))?;
         let mut known = self.metadata.lock().await;
@@ -179,30 +180,21 @@ impl Provider {
             }
         };
         *known = Some((since, metadata.clone()));
-        let metadata = metadata.map_err(SignInError::Unavailable)?;
-        let secret = outbound::password(self.config.client_secret_file.as_ref())
-            .map_err(|why| SignInError::Unavailable(why.to_string()))?;
-        let secret = (!secret.is_empty()).then(|| ClientSecret::new(secret));
-        Ok((
-            CoreClient::from_provider_metadata(
-                metadata.clone(),
-                self.config.client_id.clone(),
-                secret,
-            )
-            .set_auth_type(self.config.auth_type(&metadata))
-            .set_redirect_uri(redirect),
-            metadata,
-        ))
+        Ok((redirect, metadata.map_err(SignInError::Unavailable)?))
     }
 
     pub(crate) async fn start(&self, redirect: &str) -> Result<api::SignInStarted, SignInError> {
-        let (client, metadata) = match self.client(redirect).await {
+        let (redirect, metadata) = match self.prepare(redirect).await {
             Ok(found) => found,
             Err(why) => {
                 self.log(&why).await;
                 return Err(why);
             }
         };
+        let scopes = self.config.scopes(&metadata);
+        let client =
+            CoreClient::from_provider_metadata(metadata, self.config.client_id.clone(), None)
+                .set_redirect_uri(redirect);
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let (url, state, nonce) = client
             .authorize_url(
@@ -210,7 +202,7 @@ impl Provider {
                 CsrfToken::new_random,
                 Nonce::new_random,
             )
-            .add_scopes(self.config.scopes(&metadata))
+            .add_scopes(scopes)
             .set_pkce_challenge(challenge)
             .url();
         Ok(build!(api::SignInStarted {
@@ -236,39 +228,39 @@ impl Provider {
             .turns
             .try_acquire()
             .map_err(|_| Unavailable("too many sign-ins at once".into()))?;
-        let (client, metadata) = self.client(&request.redirect_uri).await?;
+        let (_, metadata) = self.prepare(&request.redirect_uri).await?;
         if request
             .iss
-            .is_some_and(|issuer| issuer != **metadata.issuer())
+            .as_ref()
+            .is_some_and(|issuer| *issuer != **metadata.issuer())
         {
             return Err(Invalid("the response is from another issuer".into()));
         }
+        let client = TokenClient {
+            config: &self.config,
+            metadata: &metadata,
+            secret: outbound::password(self.config.client_secret_file.as_ref())
+                .map_err(|why| Unavailable(why.to_string()))?,
+        };
         let exchange = client
-            .exchange_code(AuthorizationCode::new(request.code))
-            .map_err(|why| Unavailable(explained(&why)))?;
-        let response = exchange
-            .set_pkce_verifier(PkceCodeVerifier::new(request.code_verifier))
-            .request_async(self)
-            .await
-            .map_err(|why| match why {
-                RequestTokenError::ServerResponse(refusal) => {
-                    let refusal = excerpt(refusal.to_string().as_bytes());
-                    Invalid(format!("the provider refused the code: {refusal}"))
-                }
-                // A body that has tokens is not quoted.
-                RequestTokenError::Parse(_, body) if !holds_tokens(&body) => {
-                    Unavailable(format!("the token endpoint returned: {}", excerpt(&body)))
-                }
-                why => Unavailable(one_line(&why)),
-            })?;
-        let token = response
-            .id_token()
+            .exchange(&request)
+            .map_err(|why| Unavailable(one_line(&*why)))?;
+        let tokens = self.tokens(exchange).await?;
+        let token = tokens["id_token"]
+            .as_str()
             .ok_or_else(|| Invalid("the provider returned no ID token".into()))?;
-        let (id, mut claims) = self.verify(&client, token, &Nonce::new(request.nonce))?;
+        let (id, claims) = client
+            .id_token(token, &Nonce::new(request.nonce))
+            .map_err(|why| Invalid(format!("invalid ID token: {}", one_line(&*why))))?;
+        let mut claims = Claims::new(claims);
         if self.needs_user_info(&claims)
             && let Some(url) = metadata.userinfo_endpoint()
         {
-            let asking = self.user_info(url, response.access_token().secret());
+            let asking = self.user_info(
+                &client,
+                url,
+                tokens["access_token"].as_str().unwrap_or_default(),
+            );
             match attempt(REQUEST_MAX, asking).await {
                 Ok(more) if more["sub"] == id => claims.add_user_info(more),
                 Ok(_) => return Err(Invalid("the user info is of another person".into())),
@@ -287,7 +279,12 @@ impl Provider {
         Ok(Person { id, name, roles })
     }
 
-    async fn user_info(&self, url: &str, token: &str) -> Result<Value, OutboundError> {
+    async fn user_info(
+        &self,
+        client: &TokenClient<'_>,
+        url: &str,
+        token: &str,
+    ) -> Result<Value, OutboundError> {
         let request = Request::get(url)
             .header(AUTHORIZATION, format!("Bearer {token}"))
             .body(Bytes::new())?;
@@ -297,30 +294,36 @@ impl Provider {
             let body = excerpt(response.body());
             return Err(format!("the user info endpoint returned {status}: {body}").into());
         }
-        Ok(serde_json::from_slice(response.body())?)
+        client
+            .user_info(response.body())
+            .map_err(|why| format!("invalid user info: {}", one_line(&*why)).into())
     }
 
-    /// Verifies the ID token's signature, issuer, audience, expiry and nonce. Returns its subject and claims.
-    fn verify(
-        &self,
-        client: &Client,
-        token: &CoreIdToken,
-        nonce: &Nonce,
-    ) -> Result<(String, Claims), SignInError> {
-        // The library's type has only the standard claims.
-        let payload: Value = (token.to_string().split('.').nth(1))
-            .and_then(|part| BASE64_URL_SAFE_NO_PAD.decode(part).ok())
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
-            .unwrap_or_default();
-        // Zitadel lists every client of the project. `azp` says which of them the token was issued to.
-        let is_ours = payload["azp"] == self.config.client_id.as_str();
-        let verifier = client
-            .id_token_verifier()
-            .set_other_audience_verifier_fn(move |_| is_ours);
-        let verified = token
-            .claims(&verifier, nonce)
-            .map_err(|why| SignInError::Invalid(format!("invalid ID token: {}", one_line(&why))))?;
-        Ok((verified.subject().to_string(), Claims::new(payload)))
+    /// The successful response of the token endpoint.
+    async fn tokens(&self, exchange: HttpRequest) -> Result<Value, SignInError> {
+        use SignInError::{Invalid, Unavailable};
+        let response = self
+            .call(exchange)
+            .await
+            .map_err(|why| Unavailable(one_line(&why)))?;
+        let (status, body) = (response.status(), response.body());
+        // Anything but JSON is quoted below.
+        let fields: Value = serde_json::from_slice(body).unwrap_or_default();
+        if status.is_success() && fields["access_token"].is_string() {
+            return Ok(fields);
+        }
+        if fields["error"].is_string() {
+            let parts = ["error", "error_description"].map(|name| fields[name].as_str());
+            let refusal = Vec::from_iter(parts.into_iter().flatten()).join(": ");
+            return Err(Invalid(format!(
+                "the provider refused the code: {}",
+                excerpt(refusal.as_bytes())
+            )));
+        }
+        Err(Unavailable(match holds_tokens(body) {
+            true => format!("the token endpoint returned {status} with an invalid body"),
+            false => format!("the token endpoint returned {status}: {}", excerpt(body)),
+        }))
     }
 
     /// Whether the ID token lacks something that roles depend on.

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-pub(super) const GOOGLE: &str = "https://accounts.google.com";
+const GOOGLE: &str = "https://accounts.google.com";
 
 /// The verified ID token, then the user info if that was requested. They are not merged, so that a verification stays
 /// with the address that it is about.

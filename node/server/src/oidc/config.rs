@@ -10,7 +10,6 @@ use openidconnect::{AuthType, ClientId, IssuerUrl, Scope};
 use pennon_evaluator::EnvironmentKey;
 use serde::Deserialize;
 
-use super::claims::GOOGLE;
 use super::roles::Roles;
 use crate::outbound::{OutboundError, toml_error};
 
@@ -96,23 +95,24 @@ impl Config {
             .ok_or("session must be a duration from 1s to 90d, such as 12h")?)
     }
 
-    /// The scopes besides `openid`. `groups` is not standard, and providers that lack it refuse the whole request.
+    /// The scopes besides `openid`. Many providers refuse the whole request for one that they lack.
     pub(super) fn scopes(&self, metadata: &CoreProviderMetadata) -> Vec<Scope> {
         if let Some(scopes) = &self.scopes {
             let scopes = scopes.iter().filter(|scope| *scope != "openid");
             return scopes.cloned().map(Scope::new).collect();
         }
-        let mut listed = metadata.scopes_supported().into_iter().flatten();
-        // Discovery may leave out a scope that works, as Okta's does. Keycloak, Entra ID and Google list all that they take.
-        let issuer = self.issuer.as_str();
-        let lists_all =
-            issuer.contains("/realms/") || issuer.ends_with("/v2.0") || issuer == GOOGLE;
-        let has_scope = !lists_all || listed.any(|scope| scope.as_str() == "groups");
-        let mut scopes = vec!["email", "profile"];
-        if has_scope && !self.groups.is_empty() {
-            scopes.push("groups");
+        // Okta leaves out scopes that work. It can have any domain, so its endpoint identifies it.
+        let path = metadata.authorization_endpoint().url().path();
+        let is_okta = path.starts_with("/oauth2/") && path.ends_with("/v1/authorize");
+        let listed = metadata
+            .scopes_supported()
+            .filter(|listed| !listed.is_empty() && !is_okta);
+        let mut scopes = Vec::from_iter(["email", "profile"].map(|name| Scope::new(name.into())));
+        if !self.groups.is_empty() {
+            scopes.push(Scope::new("groups".into()));
         }
-        Vec::from_iter(scopes.into_iter().map(|scope| Scope::new(scope.into())))
+        scopes.retain(|scope| listed.is_none_or(|listed| listed.contains(scope)));
+        scopes
     }
 
     pub(super) fn auth_type(&self, metadata: &CoreProviderMetadata) -> AuthType {

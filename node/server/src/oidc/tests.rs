@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Json, Response};
-use base64::prelude::BASE64_STANDARD;
+use base64::Engine;
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use http::{HeaderMap, StatusCode, Uri};
 use openidconnect::url::{Url, form_urlencoded};
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey};
@@ -25,6 +26,7 @@ const GROUP_ID: &str = "8f2b6c1e-5d0a-4c37-9b1f-3e7a2d94c6b0";
 struct Mock {
     /// What follows the host in the issuer.
     path: &'static str,
+    authorize: &'static str,
     /// Those of the discovery document.
     scopes: &'static str,
     methods: &'static [&'static str],
@@ -35,17 +37,23 @@ struct Mock {
     user_info: Value,
     /// Replaces the token endpoint with an error page that repeats the request.
     is_broken: bool,
+    signs_user_info: bool,
+    /// Makes a JWT of a header and claims, given these and the provider's signature.
+    seal: fn(&str, &str) -> String,
 }
 
 fn mock(token: Value) -> Mock {
     Mock {
         path: "",
+        authorize: "/authorize",
         scopes: "openid profile email offline_access",
         methods: &[BASIC, POST, "private_key_jwt"],
         method: BASIC,
         token,
         user_info: Value::Null,
         is_broken: false,
+        signs_user_info: false,
+        seal: |message, signature| format!("{message}.{signature}"),
     }
 }
 
@@ -68,13 +76,15 @@ impl Running {
         let Self { mock, origin, .. } = self;
         json!({
             "issuer": self.issuer(),
-            "authorization_endpoint": format!("{origin}/authorize"),
+            "authorization_endpoint": format!("{origin}{}", mock.authorize),
+            "op_policy_uri": "",
+            "claims_parameter_supported": "no",
             "token_endpoint": format!("{origin}/token"),
             "userinfo_endpoint": format!("{origin}/userinfo"),
             "jwks_uri": format!("{origin}/keys"),
             "response_types_supported": ["code", "id_token", "code id_token"],
             "subject_types_supported": ["public"],
-            "id_token_signing_alg_values_supported": ["RS256", "EdDSA"],
+            "id_token_signing_alg_values_supported": ["RS256", "EdDSA", "HS256", "none"],
             "scopes_supported": Vec::from_iter(mock.scopes.split_whitespace()),
             "token_endpoint_auth_methods_supported": mock.methods
         })
@@ -104,12 +114,16 @@ impl Running {
         for (name, value) in self.mock.token.as_object().unwrap() {
             claims[name] = value.clone();
         }
+        // Sign-in uses neither `expires_in` nor `scope`, whose types are wrong here.
+        Json(json!({"access_token": "opaque", "id_token": self.jwt(&claims), "expires_in": "3600", "scope": ["openid"]}))
+            .into_response()
+    }
+
+    fn jwt(&self, claims: &Value) -> String {
         let header = base64(r#"{"alg":"EdDSA","kid":"k","typ":"JWT"}"#);
         let signed = format!("{header}.{}", base64(claims.to_string()));
         let signature = base64(self.key.sign(signed.as_bytes()).unwrap());
-        let id_token = format!("{signed}.{signature}");
-        Json(json!({"access_token": "opaque", "token_type": "Bearer", "id_token": id_token}))
-            .into_response()
+        (self.mock.seal)(&signed, &signature)
     }
 }
 
@@ -122,6 +136,9 @@ async fn respond(
     let path = running.mock.path.trim_end_matches('/');
     let found = match url.path() {
         "/token" => return running.token(&headers, &body),
+        "/userinfo" if running.mock.signs_user_info => {
+            return running.jwt(&running.mock.user_info).into_response();
+        }
         "/userinfo" => running.mock.user_info.clone(),
         "/keys" => json!({"keys": [{
             "kty": "OKP", "crv": "Ed25519", "use": "sig", "kid": "k",
@@ -262,7 +279,8 @@ async fn entras_overage_is_explained() {
 /// In the code flow, Okta's ID token is thin.
 fn okta() -> Mock {
     Mock {
-        scopes: "openid email profile address phone offline_access groups",
+        authorize: "/oauth2/default/v1/authorize",
+        scopes: "openid email profile address phone offline_access",
         user_info: ada(json!({"sub": "u1", "updated_at": 1_700_000_000, "groups": ["platform"]})),
         ..mock(json!({"ver": 1, "amr": ["pwd"], "idp": "00o1", "email": "ada@example.com"}))
     }
@@ -356,10 +374,14 @@ async fn the_secret_is_posted_where_only_that_is_offered() {
 }
 
 #[tokio::test]
-async fn groups_are_requested_where_discovery_does_not_tell() {
-    for scopes in ["", "openid email profile"] {
+async fn default_scopes_follow_discovery() {
+    for (scopes, expected) in [
+        ("", "openid email profile groups"),
+        ("openid email phone profile", "openid email profile"),
+        ("openid groups email", "openid email groups"),
+    ] {
         let scopes = admits(&recipe("Set up"), Mock { scopes, ..member() }).await;
-        assert_eq!(scopes, "openid email profile groups");
+        assert_eq!(scopes, expected);
     }
     let settings = "scopes = ['openid', 'groups']\ngroups.platform.'*' = 'admin'";
     assert_eq!(admits(settings, member()).await, "openid groups");
@@ -406,5 +428,68 @@ async fn an_error_page_is_quoted_without_the_secret() {
             _ => "&client_secret=[redacted]&",
         };
         assert!(why.contains(secret) && !why.contains("s3cret"), "{why}");
+    }
+}
+
+#[tokio::test]
+async fn unused_claims_can_have_any_type() {
+    let token = ada(json!({
+        "groups": ["platform"], "amr": "pwd", "address": "Main Street", "phone_number": 5_550_100,
+        "updated_at": "1700000000", "locale": {"language": "en"}, "auth_time": "now", "acr": 1
+    }));
+    admits(&recipe("Set up"), mock(token)).await;
+}
+
+#[tokio::test]
+async fn user_info_can_be_signed() {
+    let signing = Mock {
+        signs_user_info: true,
+        ..okta()
+    };
+    admits(&recipe("Okta"), signing).await;
+}
+
+#[tokio::test]
+async fn the_verified_claims_must_be_right() {
+    for (token, expected) in [
+        (json!({"exp": 1_700_000_001}), "expired"),
+        (json!({"nonce": "other"}), "nonce mismatch"),
+        (json!({"nonce": null}), "missing nonce"),
+        (json!({"iss": "https://other.example"}), "issuer"),
+    ] {
+        let why = refusal(&recipe("Set up"), mock(token)).await;
+        assert!(
+            why.starts_with("invalid ID token") && why.contains(expected),
+            "{why}"
+        );
+    }
+}
+
+/// The same claims, signed with a shared secret under another algorithm's name.
+fn resealed(message: &str, algorithm: &str, secret: &str) -> String {
+    let header = base64(json!({"alg": algorithm}).to_string());
+    let message = format!("{header}.{}", message.split_once('.').unwrap().1);
+    let signature = base64(hmac_sha256::HMAC::mac(&message, secret));
+    format!("{message}.{signature}")
+}
+
+#[tokio::test]
+async fn the_client_secret_can_sign() {
+    let seal: fn(&str, &str) -> String = |message, _| resealed(message, "HS256", SECRET);
+    admits(&recipe("Set up"), Mock { seal, ..member() }).await;
+}
+
+#[tokio::test]
+async fn a_wrong_signature_is_refused() {
+    let seals: [fn(&str, &str) -> String; 5] = [
+        |message, _| format!("{message}.{}", base64([7; 64])),
+        |message, _| format!("{message}."),
+        |message, _| resealed(message, "HS256", "another secret"),
+        |message, _| resealed(message, "RS256", SECRET),
+        |message, _| resealed(message, "none", SECRET),
+    ];
+    for seal in seals {
+        let why = refusal(&recipe("Set up"), Mock { seal, ..member() }).await;
+        assert!(why.contains("verifies the signature"), "{why}");
     }
 }
