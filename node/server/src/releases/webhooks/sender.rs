@@ -36,6 +36,14 @@ fn plain_url(text: &str) -> Option<Uri> {
     is_plain.then_some(url)
 }
 
+/// The scheme, and the host with its port unless that is the scheme's default.
+fn origin(url: &Uri) -> Option<(&str, String)> {
+    let (scheme, authority) = (url.scheme_str()?, url.authority()?.as_str());
+    let default_port = if scheme == "https" { ":443" } else { ":80" };
+    let authority = authority.strip_suffix(default_port).unwrap_or(authority);
+    Some((scheme, authority.to_ascii_lowercase()))
+}
+
 /// A URL such as Slack's is itself a credential, and error pages repeat it, whole or in parts.
 fn secret_parts(url: &Uri) -> Vec<String> {
     let target = url.path_and_query().map_or("", |target| target.as_str());
@@ -104,7 +112,7 @@ impl Webhooks {
     pub(crate) fn check(&self, webhook: &Webhook) -> Result<(Uri, Vec<Vec<u8>>), Fault> {
         let covers = |prefix: &Uri, url: &Uri| {
             let rest = url.path().strip_prefix(prefix.path().trim_end_matches('/'));
-            (prefix.scheme(), prefix.authority()) == (url.scheme(), url.authority())
+            origin(prefix) == origin(url)
                 && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
         };
         let url = plain_url(&webhook.url)
@@ -215,6 +223,24 @@ mod tests {
             "/team",
         ] {
             assert!(!allows(url), "{url}");
+        }
+    }
+
+    #[test]
+    fn a_default_port_may_be_written_on_either_side() {
+        for (prefix, url, is_allowed) in [
+            ("https://a.example/", "https://a.example:443/x", true),
+            ("https://a.example:443/", "https://a.example/x", true),
+            ("http://a.example/", "http://a.example:80/x", true),
+            ("https://a.example/", "https://a.example:80/x", false),
+            ("http://a.example:443/", "https://a.example/x", false),
+        ] {
+            let webhook = build!(Webhook {
+                url: url.into(),
+                secret: format!("whsec_{}", "A".repeat(32))
+            });
+            let checked = Webhooks::new(&[prefix.into()]).unwrap().check(&webhook);
+            assert_eq!(checked.is_ok(), is_allowed, "{url} under {prefix}");
         }
     }
 
