@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 from kafka.broker import PASSWORD, Broker
 from rig.cluster import Cluster
 from rig.processes import until
@@ -23,6 +23,7 @@ TOPICS = {
     "wide": (60, None),
     "mutual": (3, None),
     "outage": (3, None),
+    "grown": (2, None),
 }
 ERRORS = {
     "untrusted": "certificate verify failed",
@@ -58,6 +59,7 @@ def cluster(broker):
         "quota": login | trust | {"user": "limited"},
         "limit": {"brokers": [broker.plain]},
         "tiny": {"brokers": [broker.plain]},
+        "grown": {"brokers": [broker.plain]},
         "wide": mutual | {"cert-file": "kafka.pem", "key-file": "kafka.pem"},
         "mutual": mutual
         | {"cert-file": "client.pem", "key-file": "pennon-tls/node.key"},
@@ -134,6 +136,17 @@ def test_sixty_partitions_share_a_connection_and_keep_their_keys(cluster, broker
     partitions = dict(records(broker, "wide"))
     # Where 0.2.0 puts them.
     assert [partitions[f"e-{n}"] for n in range(5)] == [20, 5, 38, 41, 4]
+
+
+def test_new_partitions_are_used_after_a_minute(cluster, broker, monkeypatch):
+    assert_drains(cluster, broker, "grown", 100)
+    admin = AdminClient({"bootstrap.servers": broker.plain})
+    admin.create_partitions([NewPartitions("grown", 6)])["grown"].result(60)
+    monkeypatch.setitem(TOPICS, "grown", (6, None))
+    time.sleep(61)
+    send(cluster, "grown", "later", [OUTCOME] * 200)
+    wait_for_sinks(cluster, "grown")
+    assert {partition for _, partition in records(broker, "grown")} == set(range(6))
 
 
 def test_a_client_certificate_is_accepted(cluster, broker):

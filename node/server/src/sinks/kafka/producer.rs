@@ -15,6 +15,8 @@ use super::{Config, batches};
 use crate::sinks::{SinkError, line};
 
 const CONNECT_MAX: Duration = Duration::from_secs(10);
+/// A connection counts the partitions once, so it is replaced after this time.
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(60);
 
 const PROPERTIES: [(&str, &str); 6] = [
     ("client.id", "pennon"),
@@ -39,6 +41,7 @@ struct Connection {
     last_error: LastError,
     topic: String,
     partitions: usize,
+    opened: Instant,
 }
 
 /// A request only times out. librdkafka reports the cause separately, such as a wrong password.
@@ -109,6 +112,7 @@ impl Config {
             last_error,
             topic,
             partitions,
+            opened: Instant::now(),
         })
     }
 }
@@ -139,6 +143,9 @@ impl Kafka {
         now_ms: u64,
     ) -> Result<Vec<&'a Event>, SinkError> {
         let mut kept = self.connection.lock().await;
+        if let Some(old) = kept.take_if(|one| one.opened.elapsed() >= CONNECTION_AGE_MAX) {
+            spawn_blocking(|| drop(old)).await?;
+        }
         let connection = match &mut *kept {
             Some(connection) => &*connection,
             empty => {
