@@ -179,11 +179,15 @@ impl Sender {
     }
 }
 
-fn credentials(headers: &HeaderMap) -> Vec<String> {
+/// The secrets among some headers. A value that begins with a scheme, such as `ApiKey`, also counts without it.
+pub(crate) fn credentials(headers: &HeaderMap) -> Vec<String> {
     let secret = headers
         .iter()
         .filter(|(name, value)| *name == AUTHORIZATION || value.is_sensitive());
-    secret.filter_map(|(_, value)| credential(value)).collect()
+    let mut found = Vec::from_iter(secret.filter_map(|(_, value)| credential(value)));
+    let bare = found.iter().filter_map(|text| text.split_once(' '));
+    found.extend(Vec::from_iter(bare.map(|(_, rest)| rest.to_owned())));
+    found
 }
 
 fn credential(value: &HeaderValue) -> Option<String> {
@@ -193,15 +197,20 @@ fn credential(value: &HeaderValue) -> Option<String> {
 }
 
 /// Error pages may repeat the request, and end up in messages and logs.
-pub(crate) fn redacted(mut response: Response<Bytes>, secrets: &[String]) -> Response<Bytes> {
-    if response.status().is_success() {
-        return response;
+pub(crate) fn redacted(response: Response<Bytes>, secrets: &[String]) -> Response<Bytes> {
+    match response.status().is_success() {
+        true => response,
+        false => response.map(|body| without(body, secrets)),
     }
+}
+
+pub(crate) fn without(mut body: Bytes, secrets: &[String]) -> Bytes {
     for secret in secrets.iter().filter(|one| one.len() >= SECRET_LEN_MIN) {
-        let text = String::from_utf8_lossy(response.body()).replace(secret, "[redacted]");
-        *response.body_mut() = text.into();
+        body = String::from_utf8_lossy(&body)
+            .replace(secret, "[redacted]")
+            .into();
     }
-    response
+    body
 }
 
 /// The start of an error body, as one printable line for a message or the log.
@@ -307,6 +316,13 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, OutboundErr
 /// Describes an error in a TOML file without quoting the line, which could hold a misplaced password.
 pub(crate) fn toml_error(text: &str, why: &toml::de::Error, message: &str) -> String {
     let before = text.bytes().take(why.span().unwrap_or_default().start);
+    // A message about a type quotes the value.
+    let message = match message.rsplit_once(", expected ") {
+        Some((_, expected)) if message.starts_with("invalid type") => {
+            format!("invalid type, expected {expected}")
+        }
+        _ => message.to_owned(),
+    };
     format!(
         "line {}: {message}",
         before.filter(|byte| *byte == b'\n').count() + 1

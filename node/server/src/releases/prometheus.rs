@@ -95,10 +95,9 @@ impl Prometheus {
         let mut headers = HeaderMap::new();
         for (name, value) in &self.config.headers {
             let invalid = || format!("invalid header {name:?}");
-            headers.insert(
-                HeaderName::try_from(name).map_err(|_| invalid())?,
-                HeaderValue::try_from(value).map_err(|_| invalid())?,
-            );
+            let mut value = HeaderValue::try_from(value).map_err(|_| invalid())?;
+            value.set_sensitive(true);
+            headers.insert(HeaderName::try_from(name).map_err(|_| invalid())?, value);
         }
         let credentials = match (user, password_file, token_file) {
             (None, None, None) => return Ok(headers),
@@ -124,7 +123,17 @@ impl Prometheus {
                 .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
                 .body(Bytes::from(body))?;
             request.headers_mut().extend(self.headers()?);
-            self.sender.send(request, RESPONSE_LEN_MAX).await
+            let secrets = outbound::credentials(request.headers());
+            let response = self.sender.send(request, RESPONSE_LEN_MAX).await?;
+            // A gateway can send its error page with 200.
+            Ok(
+                match str::from_utf8(response.body())
+                    .is_ok_and(|text| text.contains("\"resultType\""))
+                {
+                    true => response,
+                    false => response.map(|body| outbound::without(body, &secrets)),
+                },
+            )
         };
         attempt(WAIT_MAX, send).await
     }
@@ -154,6 +163,30 @@ mod tests {
         assert_eq!(basic[AUTHORIZATION], "Basic dTpzM2NyZXQ=");
     }
 
+    #[tokio::test]
+    async fn an_error_page_does_not_repeat_a_header() {
+        for status in [http::StatusCode::FORBIDDEN, http::StatusCode::OK] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let url = format!("http://{}", listener.local_addr().unwrap());
+            let page = move || async move { (status, "bad keys: first-key, second-key") };
+            let server = axum::serve(listener, axum::Router::new().fallback(page));
+            let server = tokio::spawn(server.into_future());
+            let headers = [
+                ("X-Key", "first-key"),
+                ("Authorization", "ApiKey second-key"),
+            ];
+            let headers = BTreeMap::from(headers.map(|(name, value)| (name.into(), value.into())));
+            let prometheus = Prometheus::open(Config {
+                url,
+                headers,
+                ..Config::default()
+            });
+            let response = prometheus.unwrap().query("up").await.unwrap();
+            assert_eq!(response.body(), "bad keys: [redacted], [redacted]");
+            server.abort();
+        }
+    }
+
     #[test]
     fn a_wrong_file_is_refused_without_quoting_a_secret() {
         for (text, expected) in [
@@ -162,6 +195,7 @@ mod tests {
             ("url='http://p'\nuser='u'", "either"),
             ("url='http://p'\ntoken-file='missing'", "cannot read"),
             ("url='http://p'\nca-file='secret'", "https"),
+            ("url='http://p'\nheaders='X-Key: hunter2'", "line 2"),
             (
                 "url='http://p'\n[headers]\nA=\"hunter2\\n\"",
                 "invalid header",
