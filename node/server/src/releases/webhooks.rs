@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use self::events::Entry;
+use self::events::{Entry, Format};
 use self::history::Continuity;
 pub use self::sender::Webhooks;
 use super::Integrations;
@@ -66,7 +66,7 @@ pub(crate) async fn test(
     let now_ms = core.replica.clock.unix_ms();
     let id = format!("msg_{}_test_{}_{now_ms}", core.cluster(), core.node());
     let event = events::test(key, actor, core.view().version().get(), now_ms);
-    let body = event.body(webhook.slack);
+    let body = event.body(Format::of(webhook));
     webhooks
         .send(webhook, &id, &body, now_ms, within.min(ATTEMPT_MAX))
         .await
@@ -123,7 +123,8 @@ impl Worker {
         if let Err(why) = self.core.sharing.store() {
             return Err(io::Error::other(why.to_string()));
         }
-        let read = move |changes: &_| history::page(changes, after, latest);
+        let format = self.format();
+        let read = move |changes: &_| history::page(changes, after, latest, format);
         let page = self.core.consult(read).await?;
         let continuity = continuity.get_or_insert_with(|| Continuity::after(after));
         if page.is_trimmed {
@@ -154,21 +155,25 @@ impl Worker {
         let others = Vec::from_iter(names.filter(|name| !events::sees(&self.webhook, name)));
         let mut events = crate::offload::in_place(|| events::of(lines, &self.webhook));
         for (_, event) in &mut events {
-            event.conceal(&others);
+            event.omit_source(&others);
         }
         let messages = events.into_iter().map(|(n, event)| Message {
             id: format!("msg_{}_{version}_{n}", self.core.cluster()),
             version,
-            body: event.body(self.webhook.slack).into(),
+            body: event.body(self.format()).into(),
             event: event.kind,
             audience: self.audience(),
         });
         messages.collect()
     }
 
+    fn format(&self) -> Format {
+        Format::of(&self.webhook)
+    }
+
     fn audience(&self) -> u64 {
         let filters = serde_json::json!([self.webhook.events, self.webhook.environments]);
-        xxh3_64_with_seed(filters.to_string().as_bytes(), self.webhook.slack.into())
+        xxh3_64_with_seed(filters.to_string().as_bytes(), self.format() as u64)
     }
 
     /// The body to send. After an edit of the filters or the format it is made again, and may no longer be wanted.
@@ -177,7 +182,8 @@ impl Worker {
             return Ok(Some(message.body.clone()));
         }
         let version = message.version;
-        let read = move |changes: &_| history::read(changes, version - 1, version);
+        let format = self.format();
+        let read = move |changes: &_| history::read(changes, version - 1, version, format);
         let lines = self.core.consult(read).await?;
         if lines.is_empty() {
             self.apply(QueueEvent::Gap(version));

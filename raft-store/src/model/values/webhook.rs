@@ -24,6 +24,9 @@ pub struct Webhook {
     /// Whether to send Slack messages instead of JSON events.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub slack: bool,
+    /// Whether to send Adaptive Cards for Microsoft Teams instead of JSON events.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub teams: bool,
     /// Only these groups of events: change, approval, rollout, pending or token. Default: all except token.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<String>,
@@ -38,6 +41,9 @@ pub struct Webhook {
 impl Webhook {
     /// The feature level from which every member can read it.
     pub fn feature_level(&self) -> u32 {
+        if self.teams {
+            return crate::model::level::TEAMS_WEBHOOKS;
+        }
         let is_newer = |group: &String| !Self::GROUPS.contains(&group.as_str());
         match self.previous_secret.is_some() || self.events.iter().any(is_newer) {
             true => crate::model::level::ANALYSIS,
@@ -55,6 +61,11 @@ impl Webhook {
 
 impl StoredValue for Webhook {
     fn check(&self) -> Result<(), Fault> {
+        require(
+            !(self.slack && self.teams),
+            "/teams",
+            "cannot be set together with slack",
+        )?;
         require(
             self.events
                 .iter()

@@ -33,6 +33,9 @@ pub enum WebhookVerb {
         /// Send Slack messages instead of JSON events
         #[arg(long)]
         slack: bool,
+        /// Send Adaptive Cards for Microsoft Teams instead of JSON events
+        #[arg(long, conflicts_with = "slack")]
+        teams: bool,
         /// Only these groups of events [default: all except token]
         #[arg(long, value_name = "GROUP,…", value_delimiter = ',', value_parser = PossibleValuesParser::new(Webhook::ALL_GROUPS))]
         events: Vec<String>,
@@ -159,6 +162,7 @@ impl WebhookVerb {
                 key,
                 destination,
                 slack,
+                teams,
                 events,
                 env,
                 why,
@@ -166,6 +170,7 @@ impl WebhookVerb {
                 let value = json!(build!(Webhook {
                     url: destination,
                     slack,
+                    teams,
                     events,
                     environments: env
                 }));

@@ -56,7 +56,7 @@ function delivery(key) {
 
 /** @param {Page} page */
 function creationForm(page) {
-  /** @type {{key?: string, url?: string, slack?: boolean, events: string[], environments: string[]}} */
+  /** @type {{key?: string, url?: string, slack?: boolean, teams?: boolean, events: string[], environments: string[]}} */
   const initial = { events: [], environments: [] };
   return keptForm('webhook', initial, ({ values, reset }) => form(
     async () => {
@@ -64,7 +64,7 @@ function creationForm(page) {
       if (await saveWithNewSecret(key, { url, ...fields }, 0, { title: `Create the webhook ${key}?`, label: 'Create' })) reset();
       await page.refresh();
     },
-    row(field('Key', values, 'key', KEY), field('URL', values, 'url', { required: true, type: 'url' }), option('Slack format', values, 'slack')),
+    row(field('Key', values, 'key', KEY), field('URL', values, 'url', { required: true, type: 'url' }), option('Slack format', values, 'slack'), option('Teams format', values, 'teams')),
     choices('Only these events (default: all except token)', [...DEFAULT_GROUPS, 'token'], values.events),
     choices('Only these environments', [...page.environments.keys()], values.environments),
     row(submit('Create webhook'), button('Discard', reset)),

@@ -1,27 +1,54 @@
-//! Turns the history lines of one version into the events of one webhook. They name objects and never carry their values.
+//! Turns the history lines of one version into the events of one webhook. JSON events name objects and never carry their
+//! values. Chat messages also have the lines of their diffs.
 //!
 //! A webhook with environments gets only the part of a change that is in those or is shared by all. Text that could
 //! describe the rest is withheld.
 
+use pennon_editing::present::diff;
 use pennon_evaluator::{Token, TokenId};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
-use pennon_raft_store::values::{PendingChange, PendingScope, StoredValue, Webhook};
+use pennon_raft_store::values::{PendingChange, PendingOp, PendingScope, StoredValue, Webhook};
 use serde_json::{Value, json};
 
 /// The objects that one event lists at most.
 const OBJECTS_MAX: usize = 100;
+/// The size of the diff in a chat message.
+const DIFF_LINES_MAX: usize = 10;
+const DIFF_LINE_CHARS_MAX: usize = 200;
+
+/// The numbers are part of the stored `audience` of a queued event.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Format {
+    Json = 0,
+    Slack = 1,
+    Teams = 2,
+}
+
+impl Format {
+    pub(super) fn of(webhook: &Webhook) -> Self {
+        match (webhook.slack, webhook.teams) {
+            (true, _) => Self::Slack,
+            (_, true) => Self::Teams,
+            _ => Self::Json,
+        }
+    }
+}
 
 /// A line of the history.
 pub(super) struct Entry {
     /// A deleted token has its last value, if the history still has that.
     pub(super) change: Change,
     pub(super) is_deleted: bool,
+    /// Empty unless the webhook is for a chat.
+    pub(super) diff: Vec<String>,
 }
 
 pub(super) struct Event {
     pub(super) kind: String,
     time_ms: u64,
     text: String,
+    /// The lines below the text of a chat message.
+    diff: Vec<String>,
     data: Value,
 }
 
@@ -186,6 +213,10 @@ fn applied(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
         kind: "change.applied".into(),
         time_ms: *time_ms,
         text,
+        diff: changed_lines(
+            set.iter()
+                .map(|line| (line.change.object.clone(), line.diff.clone())),
+        ),
         data: json!({
             "version": version,
             "actor": origin.actor,
@@ -196,6 +227,42 @@ fn applied(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
             "objects_total": set.len(),
         }),
     })
+}
+
+/// The start of what differs in some objects. Each after the first is named.
+fn changed_lines(diffs: impl Iterator<Item = (ObjectId, Vec<String>)>) -> Vec<String> {
+    let lines = diffs
+        .take(OBJECTS_MAX)
+        .enumerate()
+        .flat_map(|(at, (object, mut lines))| {
+            lines.retain(|line| !line.starts_with(' '));
+            let heading = (at > 0 && !lines.is_empty()).then(|| format!("{object}:"));
+            heading.into_iter().chain(lines)
+        });
+    let shown = lines
+        .take(DIFF_LINES_MAX + 1)
+        .enumerate()
+        .map(
+            |(at, line)| match line.char_indices().nth(DIFF_LINE_CHARS_MAX) {
+                _ if at == DIFF_LINES_MAX => "…".into(),
+                Some((end, _)) => format!("{}…", &line[..end]),
+                None => line,
+            },
+        );
+    shown.collect()
+}
+
+/// What the puts of a pending change would alter. The summary describes the other operations, and a rollout.
+fn proposed(change: &PendingChange) -> Vec<String> {
+    let puts = change
+        .writes
+        .iter()
+        .filter(|write| write.op == PendingOp::Put && change.rollout.is_none());
+    changed_lines(puts.filter_map(|write| {
+        let object = write.object()?;
+        let lines = diff::of(&object, &write.before, &write.value).lines;
+        Some((object, lines))
+    }))
 }
 
 /// One item for each new entry of a timeline; `None` if the webhook does not get it.
@@ -247,6 +314,12 @@ fn transitions(line: &Change, webhook: &Webhook) -> Vec<Option<Event>> {
             kind: format!("{group}.{}", event.event),
             time_ms: line.time_ms,
             text,
+            diff: match &*event.event {
+                "requested" | "scheduled" if Format::of(webhook) != Format::Json => {
+                    proposed(&change)
+                }
+                _ => Vec::new(),
+            },
             data: json!({
                 "version": line.version,
                 "actor": event.by,
@@ -307,6 +380,7 @@ fn token_changed(line: &Entry, webhook: &Webhook) -> Option<Event> {
         kind: format!("token.{verb}"),
         time_ms: line.change.time_ms,
         text,
+        diff: Vec::new(),
         data: json!({
             "version": line.change.version,
             "actor": origin.actor,
@@ -325,49 +399,46 @@ pub(super) fn test(key: &str, actor: &str, version: u64, time_ms: u64) -> Event 
         kind: "webhook.test".into(),
         time_ms,
         text: format!("{actor} tested the webhook {key}"),
+        diff: Vec::new(),
         data: json!({"version": version, "actor": actor, "webhook": key}),
     }
 }
 
-/// Replaces a name where it stands as a word.
-fn without(text: &str, name: &str) -> String {
-    let (mut kept, mut from) = (String::new(), 0);
-    for (at, _) in text.match_indices(name) {
-        let end = at + name.len();
-        if !text[..at].ends_with(char::is_alphanumeric)
-            && !text[end..].starts_with(char::is_alphanumeric)
-        {
-            kept.extend([&text[from..at], "[…]"]);
-            from = end;
-        }
-    }
-    kept + &text[from..]
-}
-
 impl Event {
-    /// Removes the names of these environments from free text, such as the default reason of a promotion.
-    pub(super) fn conceal(&mut self, environments: &[&str]) {
-        for field in ["reason", "detail", "name", "actor", "approved_by"] {
-            let Some(Value::String(text)) = self.data.get_mut(field) else {
-                continue;
-            };
-            let names = environments.iter();
-            let concealed = names.fold(text.clone(), |text, name| without(&text, name));
-            if concealed != *text {
-                self.text = self.text.replace(text.as_str(), &concealed);
-                *text = concealed;
+    /// Leaves these environments out of the default reason of a promotion. What a person wrote stays as it is.
+    pub(super) fn omit_source(&mut self, environments: &[&str]) {
+        for field in ["reason", "detail"] {
+            let reason = self.data[field].as_str().unwrap_or_default();
+            let start = reason.split(" (pending change ").next().unwrap_or(reason);
+            let source = start.strip_prefix("promote from ");
+            if source.is_some_and(|name| environments.contains(&name)) {
+                self.text = self.text.replace(start, "promote");
+                self.data[field] = reason.replace(start, "promote").into();
             }
         }
     }
 
-    pub(super) fn body(&self, is_slack: bool) -> String {
+    /// In a chat, users' text must not become a mention or a link.
+    pub(super) fn body(&self, format: Format) -> String {
         let time = jiff::Timestamp::from_millisecond(self.time_ms as i64).unwrap_or_default();
-        let body = match is_slack {
-            // Users' text must not become a mention or a link.
-            true => {
-                json!({"text": self.text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"), "mrkdwn": false})
+        let lines = [&self.text]
+            .into_iter()
+            .chain(&self.diff)
+            .map(String::as_str);
+        let body = match format {
+            Format::Json => {
+                json!({"type": self.kind, "timestamp": time.to_string(), "data": self.data})
             }
-            false => json!({"type": self.kind, "timestamp": time.to_string(), "data": self.data}),
+            Format::Slack => {
+                let text = Vec::from_iter(lines).join("\n");
+                json!({"text": text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"), "mrkdwn": false})
+            }
+            Format::Teams => {
+                // A TextBlock would be read as Markdown.
+                let block = |text| json!({"type": "RichTextBlock", "spacing": "None", "inlines": [{"type": "TextRun", "text": text}]});
+                let card = json!({"type": "AdaptiveCard", "version": "1.2", "body": Vec::from_iter(lines.map(block))});
+                json!({"type": "message", "attachments": [{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}]})
+            }
         };
         body.to_string()
     }

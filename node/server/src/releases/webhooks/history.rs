@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use pennon_editing::present::diff;
 use pennon_evaluator::Version;
-use pennon_raft_store::changes::Changes;
+use pennon_raft_store::changes::{Changes, Line};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::values::Webhook;
+use serde_json::Value;
 
-use super::events::{self, Entry};
+use super::events::{self, Entry, Format};
 
 /// Versions read at a time.
 const WINDOW: u64 = 64;
@@ -23,9 +25,9 @@ pub(super) struct Page {
 }
 
 /// Reads the next versions after `after`.
-pub(super) fn page(changes: &Changes, after: u64, latest: u64) -> io::Result<Page> {
+pub(super) fn page(changes: &Changes, after: u64, latest: u64, format: Format) -> io::Result<Page> {
     let mut until = latest.min(after + WINDOW);
-    let lines = read(changes, after, until)?;
+    let lines = read(changes, after, until, format)?;
     if lines.is_empty() && until < latest {
         until = end_of_gap(changes, until, latest)?;
     }
@@ -53,7 +55,12 @@ fn end_of_gap(changes: &Changes, after: u64, latest: u64) -> io::Result<u64> {
 }
 
 /// The lines of the versions after `after` up to `until`.
-pub(super) fn read(changes: &Changes, after: u64, until: u64) -> io::Result<Vec<Entry>> {
+pub(super) fn read(
+    changes: &Changes,
+    after: u64,
+    until: u64,
+    format: Format,
+) -> io::Result<Vec<Entry>> {
     let (mut lines, mut before) = (Vec::new(), Version::new(until + 1));
     while before.is_some_and(|before| before.get() > after + 1) {
         let page = changes.lines(None, before, (until - after) as usize)?;
@@ -69,6 +76,10 @@ pub(super) fn read(changes: &Changes, after: u64, until: u64) -> io::Result<Vec<
     let entries = lines.into_iter().map(|line| {
         let kind = line.change.object.stored_kind();
         let is_deleted = line.change.value.is_none() && !line.omits_value;
+        let diff = match format == Format::Json || is_deleted || kind.is_operational() {
+            true => Vec::new(),
+            false => diff_of(changes, &line)?,
+        };
         let mut change = match kind {
             Kind::Pending | Kind::Token => changes.resolve(line)?,
             _ => line.change,
@@ -76,9 +87,36 @@ pub(super) fn read(changes: &Changes, after: u64, until: u64) -> io::Result<Vec<
         if is_deleted && kind == Kind::Token {
             change.value = changes.replaced_by(&change)?.and_then(|last| last.value);
         }
-        Ok(Entry { change, is_deleted })
+        Ok(Entry {
+            change,
+            is_deleted,
+            diff,
+        })
     });
     entries.collect()
+}
+
+/// Empty if a value is large or no longer retained. Of new objects, only a policy affects anyone by itself.
+fn diff_of(changes: &Changes, line: &Line) -> io::Result<Vec<String>> {
+    let change = &line.change;
+    let value = |line: &Line| {
+        serde_json::from_str::<Value>(line.change.value.as_deref().filter(|_| !line.is_large())?)
+            .ok()
+    };
+    let before = match change.previous {
+        None => (change.object.stored_kind() == Kind::Policy).then_some(Value::Null),
+        Some(previous) => {
+            let older = changes.lines(Some(&change.object), Some(change.version), 1)?;
+            older
+                .first()
+                .filter(|one| one.change.version == previous)
+                .and_then(value)
+        }
+    };
+    let values = before.zip(value(line));
+    Ok(values.map_or_else(Vec::new, |(before, after)| {
+        diff::of(&change.object, &before, &after).lines
+    }))
 }
 
 /// Finds the changes that the limit per object has removed: a line then follows a version that was never read.

@@ -22,6 +22,7 @@ fn line(object: ObjectId, value: Value) -> Entry {
     Entry {
         change,
         is_deleted: false,
+        diff: Vec::new(),
     }
 }
 
@@ -60,7 +61,9 @@ fn webhook(environments: &[&str]) -> Webhook {
 fn in_staging(lines: &[Entry]) -> Vec<String> {
     let bodies = |environments| {
         let events = of(lines, &webhook(environments)).into_iter();
-        String::from_iter(events.flat_map(|(_, event)| [event.body(false), event.body(true)]))
+        String::from_iter(
+            events.flat_map(|(_, event)| [event.body(Format::Json), event.body(Format::Slack)]),
+        )
     };
     assert!(bodies(&[]).contains("production"));
     let filtered = bodies(&["staging"]);
@@ -176,7 +179,7 @@ fn token_events_have_no_hash() {
     assert_eq!(kinds, ["token.created", "token.changed", "token.revoked"]);
     for (_, event) in events {
         assert_eq!(event.data["name"], "production-api");
-        assert!(!(event.body(false) + &event.body(true)).contains("abab"));
+        assert!(!(event.body(Format::Json) + &event.body(Format::Slack)).contains("abab"));
     }
 }
 
@@ -215,14 +218,90 @@ fn a_line_that_follows_an_unread_version_reveals_a_gap() {
 }
 
 #[test]
-fn a_reason_or_an_actor_does_not_name_another_environment() {
-    let mut line = policy("staging");
-    line.change.origin.reason = Some("promote from prod; a good product".into());
-    line.change.origin.actor = "token/1 (prod-deploy)".into();
-    let (_, mut event) = of(&[line], &webhook(&["staging"])).remove(0);
-    event.conceal(&["prod"]);
-    assert_eq!(event.data["reason"], "promote from […]; a good product");
-    assert_eq!(event.data["actor"], "token/1 ([…]-deploy)");
-    assert!(event.text.starts_with("token/1 ([…]-deploy) created"));
-    assert!(event.text.ends_with("promote from […]; a good product"));
+fn only_the_default_reason_of_a_promotion_loses_another_environment() {
+    for (reason, expected) in [
+        ("promote from test", "promote"),
+        (
+            "promote from test (pending change 9)",
+            "promote (pending change 9)",
+        ),
+        ("promote from staging", "promote from staging"),
+        ("A/B test won", "A/B test won"),
+    ] {
+        let mut line = policy("staging");
+        line.change.origin.reason = Some(reason.into());
+        line.change.origin.actor = "ana@test.example".into();
+        let (_, mut event) = of(&[line], &webhook(&["staging"])).remove(0);
+        event.omit_source(&["test"]);
+        assert_eq!(event.data["reason"], expected);
+        assert_eq!(
+            event.text,
+            format!("ana@test.example created the policy f in staging (on): {expected}")
+        );
+    }
+}
+
+/// The body of the first event for a webhook of staging.
+fn body(lines: &[Entry], format: Format) -> Value {
+    let mut webhook = webhook(&["staging"]);
+    webhook.slack = format != Format::Json;
+    serde_json::from_str(&of(lines, &webhook)[0].1.body(format)).unwrap()
+}
+
+fn edited(environment: &str, diff: &[&str]) -> Entry {
+    let mut line = policy(environment);
+    line.change.origin.reason = None;
+    line.diff = diff.iter().map(|&one| one.into()).collect();
+    line
+}
+
+#[test]
+fn a_chat_message_has_the_changed_lines_of_its_environments() {
+    let lines = [
+        edited("production", &["+ hidden"]),
+        edited("staging", &["  same", "- old", "+ <new>"]),
+    ];
+    assert_eq!(
+        body(&lines, Format::Slack)["text"],
+        "ana created the policy f in staging (on)\n- old\n+ &lt;new&gt;"
+    );
+    assert!(!body(&lines, Format::Json).to_string().contains("old"));
+}
+
+#[test]
+fn a_request_for_approval_says_what_would_change() {
+    let serving = |variant| json!({"enabled": true, "default": {"variant": variant}});
+    let put = json!({"kind": "policy", "environment": "staging", "key": "f", "op": "put", "before": serving("off"), "value": serving("on")});
+    let line = pending("staging-9", &["staging"], json!([put]), "requested");
+    let text = body(&[line], Format::Slack)["text"].take();
+    assert!(
+        text.as_str()
+            .unwrap()
+            .ends_with("\n- Default: serve off\n+ Default: serve on"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_long_diff_is_cut() {
+    let long = "é".repeat(300);
+    let shown = changed_lines([(ObjectId::flag("f"), vec![long; 30])].into_iter());
+    assert_eq!((shown.len(), shown[0].chars().count()), (11, 201));
+    assert_eq!(shown[10], "…");
+}
+
+#[test]
+fn teams_gets_an_adaptive_card_of_plain_text() {
+    let message = body(&[edited("staging", &["+ [a](b)"])], Format::Teams);
+    let attachment = &message["attachments"][0];
+    assert_eq!(message["type"], "message");
+    assert_eq!(
+        attachment["contentType"],
+        "application/vnd.microsoft.card.adaptive"
+    );
+    assert_eq!(attachment["content"]["type"], "AdaptiveCard");
+    assert_eq!(
+        attachment["content"]["body"][1]["inlines"],
+        json!([{"type": "TextRun", "text": "+ [a](b)"}])
+    );
 }
