@@ -201,7 +201,21 @@ def test_narrowing_a_webhook_also_narrows_its_queue(tmp_path, receiver):
         until(lambda: len(undelivered(cluster)), 1)
         receiver.status = 200
         (text,) = until(receiver.delivered)
-    assert text.endswith(" the policy f in staging (on)")
+    assert text.splitlines()[0].endswith(" the policy f in staging (on)")
+
+
+def test_a_chat_message_says_what_changed(tmp_path, receiver):
+    receiver.status = 200
+    with Cluster(tmp_path, 1, f"--webhook-allow {receiver.url}") as cluster:
+        cluster.cli("env create test")
+        cluster.cli("flag create f")
+        cluster.cli("flag enable f -e production")
+        cluster.cli(f"webhook create chat {receiver.url} --slack -e production")
+        cluster.cli("flag rollout f on=25 -e production --reason", "A/B test won")
+        (text,) = until(receiver.delivered)
+    first, removed, added = text.splitlines()
+    assert first.endswith(": A/B test won")
+    assert removed == "- Default: serve on" and "25% on" in added
 
 
 @pytest.mark.parametrize("limit", [{"per_object": 1}, {"total": 4}])
@@ -242,7 +256,7 @@ def test_both_secrets_verify_during_a_rotation(tmp_path, receiver):
 
         writer = {"Authorization": f"Bearer {cluster.token('writer')}"}
         for path in ["audit?diff=lines", "webhooks/w", "webhooks/w/history"]:
-            assert first in str(cluster.call(path))
+            assert (first in str(cluster.call(path))) == (path == "webhooks/w")
             found = cluster.request("GET", f"/v1/{path}", headers=writer)
             assert "whsec_" not in str(found)
         assert "whsec_" not in cluster.cli("webhook list")
@@ -254,6 +268,20 @@ def test_both_secrets_verify_during_a_rotation(tmp_path, receiver):
         third = cluster.cli("webhook rotate-secret w --overlap 0s")
         cluster.cli("restore copy --yes")
         assert verifies(third) and not verifies(second)
+
+
+def test_previews_hide_a_secret_and_can_still_be_saved(tmp_path, receiver):
+    with Cluster(tmp_path, 1, f"--webhook-allow {receiver.url}") as cluster:
+        secret = cluster.cli(f"webhook create w {receiver.url}")
+        (listed,) = cluster.call("webhooks")["items"]
+        draft = {"object": {"kind": "webhook", "key": "w"}, "base": listed["value"]}
+        deletion = cluster.call("changes:preview", {"draft": draft})
+        version = cluster.call("changes", deletion["changes"])["version"]
+        undo = cluster.call("changes:preview", {"undo": {"version": version}})
+        cluster.call("changes", undo["changes"])
+        earlier = cluster.call(f"webhooks/w/history?at={listed['version']}")
+        assert "whsec_" not in str([listed, deletion, undo, earlier])
+        assert cluster.call("webhooks/w")["value"]["secret"] == secret
 
 
 def test_token_changes_are_events_on_request(tmp_path, receiver):

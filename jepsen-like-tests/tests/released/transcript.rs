@@ -31,6 +31,7 @@ impl Released {
                 v0_2::adapt(exchange);
             }
             remove_guard_reports(&mut exchange.response);
+            remove_credentials(&mut exchange.response);
         }
         exchanges
     }
@@ -75,6 +76,7 @@ impl Released {
         }
         let mut body = answer.json();
         remove_guard_reports(&mut body);
+        remove_credentials(&mut body);
         // After the last change come only versions without any, which depend on the release that starts the node.
         if let Some(delivered) = body.get_mut("delivered_version")
             && delivered.as_u64() >= Some(self.last_change())
@@ -119,6 +121,20 @@ fn remove_guard_reports(response: &mut Value) {
         }
         let timeline = change["timeline"].as_array_mut().unwrap();
         timeline.retain(|event| event["event"] != "blind");
+    }
+}
+
+/// Releases up to 0.3.0 showed the credentials of webhooks in lists and in the audit log.
+fn remove_credentials(response: &mut Value) {
+    let items = response.get_mut("items").and_then(Value::as_array_mut);
+    let items = items.into_iter().flatten().filter_map(Value::as_object_mut);
+    let values = items.flat_map(|item| item.values_mut());
+    for webhook in values.filter(|value| value["secret"].is_string()) {
+        webhook["secret"] = Value::Null;
+        webhook["previous_secret"] = Value::Null;
+        if webhook["slack"] == true {
+            webhook["url"] = Value::Null;
+        }
     }
 }
 

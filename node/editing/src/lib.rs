@@ -25,6 +25,7 @@ pub mod present;
 pub mod projects;
 pub mod releases;
 pub mod restore;
+pub mod secrets;
 pub mod stored;
 pub mod time;
 pub mod version;

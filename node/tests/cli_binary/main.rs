@@ -42,4 +42,5 @@ mod releases;
 mod replay;
 mod support;
 mod tokens;
+mod webhooks;
 mod yaml_comments;

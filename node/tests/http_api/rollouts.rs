@@ -258,6 +258,32 @@ async fn errors_that_a_guard_ignores_are_not_taken_for_no_errors() {
 }
 
 #[tokio::test]
+async fn a_limit_below_the_stored_events_warns() {
+    let (node, api) = cluster().await;
+    let admin = admin(&api).await;
+    admin
+        .create("/v1/metrics/m", json!({"kind": "count"}))
+        .await;
+    for batch in 0..15 {
+        let event = |n| json!({"id": format!("{batch}-{n}"), "subject_key": "u", "metric": "m"});
+        let events = json!({"events": Vec::from_iter((0..1_000).map(event))});
+        admin.post(&format!("{PROD}/events"), events).await.ok();
+    }
+    for (events, warns) in [(10_000, true), (20_000, false)] {
+        let put =
+            json!([{"op": "put", "kind": "retention", "key": "prod", "value": {"events": events}}]);
+        let review = admin.post("/v1/changes?dry_run=true", put).await;
+        assert_eq!(
+            review.text.contains("deletes-events"),
+            warns,
+            "{}",
+            review.text
+        );
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test]
 async fn evictions_from_before_a_rollout_do_not_hold_it() {
     let (node, api) = cluster().await;
     let admin = admin(&api).await;

@@ -22,6 +22,7 @@ use super::{EditError, Edited, draft, ids, invalid, note, notes, promote, rule_s
 use crate::caller::Caller;
 use crate::present::diff::{self, Outline};
 use crate::present::named;
+use crate::secrets;
 use crate::stored::{self, document};
 use crate::warnings::Naming;
 
@@ -214,8 +215,11 @@ impl Editor {
             Value::Null => "already exists",
             _ => "was changed by someone else during this edit",
         };
-        merge(base, value, &stored::value(&self.view, object))
-            .ok_or_else(|| EditError::Conflict(object.clone(), why))
+        // The result goes back to the caller, so it may have no secret that the caller did not send.
+        let [mut base, mut current] = [base.clone(), stored::value(&self.view, object)];
+        secrets::redact(object.stored_kind(), &mut base);
+        secrets::redact(object.stored_kind(), &mut current);
+        merge(&base, value, &current).ok_or_else(|| EditError::Conflict(object.clone(), why))
     }
 
     /// Changes the subject keys of a segment.

@@ -154,6 +154,11 @@ impl Outline {
             Kind::Policy => Policy::from_json(value).ok().map(Self::from),
             Kind::Segment => Segment::from_json(value).ok().map(Self::from),
             Kind::Experiment => ExperimentConfig::deserialize(value).ok().map(Self::from),
+            Kind::Webhook => {
+                let mut webhook = value.clone();
+                crate::secrets::redact(kind, &mut webhook);
+                Some(Self::of_fields(&webhook))
+            }
             _ => None,
         };
         document.unwrap_or_else(|| Self::of_fields(value))

@@ -86,8 +86,8 @@ impl DiffCommand {
             Some(version) => as_of(asking, place, version).await,
             None => asking.get(place).await.map(Side::of),
         };
-        let (after, missing) = Side::or_missing(after)?;
-        let before = match self.from {
+        let (mut after, missing) = Side::or_missing(after)?;
+        let mut before = match self.from {
             Some(version) => Side::or_missing(as_of(asking, place, version).await)?.0,
             None => match replaced(asking, place, self.to).await {
                 Err(failure) if missing.is_some() && failure.exit() == Exit::NotFound => {
@@ -96,6 +96,11 @@ impl DiffCommand {
                 found => found?,
             },
         };
+        if let Ok(kind) = place.kind.parse() {
+            for value in before.value.iter_mut().chain(&mut after.value) {
+                pennon_editing::secrets::redact(kind, value);
+            }
+        }
         match missing {
             Some(failure) if before.value.is_none() => Err(failure),
             _ => print(asking, place, &before, &after),

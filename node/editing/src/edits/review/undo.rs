@@ -86,7 +86,7 @@ impl Editor {
         let before = before.value().unwrap_or(&Value::Null);
         let current = stored::value(&self.view, object);
         let why = "has a later change to the same part, which must be undone first";
-        let merged = merge(&written.unwrap_or_default(), before, &current)
+        let mut merged = merge(&written.unwrap_or_default(), before, &current)
             .ok_or_else(|| EditError::Conflict(object.clone(), why))?;
         // Undoing a step would end the rollout and leave an earlier step without its guard.
         let is_altered = |owner: &managed::Owner| match [&current, &merged].map(Policy::from_json) {
@@ -95,6 +95,7 @@ impl Editor {
         };
         let rollout = managed::rollout(&self.view, object).filter(is_altered);
         refuse("a part that this would undo".into(), rollout.as_ref())?;
+        crate::secrets::redact(object.stored_kind(), &mut merged);
         Ok(merged)
     }
 

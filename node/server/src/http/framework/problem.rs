@@ -707,8 +707,11 @@ impl Problem {
         object: &ObjectId,
         expected: Expected,
         found: Option<Version>,
-        current: Option<api::Object>,
+        mut current: Option<api::Object>,
     ) -> Self {
+        if let Some(current) = &mut current {
+            pennon_editing::secrets::redact(object.stored_kind(), &mut current.value);
+        }
         let is = match found {
             Some(version) => format!("it is at version {version}"),
             None => "it does not exist".into(),

@@ -9,6 +9,7 @@
 use std::io;
 
 use pennon_client::api;
+use pennon_editing::secrets::redact;
 use pennon_evaluator::{Setting, Version};
 use pennon_raft_store::changes::{Changes, Line};
 use pennon_raft_store::command::{Change, ObjectId};
@@ -130,9 +131,16 @@ impl Values {
             .filter_map(|change| change.value.as_deref())
             .map(str::len)
             .sum::<usize>();
+        let (mut before, mut after) = (before(&change, older.as_ref()), value(&change));
+        if let api::Replaced::Value(before) = &mut before {
+            redact(change.object.stored_kind(), before);
+        }
+        if let Some(after) = &mut after {
+            redact(change.object.stored_kind(), after);
+        }
         Ok(Shown {
-            before: before(&change, older.as_ref()),
-            after: value(&change),
+            before,
+            after,
             change,
             omitted: None,
         })
@@ -276,7 +284,10 @@ impl AsOf {
 
     fn answer(self, object: &ObjectId, at: Version) -> Result<(Version, api::Object), Problem> {
         match self {
-            Self::There(version, value) => Ok((version, value)),
+            Self::There(version, mut found) => {
+                redact(object.stored_kind(), &mut found.value);
+                Ok((version, found))
+            }
             absent => Err(absent.problem(object, at)),
         }
     }

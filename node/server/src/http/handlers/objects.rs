@@ -1,7 +1,7 @@
 //! What all resources of ground state have in common: how an object and a list look, and how one
 //! is read, written and deleted.
 //!
-//! What must hold: `value` is shown as it was written; a page is a range of keys at one version,
+//! What must hold: `value` is shown as it was written, except for the secrets in a list of webhooks; a page is a range of keys at one version,
 //! and `next` is there exactly when there is more.
 
 use std::fmt::Write as _;
@@ -22,6 +22,7 @@ use serde_json::Value;
 use super::{compat, write};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
+use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency};
 
@@ -156,12 +157,18 @@ fn page<'a>(
         if last.is_some() {
             text.push(',');
         }
-        let trimmed = trims_rollouts.then(|| compat::listed_rollout(object));
-        write_object(
-            &mut text,
-            id.key(),
-            trimmed.flatten().as_ref().unwrap_or(object),
-        );
+        if id.stored_kind() == Kind::Webhook {
+            let mut webhook = shown(id.key(), object);
+            pennon_editing::secrets::redact(Kind::Webhook, &mut webhook.value);
+            text += &json::text(&webhook);
+        } else {
+            let trimmed = trims_rollouts.then(|| compat::listed_rollout(object));
+            write_object(
+                &mut text,
+                id.key(),
+                trimmed.flatten().as_ref().unwrap_or(object),
+            );
+        }
         last = Some(id.key());
     }
     let _ = write!(text, "],\"version\":{}", view.version());
@@ -269,7 +276,6 @@ pub(crate) fn time(ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::framework::json;
     use pennon_evaluator::Version;
 
     #[test]

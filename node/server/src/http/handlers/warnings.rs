@@ -15,8 +15,8 @@ use pennon_evaluator::{Code, Version, document};
 use pennon_raft_store::command::{Kind, ObjectId, WriteResult};
 use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::machine::View;
-use pennon_raft_store::plan::{Operation, Request};
-use pennon_raft_store::values::{PendingChange, PendingOp};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
+use pennon_raft_store::values::{EventRetention, PendingChange, PendingOp, StoredValue};
 
 use crate::auth::Caller;
 use crate::core::Core;
@@ -55,6 +55,25 @@ pub(super) fn events_deleted_by(core: &Core, change: &PendingChange) -> Vec<Warn
         .iter()
         .filter(|one| one.op == PendingOp::Delete);
     Vec::from_iter(deletions.filter_map(|one| deleted_events(core, &one.object()?)))
+}
+
+/// Warns if this write lowers an environment's event limit below what it has stored.
+pub(super) fn evicted_events(core: &Core, write: &RequestedWrite) -> Option<Warning> {
+    let given = match (write.object.stored_kind(), &write.operation) {
+        (Kind::Retention, Operation::Put(text)) => EventRetention::parse(text).ok()?.events,
+        (Kind::Retention, Operation::Delete) => None,
+        _ => return None,
+    };
+    let environment = write.object.key();
+    let store = core.exposures().store().ok()?;
+    let usage = store.usage(environment);
+    let limit = given.unwrap_or(store.default_budget().events);
+    (limit < usage.budget.events && limit < usage.retained).then(|| {
+        Code::DeletesEvents.warning(format!(
+            "{environment} has {} events, and a limit of {limit} evicts whole periods, which can be all of them; no backup restores them",
+            usage.retained
+        ))
+    })
 }
 
 /// A change set on its way to the leader.

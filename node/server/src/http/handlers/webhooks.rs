@@ -1,19 +1,54 @@
 //! The delivery of webhooks over HTTP. Their settings are ordinary objects.
 
 use pennon_client::api;
-use pennon_raft_store::command::Refusal;
+use pennon_editing::secrets;
+use pennon_evaluator::Fault;
+use pennon_raft_store::command::{Kind, Refusal};
 use pennon_raft_store::level::ANALYSIS;
+use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::Webhook;
+use serde_json::Value;
 
 use super::pending::find;
-use super::{preview, write};
+use super::{history, preview, write};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
+use crate::http::framework::read::{self, Consistency};
 use crate::releases::webhooks;
 use crate::webhook_queues::queue::{DeliveryState, QueueCommand};
 use crate::webhook_queues::{CommandError, QueueId};
+
+/// The most changes of one object that the history can keep.
+const HISTORY_MAX: usize = 10_000;
+
+/// Puts back the secrets of a webhook that was read from a list, the history or the preview of an undo.
+pub(super) async fn restore_secrets(
+    call: &Call,
+    write: &mut RequestedWrite,
+) -> Result<(), Problem> {
+    let (Kind::Webhook, Operation::Put(text)) = (write.object.stored_kind(), &mut write.operation)
+    else {
+        return Ok(());
+    };
+    if !text.contains(secrets::REDACTED) {
+        return Ok(());
+    }
+    let view = read::global(call, Consistency::Linearizable).await?.view;
+    let changes = call.core()?.history(&write.object, None, HISTORY_MAX).await;
+    let changes = changes.map_err(|why| Problem::unread(&why))?;
+    let mut stored = vec![pennon_editing::stored::value(&view, &write.object)];
+    stored.extend(changes.iter().filter_map(history::value));
+    let mut webhook: Value = json::parse(text.as_bytes())?;
+    secrets::restore(&mut webhook, &stored).map_err(|field| {
+        let message =
+            "is redacted, and the history of this webhook does not have it; give the value itself";
+        Problem::faults(&[Fault::new(format!("/{field}"), message)])
+    })?;
+    *text = webhook.to_string().into();
+    Ok(())
+}
 
 pub(crate) async fn status(call: Call) -> Result<Answer, Problem> {
     let (read, object, _, webhook) = find::<Webhook>(&call).await?;

@@ -20,8 +20,8 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::receipts;
-use super::warnings::{Review, deleted_events};
-use super::{kill_switch, objects, pending, preview, shape};
+use super::warnings::{Review, deleted_events, evicted_events};
+use super::{kill_switch, objects, pending, preview, shape, webhooks};
 use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::framework::access;
@@ -131,13 +131,16 @@ pub(crate) async fn submit(
 /// As [`submit`]. `notes` join the warnings, also those of a dry run.
 pub(crate) async fn submit_noting(
     call: &Call,
-    writes: Vec<RequestedWrite>,
+    mut writes: Vec<RequestedWrite>,
     onto: Option<Digest>,
     in_list: bool,
     notes: Vec<Warning>,
 ) -> Result<Submitted, Problem> {
     let (core, deadline) = (call.core()?, Instant::now() + timeout(call)?);
     let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
+    for write in &mut writes {
+        webhooks::restore_secrets(call, write).await?;
+    }
     check(call, &writes, in_list).await?;
     if pending::is_deferred(call) {
         return match onto {
@@ -154,7 +157,10 @@ pub(crate) async fn submit_noting(
         .iter()
         .filter(|write| write.operation == Operation::Delete);
     let deleted = deletions.filter_map(|write| deleted_events(core, &write.object));
-    let notes = Vec::from_iter(deleted.chain(notes));
+    let evicted = writes
+        .iter()
+        .filter_map(|write| evicted_events(core, write));
+    let notes = Vec::from_iter(deleted.chain(evicted).chain(notes));
     let mut request = Request::new(writes, origin(call)?);
     request.onto = onto;
     if onto.is_some() {

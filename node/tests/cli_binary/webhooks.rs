@@ -1,0 +1,69 @@
+//! Which commands show the secrets of a webhook, and that those which do not can still restore them.
+
+use serde_json::{Value, json};
+
+use crate::support::{Held, Single};
+
+const PATH: &str = "T0PSECRET";
+
+/// A node with the Slack webhook `chat`, and that webhook as it was created. It has been rotated since.
+fn rotated(receiver: &Held) -> (Single, Value) {
+    let url = format!("http://{}/", receiver.address);
+    let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);
+    let node = crate::import::at_current_level(node);
+    node.run(&format!("webhook create chat {url}{PATH} --slack"))
+        .exits(0);
+    let created = stored(&node);
+    node.run("webhook rotate-secret chat").exits(0);
+    (node, created)
+}
+
+fn stored(node: &Single) -> Value {
+    node.run("webhook get chat -o json").exits(0).json()
+}
+
+#[test]
+fn only_get_shows_secrets() {
+    let receiver = Held::any();
+    let (node, _) = rotated(&receiver);
+    node.run("webhook get chat").prints("whsec_").prints(PATH);
+    for line in [
+        "audit",
+        "webhook list",
+        "webhook history chat",
+        "webhook diff chat",
+        "webhook delete chat --dry-run",
+        "webhook rotate-secret chat --dry-run",
+        "webhook delete chat --if-version 1",
+    ] {
+        let said = [line, &format!("{line} -o json")].map(|line| node.run(line));
+        let text = String::from_iter(said.into_iter().flat_map(|one| [one.out, one.err]));
+        assert!(text.contains("[redacted "), "{line}: {text}");
+        assert!(
+            !text.contains("whsec_") && !text.contains(PATH),
+            "{line}: {text}"
+        );
+    }
+}
+
+#[test]
+fn undo_restores_the_secrets_of_a_deleted_webhook() {
+    let receiver = Held::any();
+    let (node, created) = rotated(&receiver);
+    node.run("webhook delete chat").exits(0);
+    node.run(&format!("webhook undo chat --to {}", created["version"]))
+        .exits(0);
+    let restored = stored(&node);
+    for field in ["url", "secret", "previous_secret"] {
+        assert_eq!(restored["value"][field], created["value"][field]);
+    }
+}
+
+#[test]
+fn an_unknown_placeholder_is_refused() {
+    let receiver = Held::any();
+    let (node, created) = rotated(&receiver);
+    let value = json!({"url": created["value"]["url"], "secret": "[redacted 00000000]"});
+    node.run_with("webhook put chat --value", &[&value.to_string()])
+        .complains("the history of this webhook does not have it");
+}
