@@ -23,6 +23,14 @@ groups:
           summary: "{{ $labels.job }} has no quorum and accepts no writes"
           runbook: docs/runbook.md#pennonquorumlost
 
+      - alert: PennonWritesStalled
+        expr: pennon_log_uncommitted_seconds > 3 and on (job, instance) pennon:in_quorum
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has committed no write for {{ $value | humanizeDuration }}"
+          runbook: docs/runbook.md#pennonwritesstalled
+
       - alert: PennonSplitCluster
         expr: count by (job) (count by (job, cluster) (pennon_node_info{cluster!=""})) > 1
         for: 1m
@@ -74,6 +82,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is stale or has not joined the cluster"
           runbook: docs/runbook.md#pennonnodenotready
+
+      - alert: PennonMemberStale
+        expr: min by (job, member) (pennon_member_stale and on (job, instance) pennon:in_quorum) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} serves an old state"
+          runbook: docs/runbook.md#pennonmemberstale
 
       - alert: PennonMemberLagging
         expr: min by (job, member) (pennon_member_lag_versions and on (job, instance) pennon:in_quorum) > 100
@@ -164,6 +180,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }} rejects {{ $labels.operation }} requests with status 429"
           runbook: docs/runbook.md#pennonratelimited
+
+      - alert: PennonEventsRefused
+        expr: max_over_time(pennon_events_refused_seconds[1m]) > 3 and on (job) pennon:in_quorum
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses events"
+          runbook: docs/runbook.md#pennoneventsrefused
 
       - alert: PennonSinkStalled
         expr: max by (job, sink, environment) (pennon_sink_stalled_seconds and on (job, instance) pennon:in_quorum) > 10

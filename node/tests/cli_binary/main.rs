@@ -38,6 +38,7 @@ mod nodes;
 mod outputs;
 mod projects;
 mod readme;
+mod recovery;
 mod releases;
 mod replay;
 mod support;

@@ -196,14 +196,19 @@ impl Three {
         }
     }
 
+    pub(crate) fn data(&self, n: u16) -> std::path::PathBuf {
+        self.directory.path().join(format!("n{}", n + 1))
+    }
+
     pub(crate) fn start(&self, n: u16) -> Process {
+        self.start_on(n, &self.data(n))
+    }
+
+    pub(crate) fn start_on(&self, n: u16, data: &Path) -> Process {
         let peer = |n: u16| format!("127.0.0.1:{}", self.ports.first + 3 + n);
         let join = [peer(0), peer(1), peer(2)].join(",");
         let name = format!("n{}", n + 1);
-        let (data, listen) = (
-            self.directory.path().join(&name),
-            format!("127.0.0.1:{}", self.ports.first + n),
-        );
+        let listen = format!("127.0.0.1:{}", self.ports.first + n);
         let args = [
             "--name",
             &name,
@@ -216,7 +221,7 @@ impl Three {
             "--expect",
             "3",
         ];
-        Process::start(&serve(&data, &args), &[])
+        Process::start(&serve(data, &args), &[])
     }
 
     pub(crate) fn url(&self, n: u16) -> String {

@@ -68,7 +68,7 @@ pub(super) async fn members(cluster: &Cluster, expected: &str) {
     panic!("members are {found}, not {expected}");
 }
 
-async fn three() -> Cluster {
+pub(super) async fn three() -> Cluster {
     let mut cluster = Cluster::start(0).await;
     cluster.disks = (0..5).map(|_| MemoryDisk::new()).collect();
     cluster.nodes = (0..5).map(|_| None).collect();

@@ -15,6 +15,7 @@ mod ended;
 mod event_budgets;
 mod event_loss;
 mod exposures;
+mod fencing;
 mod full_disk;
 mod healed;
 mod history;
@@ -31,6 +32,7 @@ mod schedules;
 mod slow_disk;
 mod stalled;
 mod succession;
+mod worst_day;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};

@@ -62,7 +62,7 @@ async fn history_of(core: &Core) -> Vec<Change> {
     core.history(&policy, None, 100).await.unwrap()
 }
 
-async fn client_of(cluster: &Cluster) -> Client {
+pub(crate) async fn client_of(cluster: &Cluster) -> Client {
     Client::builder((0..3).map(|at| format!("http://{}", api(at))))
         .environment("production")
         .stale_policy(StalePolicy::ServeLastGood)
