@@ -1,4 +1,4 @@
-//! A change of members takes two steps, and a leader may be gone at any moment of it.
+//! A leader may be gone at any moment of a change of members.
 
 use pennon_raft_store::raft::{Change, MemberChange, Status, Vote};
 
@@ -7,11 +7,11 @@ use super::*;
 
 /// The first of them pass in no time, the others in a millisecond.
 const TURNS_AT_ONCE: usize = 4;
-/// Both steps reach everybody in fewer.
+/// The change reaches everybody in fewer.
 const TURNS_MAX: usize = 20;
 
 /// Has the leader give a member of four a vote or take it, cuts the leader off after it and the others have had
-/// so many turns, and returns how many of its steps those who are left have.
+/// so many turns, and returns how many entries of it those who are left have.
 async fn leader_gone_after(turns: usize, change: MemberChange) -> u64 {
     let (mut cluster, leader, first, edge) = learners::with_learner().await;
     let id = edge.node();
@@ -58,6 +58,13 @@ async fn leader_gone_after(turns: usize, change: MemberChange) -> u64 {
         let settled = tokio::time::timeout(WITHIN, settled).await;
         settled.expect("a change is ended").unwrap();
     }
+    if change == MemberChange::Remove && steps > 0 {
+        let members = next.status().members;
+        assert!(
+            members.iter().all(|one| one.id != id),
+            "it remains as a learner"
+        );
+    }
     // Asking again is how a person makes sure.
     if (vote(&next) == Vote::Voter) != wanted {
         let again = next.change_member(id, change.clone(), WITHIN).await;
@@ -82,12 +89,12 @@ async fn sweep(change: MemberChange) {
     let mut steps = Vec::new();
     for turns in 0..TURNS_MAX {
         steps.push(leader_gone_after(turns, change.clone()).await);
-        if steps.last() == Some(&2) {
+        if steps.last() == Some(&1) {
             break;
         }
     }
     steps.dedup();
-    assert_eq!(steps, [0, 1, 2]);
+    assert_eq!(steps, [0, 1]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -116,7 +116,9 @@ pub async fn run(command: ClusterCommand, asking: Asking) -> Result<(), Failure>
         ClusterCommand::Demote(MemberArgs { member, dry }) => {
             change(&asking, dry, ops::DemoteMember::new(&member)).await
         }
-        ClusterCommand::Remove(MemberArgs { member, dry }) => remove(&asking, dry, &member).await,
+        ClusterCommand::Remove(MemberArgs { member, dry }) => {
+            change(&asking, dry, ops::RemoveMember::new(&member)).await
+        }
         ClusterCommand::Add(args) => {
             let dry = args.joining.dry;
             caught_up(&asking, &args.member, &args.joining).await?;
@@ -171,31 +173,7 @@ async fn replace(asking: &Asking, args: &ReplaceArgs) -> Result<(), Failure> {
         }
         change(asking, dry, ops::PromoteMember::new(&args.new)).await?;
     }
-    remove(asking, dry, &args.old).await
-}
-
-/// A leader that fails during a removal leaves the member as a learner, so the removal is repeated with the next leader.
-async fn remove(asking: &Asking, dry: DryRunArgs, member: &str) -> Result<(), Failure> {
-    let attempt = || change(asking, dry, ops::RemoveMember::new(member));
-    let unknown = match attempt().await {
-        Err(failure) if failure.exit() == Exit::OutcomeUnknown => failure,
-        done => return done,
-    };
-    let deadline = tokio::time::Instant::now() + asking.timeout;
-    while tokio::time::Instant::now() < deadline {
-        tokio::time::sleep(LOOK_PAUSE).await;
-        match attempt().await {
-            Err(failure) if failure.exit() == Exit::NotFound => {
-                let removed = json!({"name": member, "role": "removed"});
-                return asking
-                    .terminal
-                    .result(&removed, format!("{} was removed", shown(member)));
-            }
-            Err(_) => {}
-            Ok(()) => return Ok(()),
-        }
-    }
-    Err(unknown)
+    change(asking, dry, ops::RemoveMember::new(&args.old)).await
 }
 
 /// Waits until a member is there and has what the others have; says how far it is.

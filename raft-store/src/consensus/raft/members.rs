@@ -1,4 +1,6 @@
-//! Members: their part in decisions, and changes of it, which take two steps.
+//! Members: their part in decisions, and changes of it.
+//!
+//! A change of one voter is one entry. A leader of 0.3.0 takes two steps, through a joint configuration.
 //!
 //! What must hold: one change at a time through a node; nobody is called a voter, or none, for sure before
 //! that is committed; a change goes on when whoever asked for it gives up.
@@ -13,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedMutexGuard;
 
 use super::{Member, ProposeError, Raft, Role, Status, propose_error, status};
-use crate::consensus::types::TypeConfig;
+use crate::consensus::types::{TypeConfig, log_id};
 
 /// Whether a node is a member, by one membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -198,7 +200,7 @@ impl Raft {
         }
     }
 
-    /// Runs by itself, so that who gives up waiting does not leave a change without its second step.
+    /// Runs by itself, so that it keeps the turn when its caller gives up.
     async fn change_members(
         &self,
         turn: &Turn,
@@ -208,9 +210,21 @@ impl Raft {
         let (inner, turn, mut statuses) = (self.inner.clone(), turn.clone(), self.statuses());
         let changing = tokio::spawn(async move {
             let known = || *inner.metrics().borrow_watched().membership_config.log_id();
+            // A leader must commit an entry of its own term first, or two changes could have disjoint majorities.
+            let is_established = |now: &RaftMetrics<TypeConfig>| {
+                !now.state.is_leader()
+                    || now
+                        .last_applied
+                        .is_some_and(|id| log_id(&id).term == now.current_term)
+            };
+            // It fails when the core has stopped, and then so does the change.
+            let _ = inner
+                .wait(None)
+                .metrics(is_established, "first commit")
+                .await;
             let before = known();
             let changed = inner.change_membership(change, keep).await;
-            // Voters are changed in two steps, and what this leader began the next one ends.
+            // What this leader has appended, the next one may commit.
             let is_begun = known() != before;
             if let Ok(done) = &changed {
                 // Who is told of it finds it in the status.

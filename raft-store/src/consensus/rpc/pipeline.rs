@@ -323,6 +323,7 @@ mod tests {
         assert_eq!(node.waiting(), [4, 3]);
         node.answer(0, OK);
         assert_eq!(next(&mut answers), Some(4));
+        assert_eq!(next(&mut answers), None);
         assert_eq!(node.waiting(), [3, 6]);
         node.answer(0, OK);
         assert_eq!(

@@ -3,8 +3,8 @@
 use openraft::EntryPayload;
 
 use super::*;
-use crate::consensus::raft::{Raft, RaftOptions, RaftParts};
-use crate::consensus::types::{RaftEntry, raft_log_id};
+use crate::consensus::raft::{Change, Raft, RaftOptions, RaftParts};
+use crate::consensus::types::{Membership, Payload, RaftEntry, RaftLogId, raft_log_id};
 use crate::history::{HistoryOptions, MemoryHistory};
 use crate::model::level::Features;
 use crate::storage::disk::{MemoryDisk, Space};
@@ -25,11 +25,11 @@ impl PeerTransport for NoPeers {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_commit_from_a_later_term_does_not_apply_entries_of_an_old_leader() {
+/// Node 2 of cluster 1.
+async fn follower() -> Raft {
     let cluster = ClusterId::new(1);
     let disk = Arc::new(MemoryDisk::new());
-    let raft = Raft::start(RaftParts {
+    Raft::start(RaftParts {
         node: 2,
         cluster,
         options: RaftOptions::default(),
@@ -52,28 +52,55 @@ async fn a_commit_from_a_later_term_does_not_apply_entries_of_an_old_leader() {
         features: Features::THIS,
     })
     .await
-    .unwrap();
-    let id = |term, index| raft_log_id(LogId { term, index });
+    .unwrap()
+}
+
+fn id(term: u64, index: u64) -> RaftLogId {
+    raft_log_id(LogId { term, index })
+}
+
+/// Sends the log of node 1, which leads term 1.
+async fn append(raft: &Raft, payloads: Vec<EntryPayload<Payload, Membership>>, commit: RaftLogId) {
+    let entries = (0..).zip(payloads).map(|(index, payload)| RaftEntry {
+        log_id: id(1, index),
+        payload,
+    });
+    let request = wire::AppendRequest {
+        vote: RaftVote::new_committed(1, 1),
+        prev_log_id: None,
+        entries: entries.collect(),
+        leader_commit: Some(commit),
+    };
+    let envelope = Envelope {
+        cluster: raft.cluster(),
+        from: 1,
+        to: 2,
+    };
+    let body = encode(&(envelope, request)).unwrap();
+    raft.serve(Rpc::Append, &body).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(100)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_joint_configuration_that_an_older_leader_left_is_completed() {
+    let raft = follower().await;
+    // Alone on both sides, so that it can be elected.
+    let sides = vec![[2].into(), [2].into()];
+    let members = std::collections::BTreeMap::from([1, 2].map(|id| (id, Member::default())));
+    let joint = EntryPayload::Membership(Membership::new(sides, members).unwrap());
+    append(&raft, vec![EntryPayload::Blank, joint], id(1, 1)).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(raft.status().change, Change::Halfway);
+    raft.finish_change(&raft.turn().await).await.unwrap();
+    assert_eq!(raft.status().change, Change::Settled);
+    raft.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_from_a_later_term_does_not_apply_entries_of_an_old_leader() {
+    let raft = follower().await;
     let applied_after = async |commit| {
-        let entry = |index| RaftEntry {
-            log_id: id(1, index),
-            payload: EntryPayload::Blank,
-        };
-        let request = wire::AppendRequest {
-            vote: RaftVote::new_committed(1, 1),
-            prev_log_id: None,
-            entries: (0..=9).map(entry).collect(),
-            leader_commit: Some(commit),
-        };
-        let envelope = Envelope {
-            cluster,
-            from: 1,
-            to: 2,
-        };
-        raft.serve(Rpc::Append, &encode(&(envelope, request)).unwrap())
-            .await
-            .unwrap();
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        append(&raft, vec![EntryPayload::Blank; 10], commit).await;
         raft.view().applied().map(|id| id.index)
     };
     assert_eq!(applied_after(id(1, 8)).await, Some(8));

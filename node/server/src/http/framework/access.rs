@@ -126,9 +126,13 @@ async fn identify(call: &Call) -> Result<Caller, Problem> {
         return Err(unknown(shown));
     }
     let core = call.core()?;
-    // After a restart without a quorum, a state from before the first token is still evaluated.
+    // After a restart without a quorum, a state from before the first token is still served.
     let is_open = !tokens.are_given() && here.is_some_and(|view| !view.has_tokens());
-    if is_open && !may_exist && call.route.permission == Permission::Evaluate {
+    let serves = matches!(
+        call.route.permission,
+        Permission::Evaluate | Permission::Stream
+    );
+    if is_open && !may_exist && serves {
         return Ok(Caller::Anybody);
     }
     let mut confirmed = None;

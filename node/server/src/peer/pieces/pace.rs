@@ -12,8 +12,8 @@ const LEN_MIN: usize = 4 << 10;
 const LEN_MAX: usize = 1 << 20;
 /// How long a piece may delay a heartbeat. On a longer link it is the round trip, whose jitter would keep pieces small.
 const DELAY_MAX: Duration = Duration::from_millis(80);
-/// How long a measurement holds.
-const VALID_FOR: Duration = Duration::from_secs(2);
+const LEN_VALID_FOR: Duration = Duration::from_secs(2);
+const ROUND_TRIP_VALID_FOR: Duration = Duration::from_secs(30);
 /// How long a peer that knows no pieces is sent none.
 const WHOLE_FOR: Duration = Duration::from_secs(10);
 
@@ -22,61 +22,65 @@ pub(in crate::peer) struct Paces(Mutex<BTreeMap<String, Pace>>);
 
 #[derive(Default)]
 struct Pace {
-    measured: Option<Measured>,
+    /// The size of the next piece, and when that was measured.
+    len: Option<(usize, Instant)>,
+    /// The shortest time that a piece took, and when.
+    round_trip: Option<(Duration, Instant)>,
     whole_until: Option<Instant>,
 }
 
-#[derive(Clone, Copy)]
-struct Measured {
-    len: usize,
-    /// The shortest time that a piece took.
-    round_trip: Duration,
-    at: Instant,
+impl Pace {
+    fn len(&self) -> usize {
+        let valid = self.len.filter(|(_, at)| at.elapsed() <= LEN_VALID_FOR);
+        valid.map_or(FIRST_LEN, |(len, _)| len)
+    }
+
+    /// Only a small call, such as the poll for events each second, can show that the round trip has grown.
+    fn round_trip(&mut self, took: Duration, is_small: bool) -> Duration {
+        let holds = |(shortest, at): &(Duration, Instant)| {
+            *shortest < took && !(is_small && at.elapsed() > ROUND_TRIP_VALID_FOR)
+        };
+        let shortest = self
+            .round_trip
+            .filter(holds)
+            .unwrap_or((took, Instant::now()));
+        self.round_trip.insert(shortest).0
+    }
 }
 
 impl Paces {
     fn with<T>(&self, address: &str, work: impl FnOnce(&mut Pace) -> T) -> T {
         let mut paces = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let pace = paces.entry(address.into()).or_default();
-        pace.measured.take_if(|old| old.at.elapsed() > VALID_FOR);
-        work(pace)
+        work(paces.entry(address.into()).or_default())
     }
 
     pub(super) fn len(&self, address: &str) -> usize {
-        self.with(address, |pace| {
-            pace.measured.map_or(FIRST_LEN, |now| now.len)
-        })
+        self.with(address, |pace| pace.len())
     }
 
     /// Notes that so many bytes took so long. If that includes the peer's work, it cannot show that the link is slow.
     pub(super) fn note(&self, address: &str, moved: usize, took: Duration, includes_work: bool) {
-        if moved < LEN_MIN {
-            return;
-        }
         self.with(address, |pace| {
-            let before = pace.measured;
-            let len = before.map_or(FIRST_LEN, |before| before.len);
-            let round_trip = before.map_or(took, |before| before.round_trip.min(took));
+            let is_small = moved < LEN_MIN;
+            let round_trip = pace.round_trip(took, is_small);
             let (delay, allowed) = (took - round_trip, DELAY_MAX.max(round_trip));
-            let len = if delay <= allowed / 2 && moved >= len {
-                2 * len
-            } else if delay > allowed && !includes_work {
-                len / 2
-            } else if delay > allowed {
+            if is_small || delay > allowed && includes_work {
                 return;
+            }
+            let len = pace.len();
+            let len = if delay > allowed {
+                len / 2
+            } else if delay <= allowed / 2 && moved >= len {
+                2 * len
             } else {
                 len
             };
-            pace.measured = Some(Measured {
-                len: len.clamp(LEN_MIN, LEN_MAX),
-                round_trip,
-                at: Instant::now(),
-            });
+            pace.len = Some((len.clamp(LEN_MIN, LEN_MAX), Instant::now()));
         });
     }
 
     pub(super) fn start_over(&self, address: &str) {
-        self.with(address, |pace| pace.measured = None);
+        self.with(address, |pace| pace.len = None);
     }
 
     pub(super) fn knows_pieces(&self, address: &str) -> bool {

@@ -84,8 +84,10 @@ impl Link {
 
     /// `None` after a timeout.
     async fn call(&self, len: usize) -> Option<Result<Bytes, PeerError>> {
+        let paces = Paces::default();
+        paces.note("peer", 100, Duration::from_millis(1), true);
         let transfer = Transfer {
-            paces: &Paces::default(),
+            paces: &paces,
             address: "peer",
             path: "any",
             body: pattern(len),
@@ -102,7 +104,7 @@ impl Link {
 
 #[tokio::test(start_paused = true)]
 async fn any_bandwidth_carries_both_directions_once_and_in_short_pieces() {
-    for (rate, piece_ms) in [(16_000.0, 1_100), (250_000.0, 200), (1e8, 20)] {
+    for (rate, piece_ms) in [(16_000.0, 600), (250_000.0, 100), (1e8, 20)] {
         let link = Link {
             handler: (Duration::ZERO, MEGABYTE),
             ..Link::new(rate)

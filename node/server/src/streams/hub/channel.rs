@@ -270,7 +270,7 @@ mod tests {
     use pennon_raft_store::machine::Machine;
 
     fn channel(machine: &Machine) -> Channel {
-        Channel::new(whole(), Arc::new(machine.clone()), None)
+        Channel::new(whole(), Arc::new(machine.clone()), Some(Duration::ZERO))
     }
 
     fn version(channel: &Channel) -> u64 {
