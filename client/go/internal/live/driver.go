@@ -92,7 +92,7 @@ func Start(settings Settings, shared *Shared) *Driver {
 	ctx, d.stop = context.WithCancel(context.Background())
 	uploads, d.stopUploads = context.WithCancel(context.Background())
 	d.restore(ctx, settings)
-	d.tell(ctx, session.Event{Kind: session.Start}, clock.Now())
+	d.shared.Status.Store(d.status())
 	d.spawn(func() { d.run(ctx) })
 	d.spawn(func() { d.usage.run(ctx) })
 	d.spawn(func() { d.housekeep(ctx) })
@@ -146,7 +146,34 @@ func (d *Driver) restore(ctx context.Context, settings Settings) {
 	}
 }
 
+// chooseEndpoint probes the endpoints, and cancels the probes that are left.
+func (d *Driver) chooseEndpoint(ctx context.Context) int {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type outcome struct {
+		endpoint int
+		result   session.ProbeResult
+	}
+	count := len(d.transport.Endpoints)
+	outcomes := make(chan outcome, count) // An endpoint has one probe at a time, so no send blocks.
+	probes := session.NewProbes(count, d.session.Status().Endpoint, clock.Now())
+	for ctx.Err() == nil && !probes.AreDone(clock.Now()) {
+		for _, endpoint := range probes.Due(clock.Now()) {
+			d.spawn(func() { outcomes <- outcome{endpoint, d.transport.Probe(ctx, endpoint)} })
+		}
+		select {
+		case o := <-outcomes:
+			probes.OnResult(o.endpoint, o.result, clock.Now())
+		case <-time.After(probes.WakeAt() - clock.Now()):
+		case <-ctx.Done():
+		}
+	}
+	return probes.Best()
+}
+
 func (d *Driver) run(ctx context.Context) {
+	d.session.StartAt(d.chooseEndpoint(ctx))
+	d.tell(ctx, session.Event{Kind: session.Start}, clock.Now())
 	for ctx.Err() == nil {
 		next := d.next(ctx)
 		event := next.Event

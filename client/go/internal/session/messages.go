@@ -136,7 +136,8 @@ func (s *Session) isForeign(clusterID string) bool {
 func (s *Session) checkCluster(clusterID string, version uint64) error {
 	if s.isForeign(clusterID) && version <= s.held.Version {
 		return fmt.Errorf("the node belongs to cluster %.64s at version %d; the client has cluster %.64s at version %d, "+
-			"and versions cannot decrease", clusterID, version, s.held.ClusterID, s.held.Version)
+			"and versions cannot decrease. If the cluster was rebuilt, run `pennon restore` there with a backup, "+
+			"or delete the client's cache file and bootstrap data and restart it", clusterID, version, s.held.ClusterID, s.held.Version)
 	}
 	return nil
 }

@@ -83,6 +83,9 @@ func New(settings Settings) *Session {
 	return s
 }
 
+// StartAt sets the endpoint of the first attempt. Call it before Start.
+func (s *Session) StartAt(endpoint int) { s.endpoints.current = endpoint }
+
 // Held returns nil before the first snapshot.
 func (s *Session) Held() *Held { return s.held }
 

@@ -152,6 +152,20 @@ func encode(value map[string]any) []byte {
 	return body
 }
 
+// Probe asks whether a node is fresh. It does not identify the client, so the node expects no receipts.
+func (t *Transport) Probe(ctx context.Context, endpoint int) session.ProbeResult {
+	outgoing, err := http.NewRequestWithContext(ctx, http.MethodGet, t.Endpoints[endpoint]+"/readyz?for=stream", nil)
+	if err != nil {
+		return session.ProbeFailed
+	}
+	response, err := t.single.RoundTrip(outgoing)
+	if err != nil {
+		return session.ProbeFailed
+	}
+	response.Body.Close()
+	return session.ProbeResultOf(response.StatusCode, response.Header.Get("Pennon-Version") != "")
+}
+
 // Acknowledge sends a receipt. While flags are blocked, it names the last version at which none were.
 func (t *Transport) Acknowledge(ctx context.Context, receipt session.Effect) *wire.Error {
 	header := http.Header{}

@@ -2,6 +2,7 @@ package pennon.internal.io;
 
 import java.net.http.HttpHeaders;
 import java.net.http.HttpRequest;
+import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
@@ -25,12 +26,13 @@ import pennon.internal.session.Link;
 import pennon.internal.session.Message;
 import pennon.internal.session.Messages;
 import pennon.internal.session.Nanos;
+import pennon.internal.session.Probes;
 import pennon.internal.session.Proof;
 import pennon.internal.session.Session;
 
 /** Runs a session on one thread: passes it events, and carries out its effects. */
 final class Connection {
-  private static final int RECEIPT_BYTES_MAX = 64 << 10;
+  private static final int RESPONSE_BYTES_MAX = 64 << 10;
   private static final int LOGGED_MAX = 256;
   private static final int BLOCKED_LISTED_MAX = 5;
 
@@ -52,6 +54,11 @@ final class Connection {
   private Set<String> loggedBlocked = Set.of();
 
   private Proof provedBefore;
+
+  /** Null once the session has started. */
+  private Probes probes;
+
+  private final List<Exchange> probeRequests = new ArrayList<>();
 
   private ScheduledFuture<?> timer;
   private long timerAt;
@@ -90,7 +97,38 @@ final class Connection {
     }
     // Loading the HTTP classes and the trust store must not count against any deadline.
     http.forStreams();
-    execute(() -> tell(new Event.Start()));
+    probes = new Probes(config.session().endpoints().size(), session.endpoint(), clock.now());
+    execute(this::probe);
+  }
+
+  /** Sends the probes that are due, or starts the session at the best endpoint. */
+  private void probe() {
+    if (probes.areDone(clock.now())) {
+      session.startAt(probes.best());
+      probes = null;
+      probeRequests.forEach(Exchange::cancel);
+      probeRequests.clear();
+      tell(new Event.Start());
+      return;
+    }
+    for (int endpoint : probes.due(clock.now())) {
+      Exchange request =
+          new Fetch(
+              http, this::execute, RESPONSE_BYTES_MAX, response -> onProbed(endpoint, response));
+      probeRequests.add(request);
+      request.start(http.forRequests(), requests.probe(endpoint));
+    }
+    setTimer();
+  }
+
+  private void onProbed(int endpoint, Fetch.Response response) {
+    Probes.Result result = Probes.Result.FAILED;
+    if (response.headers() != null) {
+      boolean hasVersion = response.headers().firstValue("Pennon-Version").isPresent();
+      result = Probes.Result.of(response.status(), hasVersion);
+    }
+    probes.onResult(endpoint, result, clock.now());
+    probe();
   }
 
   CompletableFuture<Void> stop() {
@@ -98,6 +136,7 @@ final class Connection {
     execute(
         () -> {
           isStopped = true;
+          probeRequests.forEach(Exchange::cancel);
           perform(new Effect.Disconnect());
           Link link = session.link();
           current.publish(
@@ -178,6 +217,10 @@ final class Connection {
 
   private void tick() {
     timer = null;
+    if (probes != null) {
+      probe();
+      return;
+    }
     if (session.link().tokenRejected() && clock.now() - tokenReadAt >= Nanos.SECOND) {
       reloadTokenHere();
     }
@@ -187,7 +230,8 @@ final class Connection {
   /** Ticks at least once a second, because the executor's clock stops during suspend. */
   private void setTimer() {
     long now = clock.now();
-    long delay = Math.min(session.wakeAt(now) - now, Nanos.SECOND);
+    long wakeAt = probes != null ? probes.wakeAt() : session.wakeAt(now);
+    long delay = Math.min(wakeAt - now, Nanos.SECOND);
     if (timer == null || now + delay < timerAt) {
       schedule(now, delay);
     }
@@ -303,7 +347,7 @@ final class Connection {
         new Fetch(
             http,
             this::execute,
-            RECEIPT_BYTES_MAX,
+            RESPONSE_BYTES_MAX,
             response -> {
               if (response.failure() != null && response.failure().isDenied()) {
                 reloadTokenHere();

@@ -51,6 +51,11 @@ final class Requests {
     return request.method("GET", new EmptyBody(beforeWrite)).build();
   }
 
+  /** It does not identify the client, so the node expects no receipts. */
+  HttpRequest probe(int endpoint) {
+    return at(endpoint, "/readyz?for=stream").build();
+  }
+
   HttpRequest receipt(Effect.Acknowledge receipt, Held blocked) {
     byte[] body = Json.write(Map.of("client", config.clientId(), "version", receipt.version()));
     return post(identified(receipt.endpoint(), "receipts", blocked), body);
@@ -79,16 +84,17 @@ final class Requests {
   }
 
   private HttpRequest.Builder to(int endpoint, String resource) {
-    String url =
-        config.session().endpoints().get(endpoint)
-            + "/v1/environments/"
-            + encode(config.environment())
-            + "/"
-            + resource;
-    HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url));
+    HttpRequest.Builder request =
+        at(endpoint, "/v1/environments/" + encode(config.environment()) + "/" + resource);
     if (config.token().header() != null) {
       request.header("Authorization", config.token().header());
     }
+    return request;
+  }
+
+  private HttpRequest.Builder at(int endpoint, String path) {
+    String url = config.session().endpoints().get(endpoint) + path;
+    HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url));
     if (config.proxy() != null && config.proxy().authorization() != null) {
       request.header("Proxy-Authorization", config.proxy().authorization());
     }

@@ -74,6 +74,10 @@ final class Endpoints {
     return current;
   }
 
+  void select(int endpoint) {
+    current = endpoint;
+  }
+
   void reset() {
     Arrays.setAll(all, n -> new History());
   }

@@ -217,7 +217,9 @@ final class Replica {
               + held.clusterId()
               + " at version "
               + held.version()
-              + ", and versions cannot decrease");
+              + ", and versions cannot decrease. If the cluster was rebuilt, run `pennon restore`"
+              + " there with a backup, or delete the client's cache file and bootstrap data and"
+              + " restart it");
     }
   }
 

@@ -67,6 +67,11 @@ public final class Session {
     return endpoints.current();
   }
 
+  /** Sets the endpoint of the first attempt. Call it before the start. */
+  public void startAt(int endpoint) {
+    endpoints.select(endpoint);
+  }
+
   public Link link() {
     boolean isConnected = attempt != null && attempt.hello != null;
     return new Link(

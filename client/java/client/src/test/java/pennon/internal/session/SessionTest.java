@@ -77,6 +77,15 @@ class SessionTest {
   }
 
   @Test
+  void theErrorAboutAForeignClusterGivesTheRemedies() {
+    receive(new Message.Hello("d", "production", Message.Intent.FULL, 1, 10 * SECOND, 2 * SECOND));
+    String message = session.link().lastFailure().message();
+    for (String part : List.of("versions cannot decrease", "pennon restore", "cache file")) {
+      assertTrue(message.contains(part), message);
+    }
+  }
+
+  @Test
   void memoryStaysFlatOver10000Deltas() {
     Recorder recorder = new Recorder(ExposureMode.AUTOMATIC, 1);
     Usage usage = new Usage();

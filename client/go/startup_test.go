@@ -1,0 +1,65 @@
+package pennon
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"testing"
+	"time"
+)
+
+// firstSubscription starts a client on nodes that answer a probe with these statuses, or never for 0. It returns the
+// index of the node that gets the first stream or poll.
+func firstSubscription(t *testing.T, polling Polling, statuses ...int) int {
+	subscribed := make(chan int, 100)
+	config := Config{Environment: "production", Polling: polling, Logger: (&logs{}).logger()}
+	for i, status := range statuses {
+		// Close waits for the handlers, so the test also shows that the client closes every request.
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if path.Base(r.URL.Path) != "readyz" {
+				subscribed <- i
+			} else if status != 0 {
+				w.Header().Set("Pennon-Version", "4")
+				w.WriteHeader(status)
+				return
+			}
+			<-r.Context().Done()
+		}))
+		defer server.Close()
+		config.URLs = append(config.URLs, server.URL)
+	}
+	defer must(Start(config)).Close()
+	select {
+	case node := <-subscribed:
+		return node
+	case <-time.After(time.Minute):
+		t.Fatal("no stream or poll")
+		return 0
+	}
+}
+
+func TestStartupSkipsSilentNodes(t *testing.T) {
+	for _, polling := range []Polling{PollingAuto, PollingNever, PollingOnly} {
+		expect(t, firstSubscription(t, polling, 0, 0, http.StatusServiceUnavailable), 2)
+	}
+}
+
+func TestStartupUsesAFreshNode(t *testing.T) {
+	for range 3 {
+		expect(t, firstSubscription(t, PollingAuto, 0, http.StatusOK, 0), 1)
+	}
+}
+
+func TestTheErrorAboutAForeignClusterGivesTheRemedies(t *testing.T) {
+	c, node, log := startScripted(t, Config{})
+	stream := node.next("stream")
+	stream.serve(5, nil)
+	await(t, c, 5)
+	close(stream.done)
+	node.next("stream").send("hello", object{
+		"cluster_id": "other", "environment": "production", "intent": "full", "version": 3,
+		"staleness_bound_ms": 600_000, "heartbeat_ms": 100_000,
+	})
+	eventually(t, "the error", func() bool { return log.count("versions cannot decrease") > 0 })
+	expect(t, []int{log.count("pennon restore"), log.count("cache file")}, []int{1, 1})
+}
