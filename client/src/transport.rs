@@ -15,6 +15,7 @@
 mod alarm;
 pub(crate) mod bare;
 mod polling;
+mod probing;
 pub(crate) mod receipts;
 mod usage;
 
@@ -87,7 +88,13 @@ impl Driver {
     /// Runs until the last client is gone, or it is dropped.
     pub(crate) async fn run(mut self, mut gone: oneshot::Receiver<()>, _guard: TaskGuard) {
         self.restore().await;
-        let mut now = self.tell(Event::Start);
+        let mut choosing = Some(Box::pin(probing::choose_endpoint(
+            Arc::clone(&self.connector),
+            Arc::clone(&self.shared.endpoints),
+            self.session.endpoint(),
+            Arc::clone(&self.shared.clock),
+        )));
+        let mut now = self.tell(Event::Tick);
         let mut alarm = Alarm::new();
         let mut is_message = false;
         loop {
@@ -102,6 +109,10 @@ impl Driver {
             let event = tokio::select! {
                 biased;
                 _ = &mut gone => break,
+                endpoint = once(&mut choosing) => {
+                    self.session.start_at(endpoint);
+                    Event::Start
+                }
                 () = alarm.ring() => Event::Tick,
                 event = self.link.next() => event,
                 event = self.receipts.next() => event,
@@ -121,6 +132,7 @@ impl Driver {
             self.reload_token(&event);
             now = self.tell(event);
         }
+        drop(choosing);
         (self.link, self.receipts) = (Link::Closed, Receipts::default());
         if let Some(cache) = self.cache.take() {
             cache.close(self.session.held().cloned()).await;
@@ -343,13 +355,14 @@ impl Driver {
     }
 }
 
-/// Waits until this is told, which happens once at most.
-async fn told(news: &mut Option<oneshot::Receiver<()>>) {
-    match news {
-        Some(news) => drop(news.await),
+/// Waits for a future and removes it. Without one, waits forever.
+async fn once<F: Future + Unpin>(slot: &mut Option<F>) -> F::Output {
+    let output = match slot {
+        Some(future) => future.await,
         None => std::future::pending().await,
-    }
-    *news = None;
+    };
+    *slot = None;
+    output
 }
 
 /// Waits for the outcome of a write to the disk cache. Dropping the future loses nothing.
@@ -429,7 +442,7 @@ impl Link {
                     let opened = tokio::select! {
                         biased;
                         opened = opening => opened,
-                        () = told(reached) => return Event::Reached { attempt: *attempt },
+                        _ = once(reached) => return Event::Reached { attempt: *attempt },
                     };
                     return self.dialed(opened);
                 }

@@ -14,6 +14,7 @@ pub mod error;
 pub mod evaluation;
 pub mod exposures;
 pub mod platform;
+pub mod probes;
 pub mod request;
 pub mod response;
 pub mod session;

@@ -237,6 +237,12 @@ impl Session {
         self.endpoints.current()
     }
 
+    /// Sets the endpoint of the first attempt. Only before the start.
+    pub fn start_at(&mut self, endpoint: usize) {
+        debug_assert!(matches!(self.phase, Phase::Idle));
+        self.endpoints.select(endpoint);
+    }
+
     /// Returns since when the stream brings messages, if it does.
     pub fn connected_since(&self) -> Option<Duration> {
         self.connected_since

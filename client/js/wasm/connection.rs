@@ -9,6 +9,7 @@ use pennon_client_core::cache::{self, Identity};
 use pennon_client_core::error::Error;
 use pennon_client_core::exposures::uploads::{Answer, UploadId, Uploads};
 use pennon_client_core::platform::clock::Clock;
+use pennon_client_core::probes::{self, ProbeResult, Probes};
 use pennon_client_core::request::{self, Outgoing, Requests};
 use pennon_client_core::response::{self, Refusal};
 use pennon_client_core::session::{Attempt, Effect, Event, ReceiptId, Session, Settings};
@@ -31,6 +32,7 @@ const BODY_LEN_MAX: usize = 1 << 20;
 const LOOK: Duration = Duration::from_secs(1);
 
 enum Purpose {
+    Probe,
     Stream(Attempt, FrameDecoder),
     Poll(Attempt),
     Receipt(ReceiptId),
@@ -55,6 +57,8 @@ pub(crate) struct Connection {
     client_id: String,
     instance: u64,
     token: Option<HeaderValue>,
+    /// Only between `Io::Start` and the start of the session.
+    probes: Option<Probes>,
     session: Session,
     uploads: Uploads,
     usage: Usage,
@@ -86,6 +90,7 @@ impl Connection {
                 broken: None,
                 seed: rng.random(),
             }),
+            probes: None,
             instance: rng.random(),
             uploads: Uploads::new(addresses.len(), rng),
             token: options.token.as_deref().map(request::bearer).transpose()?,
@@ -117,8 +122,9 @@ impl Connection {
             Io::Cache => Some(self.restore(cache::decode(bytes, &self.identity)?)),
             Io::Bootstrap => Some(self.restore(cache::bootstrap_of(bytes, &self.identity)?)),
             Io::Start => {
-                self.tell(Event::Caching, flags);
-                Some(Event::Start)
+                let first = self.session.endpoint();
+                self.probes = Some(Probes::new(self.addresses.len(), first, HostClock.now()));
+                Some(Event::Caching)
             }
             Io::Tick => Some(Event::Tick),
             Io::Poll => {
@@ -131,6 +137,7 @@ impl Connection {
                 None
             }
             Io::Close => {
+                self.probes = None;
                 self.disconnect();
                 self.is_closed = true;
                 self.report_usage(|usage| usage.flags.take(Duration::MAX));
@@ -162,6 +169,7 @@ impl Connection {
         if let Some(event) = event {
             self.tell(event, flags);
         }
+        self.probe(flags);
         if may_upload {
             self.upload(flags);
         }
@@ -177,6 +185,20 @@ impl Connection {
             self.report_usage(|usage| usage.take_new(now));
         }
         Ok(())
+    }
+
+    /// Sends the probes that are due, or starts the session at the best endpoint.
+    fn probe(&mut self, flags: &mut Flags) {
+        let now = HostClock.now();
+        if let Some(probes) = self.probes.take_if(|probes| probes.are_done(now)) {
+            self.abort(|purpose| matches!(purpose, Purpose::Probe));
+            self.session.start_at(probes.best());
+            self.tell(Event::Start, flags);
+        } else if let Some(probes) = &mut self.probes {
+            for endpoint in probes.due(now) {
+                self.send(Purpose::Probe, endpoint, probes::request());
+            }
+        }
     }
 
     fn restore(&mut self, restored: Restored) -> Event {
@@ -219,6 +241,7 @@ impl Connection {
             reply["polls"] = json!(self.polls);
         }
         let wake = wake.into_iter().chain(self.uploads.wake_at());
+        let wake = wake.chain(self.probes.as_ref().map(Probes::wake_at));
         reply["wakeAt"] = json!(to_ms(wake.fold(self.look_at, Duration::min)));
         reply["idle"] = json!(self.exchanges.is_empty() && self.uploads.are_empty());
         reply["commands"] = json!(std::mem::take(&mut self.commands));
@@ -432,6 +455,15 @@ impl Connection {
             }
         };
         match exchange.purpose {
+            Purpose::Probe => {
+                let result = match exchange.status {
+                    Some(status) => ProbeResult::of(status, headers),
+                    None => ProbeResult::Failed,
+                };
+                let probes = self.probes.as_mut()?;
+                probes.on_result(exchange.endpoint, result, HostClock.now());
+                None
+            }
             Purpose::Stream(attempt, _) => {
                 let ended = Error::unreachable("the node ended the stream unexpectedly");
                 Some(

@@ -18,6 +18,7 @@ mod openfeature;
 mod polling;
 mod proxy;
 mod receipts;
+mod startup;
 mod stream;
 mod tcp;
 mod testing;

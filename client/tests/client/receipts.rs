@@ -44,7 +44,7 @@ async fn receipts_go_to_the_node_of_the_stream_over_one_connection() {
     let receipt = receipts.recv().await.unwrap();
     assert_eq!(receipt.receipt().1, 5);
     assert!(asked.elapsed() < Duration::from_millis(100));
-    assert_eq!(net.opened(), 2, "the stream and one for all receipts");
+    assert_eq!(net.opened(), 3, "a probe, the stream, and all receipts");
     receipt.json(204, &[], "");
     stream.send(&delta_message(0, 5, 7));
     let receipt = receipts.recv().await.unwrap();

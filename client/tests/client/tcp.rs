@@ -14,8 +14,10 @@ async fn a_client_connects_over_tcp_and_reads_its_environment() {
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (net, mut requests) = Net::new();
     let node = tokio::spawn(async move {
-        let (socket, _) = listener.accept().await.unwrap();
-        net.serve("n1", socket);
+        for _probe_then_stream in 0..2 {
+            let (socket, _) = listener.accept().await.unwrap();
+            net.serve("n1", socket);
+        }
         let stream = requests.recv().await.unwrap().stream();
         stream.send(&hello("A", Intent::Full, 5));
         stream.send(&snapshot_message(0, 5));

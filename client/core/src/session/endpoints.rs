@@ -83,6 +83,11 @@ impl Endpoints {
         self.current
     }
 
+    /// Makes this one the current one.
+    pub(super) fn select(&mut self, endpoint: usize) {
+        self.current = endpoint;
+    }
+
     /// The current one proved a state fresh.
     pub(super) fn good(&mut self) {
         self.all[self.current] = Health::default();

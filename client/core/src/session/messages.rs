@@ -288,7 +288,9 @@ impl Session {
         };
         Trouble::Leave(Error::protocol(format!(
             "the node belongs to cluster {cluster_id} at version {version}; the client has cluster \
-             {ours} at version {have}, and versions cannot decrease"
+             {ours} at version {have}, and versions cannot decrease. If the cluster was rebuilt, run \
+             `pennon restore` there with a backup, or delete the client's cache file and bootstrap \
+             data and restart it"
         )))
     }
 

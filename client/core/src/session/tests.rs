@@ -497,6 +497,18 @@ fn another_cluster_is_foreign_while_its_versions_are_not_higher() {
 }
 
 #[test]
+fn the_error_about_a_foreign_cluster_gives_the_remedies() {
+    let mut s = Script::holding(1, 5);
+    s.fail();
+    s.next_connect();
+    s.open();
+    s.message(hello_of("B", Intent::Full, 3));
+    for part in ["versions cannot decrease", "pennon restore", "cache file"] {
+        assert!(s.error().contains(part), "{}", s.error());
+    }
+}
+
+#[test]
 fn a_rebuilt_cluster_is_taken_over_whole_and_never_given_back() {
     let mut s = Script::holding(2, 5);
     s.pass(2_900);

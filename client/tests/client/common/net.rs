@@ -65,6 +65,8 @@ impl Clock for HandClock {
 pub enum Door {
     #[default]
     Open,
+    /// Open, and the node tells probes that it is stale.
+    Stale,
     Refuses,
     /// Connecting never ends.
     Hangs,
@@ -148,7 +150,7 @@ impl Net {
                 });
                 return Ok(Box::new(client));
             }
-            Door::Open => {}
+            Door::Open | Door::Stale => {}
         }
         let (client, server) = tokio::io::duplex(64 << 10);
         self.opened.fetch_add(1, Ordering::SeqCst);
@@ -215,6 +217,7 @@ impl Net {
         match (is_receipt, receipts) {
             (true, Some(receipts)) => drop(receipts.send(request)),
             (true, None) => request.json(204, &[], ""),
+            (false, _) if request.path.ends_with("/readyz") => self.answer_probe(request),
             (false, _) => drop(self.requests.send(request)),
         }
         match answered.await {
@@ -222,6 +225,15 @@ impl Net {
             // A request that the test dropped is never answered and its connection is cut.
             Err(_) => Response::new(Sent::Cut),
         }
+    }
+
+    fn answer_probe(&self, request: Request) {
+        assert_eq!(request.query["for"], "stream");
+        let status = match self.doors.lock().unwrap().get(&request.node) {
+            Some(Door::Stale) => 503,
+            _ => 200,
+        };
+        request.json(status, &[("pennon-version", "4")], "{}");
     }
 }
 
