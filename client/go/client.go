@@ -76,6 +76,7 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	isRestored := c.held.Load() != nil
 	timeout := cmp.Or(config.ConnectTimeout, connectTimeoutDefault)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -89,6 +90,9 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 			return nil, fmt.Errorf("%w: %w: %w", ErrUnavailable, err, status.LastError)
 		}
 		return nil, fmt.Errorf("%w: %w", ErrUnavailable, status.LastError)
+	}
+	if !isRestored {
+		return c, nil
 	}
 	settling, cancelSettling := context.WithTimeout(ctx, settleTimeMax)
 	defer cancelSettling()

@@ -92,13 +92,14 @@ export class Client extends BaseClient {
 
   /** Waits for the first snapshot, and briefly for a node if that came from the cache. */
   async ready(timeoutMs = WAIT_MS): Promise<void> {
+    const isRestored = this.version !== null;
     // One of several URLs could be wrong, so each gets a try.
     const isRefused = ({ httpStatus, status, endpoints = 0 }: Reply) => [401, 403, 404].includes(httpStatus ?? 0) && (status.failures ?? 0) >= endpoints;
     await this.#until((reply) => reply.status.version !== null || isRefused(reply), timeoutMs);
     if (this.version === null) {
       throw new Error(`cannot get flags from Pennon: ${this.#core.last.status.lastError ?? `no response within ${timeoutMs} ms`}`);
     }
-    await this.#until(({ status }) => status.fresh || status.failures !== 0, Math.min(timeoutMs, SETTLE_MS));
+    if (isRestored) await this.#until(({ status }) => status.fresh || status.failures !== 0, Math.min(timeoutMs, SETTLE_MS));
   }
 
   /** Waits until this version or a later one is applied. */

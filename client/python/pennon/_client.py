@@ -119,6 +119,8 @@ class Client(Flags):
         if self.version is None:
             why = self.status().last_error or f"no response within {timeout} s"
             raise ConnectionError(f"cannot get flags from Pennon: {why}")
+        if self._native.is_from_node():
+            return
         _until(
             lambda: (status := self.status()).fresh or status.failures > 0,
             min(timeout, SETTLE_MAX),

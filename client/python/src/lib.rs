@@ -167,6 +167,10 @@ impl Flags {
         results::status(py, &self.with_client(py, Client::status))
     }
 
+    fn is_from_node(&self, py: Python<'_>) -> bool {
+        self.with_client(py, Client::status).source == Some(pennon_client::Source::Node)
+    }
+
     fn flush(&self, py: Python<'_>, seconds: f64) -> PyResult<u64> {
         let timeout = duration("timeout", seconds)?;
         match &self.source {

@@ -189,6 +189,7 @@ public class Client extends Flags implements AutoCloseable {
 
   /** Waits for the first snapshot, or until every endpoint has refused the client. */
   final void awaitStart(Duration timeout, int endpoints) throws IOException, InterruptedException {
+    boolean isRestored = held() != null;
     current.await(() -> held() != null || isRefusedBy(endpoints), Nanos.of(timeout));
     if (held() == null) {
       String why =
@@ -198,8 +199,10 @@ public class Client extends Flags implements AutoCloseable {
                   "no response within " + timeout.toMillis() + " ms [" + status().endpoint() + "]");
       throw new IOException("cannot get flags from Pennon: " + why);
     }
-    current.await(
-        () -> isFresh() || current.link().failures() > 0, Math.min(Nanos.of(timeout), SETTLE_MAX));
+    if (isRestored) {
+      long wait = Math.min(Nanos.of(timeout), SETTLE_MAX);
+      current.await(() -> isFresh() || current.link().failures() > 0, wait);
+    }
   }
 
   private boolean isRefusedBy(int endpoints) {
