@@ -5,6 +5,7 @@ import contextlib
 import http.server
 import json
 import select
+import signal
 import socket
 import threading
 
@@ -37,6 +38,23 @@ def test_failover(tmp_path, connect):
         client.wait_for(until(lambda: cluster.write(off, ack="committed"))["version"])
         assert not client.is_enabled("a", "u")
         assert client.status()["endpoint"] != first
+
+
+@pytest.mark.parametrize("polling", ["auto", "only"])
+def test_startup_beside_silent_nodes(tmp_path, connect, polling):
+    with Cluster(tmp_path, size=3) as cluster:
+        cluster.flag("a")
+        silent = [cluster.running[name].process for name in ("n1", "n2")]
+        for node in silent:
+            node.send_signal(signal.SIGSTOP)
+        client = connect(cluster.urls, polling=polling)
+        assert client.is_enabled("a", "u")
+        assert "too long" not in (client.status().get("last_error") or "")
+        for node in silent:
+            node.send_signal(signal.SIGCONT)
+        # The resumed nodes read the cancelled probes, and must not expect receipts.
+        until(lambda: cluster.disable("a") == ((1, 1) if polling == "auto" else (0, 0)))
+        until(lambda: not client.is_enabled("a", "u"))
 
 
 def test_an_outage_is_stale_and_a_restart_reads_the_cache(cluster, connect, tmp_path):
