@@ -18,7 +18,12 @@ async fn every_route_answers_as_documented() {
     api.upgraded().await;
     api.create("/v1/autopilots/cluster", json!({"voters": 1}))
         .await;
+    let predecessor = "/v1/predecessors/71166ab9d8975a295c560e2b867966f2";
+    api.create(predecessor, json!({"version": 51})).await;
     for path in [
+        "/v1/predecessors",
+        predecessor,
+        &format!("{predecessor}/history"),
         "/v1/autopilots",
         "/v1/autopilots/cluster",
         "/v1/autopilots/cluster/history",
@@ -125,6 +130,7 @@ async fn every_route_answers_as_documented() {
     }
     for path in [
         "/v1/flags/a",
+        predecessor,
         "/v1/autopilots/cluster",
         "/v1/settings/limits",
         "/v1/applications/shop%2Fweb",
