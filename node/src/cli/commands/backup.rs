@@ -233,6 +233,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     });
     let restore = ops::Restore::of(&Vec::from_iter(wanted)).force(command.force.then_some(true));
     check_quorum(&asking).await?;
+    let is_stranding = strands_clients(&asking, machine).await?;
     let preview = asking.question(restore.clone().dry_run(true)).await?;
     let objects = &preview.objects;
     let ids: Vec<_> = objects
@@ -254,7 +255,6 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     });
     let sets = ChangeSets::new(writes.collect());
     sets.announce(&asking);
-    let is_stranding = strands_clients(&asking, machine, preview.version).await?;
     if command.why.is_dry_run() || objects.is_empty() {
         report(&asking, &preview, true, sets.count())?;
         return match is_stranding && command.yes && !command.why.is_dry_run() {
@@ -296,14 +296,10 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
 }
 
 /// Whether the clients of the backup's cluster would reject this one for its lower versions. Says so.
-async fn strands_clients(
-    asking: &Asking,
-    backup: &Machine,
-    version: Version,
-) -> Result<bool, Failure> {
+async fn strands_clients(asking: &Asking, backup: &Machine) -> Result<bool, Failure> {
     let cluster = asking.admin.cluster().await?;
     let old = backup.cluster().to_string();
-    if cluster.cluster_id == old || !predecessor(backup).is_ahead_of(version.get()) {
+    if cluster.cluster_id == old || !predecessor(backup).is_ahead_of(cluster.version.get()) {
         return Ok(false);
     }
     let can_skip = cluster.feature_level >= KILL_SWITCHES;
