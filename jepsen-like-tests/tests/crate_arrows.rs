@@ -143,7 +143,7 @@ const TIME_OF_DAY: [(&str, &str); 28] = [
         "compares the clocks of nodes with the one here",
     ),
     (
-        "node/src/cli/commands/backup.rs",
+        "node/src/cli/commands/recover.rs",
         "has a second recovery begin beyond the first one's versions",
     ),
     (

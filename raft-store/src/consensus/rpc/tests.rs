@@ -3,7 +3,7 @@
 use openraft::EntryPayload;
 
 use super::*;
-use crate::consensus::raft::{Change, Raft, RaftOptions, RaftParts};
+use crate::consensus::raft::{Change, Raft, RaftOptions, RaftParts, Role};
 use crate::consensus::types::{Membership, Payload, RaftEntry, RaftLogId, raft_log_id};
 use crate::history::{HistoryOptions, MemoryHistory};
 use crate::model::level::Features;
@@ -90,6 +90,7 @@ async fn a_joint_configuration_that_an_older_leader_left_is_completed() {
     let joint = EntryPayload::Membership(Membership::new(sides, members).unwrap());
     append(&raft, vec![EntryPayload::Blank, joint], id(1, 1)).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(raft.status().role, Role::Leader);
     assert_eq!(raft.status().change, Change::Halfway);
     raft.finish_change(&raft.turn().await).await.unwrap();
     assert_eq!(raft.status().change, Change::Settled);
