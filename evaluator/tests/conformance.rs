@@ -384,3 +384,24 @@ fn random_cases_repeat_and_cover_the_language() {
         [""; 0]
     );
 }
+
+/// The cases of `usage.json` are edited in place. Only its snapshot is generated.
+#[test]
+fn the_usage_snapshot_is_current() {
+    let text = include_str!("../../client/conformance/usage.json");
+    let mut kit: Value = serde_json::from_str(text).unwrap();
+    let mut world = World::default();
+    for (kind, sources) in [("flag", &kit["flags"]), ("segment", &kit["segments"])] {
+        for source in sources.as_array().unwrap() {
+            let key = source["key"].as_str().unwrap();
+            let at = source["changed_at"].as_u64().unwrap();
+            let policy = source["policy"].clone();
+            world = match kind {
+                "flag" => world.with_flag(key, at, source["config"].clone(), policy),
+                _ => world.with_segment(key, at, policy),
+            };
+        }
+    }
+    kit["snapshot"] = with_tables(&world);
+    assert_current("usage.json", &kit);
+}
