@@ -37,11 +37,18 @@ public class Client extends Flags implements AutoCloseable {
   private static final Set<Integer> FINAL_STATUSES = Set.of(401, 403, 404, 407);
 
   final Current current;
+  private final String environment;
   private final Backend backend;
 
   Client(
-      Clock clock, StalePolicy stalePolicy, Recorder recorder, Current current, Backend backend) {
+      String environment,
+      Clock clock,
+      StalePolicy stalePolicy,
+      Recorder recorder,
+      Current current,
+      Backend backend) {
     super(clock, stalePolicy, recorder);
+    this.environment = environment;
     this.current = current;
     this.backend = backend;
   }
@@ -69,6 +76,11 @@ public class Client extends Flags implements AutoCloseable {
   @Override
   final Held held() {
     return current.held();
+  }
+
+  /** The key of the environment; {@code test} in a {@link TestClient}. */
+  public String environment() {
+    return environment;
   }
 
   /** The current snapshot, so that one request sees one version. It ages, so do not keep it. */
@@ -179,8 +191,9 @@ public class Client extends Flags implements AutoCloseable {
   }
 
   /**
-   * Disconnects, writes the cache and sends the remaining events. It gives up on events after five
-   * seconds without progress, or a minute in all. Evaluations go on with the last snapshot.
+   * Disconnects, writes the cache and sends the remaining events and counts. It gives up on events
+   * after five seconds without progress, or a minute in all. Evaluations go on with the last
+   * snapshot.
    */
   @Override
   public void close() {

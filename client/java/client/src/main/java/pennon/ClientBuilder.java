@@ -1,5 +1,6 @@
 package pennon;
 
+import java.io.File;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -45,6 +46,8 @@ public final class ClientBuilder {
   private String environment;
   private String application;
   private String clientId;
+  private String service;
+  private String host;
   private Supplier<Token> token = Token::none;
   private Supplier<SSLContext> tls = () -> null;
   private String proxy;
@@ -97,6 +100,24 @@ public final class ClientBuilder {
   /** The name in receipts. The default has the host name and the process id. */
   public ClientBuilder clientId(String id) {
     clientId = Objects.requireNonNull(id, "clientId");
+    return this;
+  }
+
+  /**
+   * Names this program in usage reports. The default is {@code OTEL_SERVICE_NAME}, or else the name
+   * of the jar or main class.
+   */
+  public ClientBuilder service(String name) {
+    service = Objects.requireNonNull(name, "service");
+    return this;
+  }
+
+  /**
+   * Names this machine in the list of clients. The default is {@code PENNON_HOST}, or else the host
+   * name.
+   */
+  public ClientBuilder host(String name) {
+    host = Objects.requireNonNull(name, "host");
     return this;
   }
 
@@ -221,6 +242,8 @@ public final class ClientBuilder {
             session,
             application,
             clientId == null ? defaultClientId() : clientId,
+            name(service, "OTEL_SERVICE_NAME", ClientBuilder::programName),
+            name(host, "PENNON_HOST", ClientBuilder::hostName),
             token.get(),
             tls.get(),
             proxy == null ? null : Addresses.proxy(proxy),
@@ -232,7 +255,7 @@ public final class ClientBuilder {
     Current current = new Current(Executors.newCachedThreadPool(Threads.named("callback")));
     LiveBackend backend = new LiveBackend(config, clock, current, recorder);
     backend.start(restored);
-    return new Client(clock, stalePolicy, recorder, current, backend);
+    return new Client(environment, clock, stalePolicy, recorder, current, backend);
   }
 
   private void validate() {
@@ -273,6 +296,20 @@ public final class ClientBuilder {
         + ProcessHandle.current().pid()
         + "-"
         + suffix;
+  }
+
+  private static String name(String option, String variable, Supplier<String> otherwise) {
+    String name = option == null || option.isEmpty() ? System.getenv(variable) : option;
+    return name == null || name.isBlank() ? otherwise.get() : name.strip();
+  }
+
+  /** Leaves out the command's arguments, which may be secret. */
+  private static String programName() {
+    String command = System.getProperty("sun.java.command", "java");
+    // With -jar, the class path is the jar. Its path may have spaces.
+    String jar = System.getProperty("java.class.path", "");
+    boolean isJar = jar.endsWith(".jar") && command.startsWith(jar);
+    return isJar ? new File(jar).getName().replaceFirst("\\.jar$", "") : command.split(" ", 2)[0];
   }
 
   /** InetAddress.getLocalHost would wait for DNS. */

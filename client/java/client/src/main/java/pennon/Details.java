@@ -11,6 +11,9 @@ import pennon.internal.session.Nanos;
 
 /** The result of an evaluation, and the snapshot that it was made on. Immutable. */
 public final class Details {
+  /** The {@link #detail} of a value that {@link Flags#typedDetails} refused. */
+  public static final String TYPE_MISMATCH = "TYPE_MISMATCH";
+
   private final Outcome outcome;
   private final int bucket;
   private final boolean enabled;
@@ -64,8 +67,8 @@ public final class Details {
   }
 
   /**
-   * {@code ARCHIVED}, {@code NEEDS_UPGRADE}, {@code BUCKETING_KEY_MISSING} or {@code
-   * GRAPH_UNSOUND}.
+   * {@code ARCHIVED}, {@code NEEDS_UPGRADE}, {@code BUCKETING_KEY_MISSING}, {@code GRAPH_UNSOUND}
+   * or {@code TYPE_MISMATCH}.
    */
   public Optional<String> detail() {
     return Optional.ofNullable(outcome.detail());

@@ -3,6 +3,7 @@ package pennon;
 import java.util.OptionalLong;
 import java.util.SortedMap;
 import java.util.TreeMap;
+import java.util.function.Predicate;
 import pennon.internal.eval.Attributes;
 import pennon.internal.eval.Evaluation;
 import pennon.internal.eval.Node;
@@ -11,13 +12,18 @@ import pennon.internal.events.Recorder;
 import pennon.internal.operators.Numbers;
 import pennon.internal.session.Clock;
 import pennon.internal.session.Held;
+import pennon.internal.usage.Counter;
+import pennon.internal.usage.Result;
 
 /**
  * Evaluates flags: a {@link Client}, or one version of it from {@link Client#pin}. No method takes
  * a lock, does IO or throws. A getter returns its default if the flag is missing, has another type,
- * or must not be served while stale.
+ * or must not be served while stale. The first two are logged once per flag, and record no
+ * exposure.
  */
 public abstract class Flags {
+  private static final Predicate<Object> ANY = value -> true;
+
   final Clock clock;
   final StalePolicy stalePolicy;
   final Recorder recorder;
@@ -43,55 +49,79 @@ public abstract class Flags {
 
   /** The value of a boolean flag. */
   public boolean getBoolean(String flag, Subject subject, boolean defaultValue) {
-    return value(flag, subject) instanceof Boolean value ? value : defaultValue;
+    return value(flag, subject, Boolean.class::isInstance) instanceof Boolean value
+        ? value
+        : defaultValue;
   }
 
   /** The value of a string flag. */
   public String getString(String flag, Subject subject, String defaultValue) {
-    return value(flag, subject) instanceof String value ? value : defaultValue;
+    return value(flag, subject, String.class::isInstance) instanceof String value
+        ? value
+        : defaultValue;
   }
 
   /** The value of a number flag, if it is a whole number that fits. */
   public int getInt(String flag, Subject subject, int defaultValue) {
-    long value = getLong(flag, subject, defaultValue);
-    return value == (int) value ? (int) value : defaultValue;
+    return value(flag, subject, Flags::isInt) instanceof Number value
+        ? value.intValue()
+        : defaultValue;
   }
 
   /** The value of a number flag, if it is a whole number that fits. All 64 bits are exact. */
   public long getLong(String flag, Subject subject, long defaultValue) {
-    Object value = value(flag, subject);
-    if (value instanceof Double number && Numbers.isExactInteger(number)) {
-      return number.longValue();
-    }
-    return value instanceof Long integer ? integer : defaultValue;
+    return value(flag, subject, Flags::isLong) instanceof Number value
+        ? value.longValue()
+        : defaultValue;
+  }
+
+  private static boolean isInt(Object value) {
+    return isLong(value) && ((Number) value).longValue() == ((Number) value).intValue();
+  }
+
+  private static boolean isLong(Object value) {
+    return value instanceof Long
+        || (value instanceof Double number && Numbers.isExactInteger(number));
   }
 
   /** The value of a number flag. */
   public double getDouble(String flag, Subject subject, double defaultValue) {
-    return value(flag, subject) instanceof Number value ? value.doubleValue() : defaultValue;
+    return value(flag, subject, Number.class::isInstance) instanceof Number value
+        ? value.doubleValue()
+        : defaultValue;
   }
 
   /** The value of a flag of any type, as in {@link Details#value}. */
   public Object getJson(String flag, Subject subject, Object defaultValue) {
-    Object value = value(flag, subject);
+    Object value = value(flag, subject, ANY);
     return value == null ? defaultValue : value;
   }
 
   /** The value with its variant, reason, version and freshness. */
   public Details details(String flag, Subject subject) {
-    return details(flag, subject, false);
+    return details(flag, subject, ANY, false);
+  }
+
+  /**
+   * As {@link #details}, for a caller that can use only some values. If {@code fits} refuses the
+   * value, the result has no value and the detail {@code TYPE_MISMATCH}, and is logged and counted
+   * as a wrong type instead of recording an exposure.
+   */
+  public Details typedDetails(String flag, Subject subject, Predicate<Object> fits) {
+    return details(flag, subject, fits, false);
   }
 
   /** As {@link #details}, and records an exposure even if the flag asks for none. */
   public Details recordExposure(String flag, Subject subject) {
-    return details(flag, subject, true);
+    return details(flag, subject, ANY, true);
   }
 
   /**
-   * Evaluates every flag that is not archived, at one version. It records no exposures and no
-   * usage. Empty before the first snapshot.
+   * Evaluates every flag that is not archived, at one version. It records no exposures, and counts
+   * as one bulk read instead of a read of each flag. Empty before the first snapshot.
    */
   public SortedMap<String, Details> allFlags(Subject subject) {
+    recorder.counts().addBulk();
     SortedMap<String, Details> all = new TreeMap<>();
     long now = clock.now();
     Held held = held();
@@ -120,52 +150,78 @@ public abstract class Flags {
   }
 
   /** Reads the clock only if the result depends on it. */
-  private Object value(String flag, Subject subject) {
+  private Object value(String flag, Subject subject, Predicate<Object> fits) {
     Held held = held();
     Node node = held == null ? null : held.snapshot().flag(flag);
+    if (held == null || (isDefaultWhenStale(node) && !held.isFresh(clock.now()))) {
+      countDefault(flag, node);
+      return null;
+    }
     if (node == null) {
+      recorder.counts().addUnknown(flag, Result.NOT_FOUND);
       return null;
     }
-    recorder.use(node);
-    if (isDefaultWhenStale(node) && !held.isFresh(clock.now())) {
-      return null;
-    }
-    return decide(
-            held,
-            node,
-            new Evaluation(held.snapshot(), attributes(subject), clock.wallMillis()),
-            false)
-        .value();
+    Evaluation evaluation =
+        new Evaluation(held.snapshot(), attributes(subject), clock.wallMillis());
+    return read(held, node, evaluation, fits, false).value();
   }
 
-  private Details details(String flag, Subject subject, boolean isExposureForced) {
+  private Details details(
+      String flag, Subject subject, Predicate<Object> fits, boolean isExposureForced) {
     Held held = held();
     if (held == null) {
+      countDefault(flag, null);
       return new Details(Outcome.NOT_READY, -1, null, null, 0);
     }
     long now = clock.now();
     Node node = held.snapshot().flag(flag);
-    if (node != null) {
-      recorder.use(node);
-    }
     if (isDefaultWhenStale(node) && !held.isFresh(now)) {
+      countDefault(flag, node);
       return new Details(Outcome.STALE, -1, node, held, now);
     }
     if (node == null) {
+      recorder.counts().addUnknown(flag, Result.NOT_FOUND);
       return new Details(Outcome.NOT_FOUND, -1, null, held, now);
     }
     Evaluation evaluation =
         new Evaluation(held.snapshot(), attributes(subject), clock.wallMillis());
-    Outcome outcome = decide(held, node, evaluation, isExposureForced);
+    Outcome outcome = read(held, node, evaluation, fits, isExposureForced);
     return new Details(outcome, evaluation.bucket(), node, held, now);
   }
 
-  private Outcome decide(Held held, Node node, Evaluation evaluation, boolean isExposureForced) {
+  private void countDefault(String flag, Node node) {
+    if (node == null) {
+      recorder.counts().addUnknown(flag, Result.DEFAULT);
+    } else {
+      recorder.counts().add(node.reads().with(Result.DEFAULT, null));
+    }
+  }
+
+  /** Evaluates a flag, counts the result, and records the exposures unless it is an error. */
+  private Outcome read(
+      Held held,
+      Node node,
+      Evaluation evaluation,
+      Predicate<Object> fits,
+      boolean isExposureForced) {
     Outcome outcome = evaluation.decide(node);
+    Result result = resultOf(outcome, fits);
+    Counter reads = result == Result.NOT_FOUND ? node.reads() : outcome.reads();
+    recorder.counts().add(reads.with(result, evaluation.problem()));
+    if (result.isError()) {
+      return result == Result.WRONG_TYPE ? outcome.mismatched() : outcome;
+    }
     if (isExposureForced || outcome.exposureDue() || evaluation.randomizedPrerequisites() != null) {
       recorder.expose(held.version(), node, outcome, evaluation, isExposureForced);
     }
     return outcome;
+  }
+
+  private static Result resultOf(Outcome outcome, Predicate<Object> fits) {
+    if (outcome.value() == null) {
+      return outcome.variant() == null ? Result.NOT_FOUND : Result.DEFAULT;
+    }
+    return fits.test(outcome.value()) ? Result.VARIANT : Result.WRONG_TYPE;
   }
 
   private boolean isDefaultWhenStale(Node node) {

@@ -2,7 +2,6 @@ package pennon;
 
 import java.util.ArrayList;
 import java.util.HashMap;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
@@ -18,6 +17,7 @@ import pennon.internal.session.Held;
 import pennon.internal.session.Link;
 import pennon.internal.session.Nanos;
 import pennon.internal.session.Proof;
+import pennon.internal.usage.Pending;
 
 /**
  * A {@link Client} whose flags are set from code. It evaluates real snapshots, and has no threads
@@ -54,7 +54,7 @@ public final class TestClient extends Client {
   }
 
   private TestClient(StalePolicy stalePolicy, Memory memory) {
-    super(new Clock(), stalePolicy, memory.recorder, memory.current, memory);
+    super("test", new Clock(), stalePolicy, memory.recorder, memory.current, memory);
     this.memory = memory;
     current.publish(new Link("test", true, false, false, null, 0, null));
     publish();
@@ -184,8 +184,8 @@ public final class TestClient extends Client {
   private void publish() {
     Digest digest = states.values().stream().map(State::hash).reduce(Digest.ZERO, Digest::plus);
     Snapshot snapshot = Snapshot.load(version, List.copyOf(states.values()), digest);
-    // Nothing reports usage here, and the marks would keep old snapshots in memory.
-    recorder.takeUsed(new HashSet<>());
+    // Nothing reports usage here, and the counters of old states would stay in memory.
+    recorder.counts().collect(new Pending());
     // A proof from the end of time does not age.
     current.publish(
         new Held(snapshot, "test", new Proof(Nanos.NEVER, isStale ? STALE_AGE : 0), BOUND, BOUND));

@@ -8,6 +8,10 @@ public final class Log {
 
   private Log() {}
 
+  public static void info(String message) {
+    System.getLogger("pennon").log(System.Logger.Level.INFO, oneLine(message));
+  }
+
   public static void warn(String message) {
     System.getLogger("pennon").log(System.Logger.Level.WARNING, oneLine(message));
   }

@@ -21,8 +21,10 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.function.Predicate;
 import pennon.Client;
 import pennon.Details;
 import pennon.Health;
@@ -212,14 +214,21 @@ public final class PennonProvider extends EventProvider {
   /** {@code convert} returns null for a value of another type. */
   private <T> ProviderEvaluation<T> resolve(
       String flag, T defaultValue, EvaluationContext context, Function<Object, T> convert) {
-    Details details = client.details(flag, Values.subject(context));
-    Optional<T> value = details.value().map(convert);
+    AtomicReference<T> value = new AtomicReference<>(defaultValue);
+    Predicate<Object> fits =
+        given -> {
+          value.setPlain(convert.apply(given));
+          return value.getPlain() != null;
+        };
+    Details details = client.typedDetails(flag, Values.subject(context), fits);
     ErrorCode error =
         switch (details.reason()) {
           case FLAG_NOT_FOUND -> ErrorCode.FLAG_NOT_FOUND;
           case NOT_READY -> ErrorCode.PROVIDER_NOT_READY;
           default ->
-              value.isEmpty() && details.value().isPresent() ? ErrorCode.TYPE_MISMATCH : null;
+              details.detail().equals(Optional.of(Details.TYPE_MISMATCH))
+                  ? ErrorCode.TYPE_MISMATCH
+                  : null;
         };
     if (error != null) {
       String message =
@@ -238,11 +247,14 @@ public final class PennonProvider extends EventProvider {
           .build();
     }
     ImmutableMetadata.ImmutableMetadataBuilder metadata =
-        ImmutableMetadata.builder().addLong("config_version", details.configVersion());
+        ImmutableMetadata.builder()
+            .addLong("config_version", details.configVersion())
+            .addString("version", Long.toString(details.configVersion()))
+            .addString("flagSetId", client.environment());
     details.experiment().ifPresent(key -> metadata.addString("experiment", key));
     details.detail().ifPresent(detail -> metadata.addString("detail", detail));
     return ProviderEvaluation.<T>builder()
-        .value(value.orElse(defaultValue))
+        .value(value.getPlain())
         .variant(details.variant().orElse(null))
         .reason(reasonOf(details))
         .flagMetadata(metadata.build())

@@ -12,11 +12,16 @@ import dev.openfeature.sdk.ImmutableContext;
 import dev.openfeature.sdk.ImmutableStructure;
 import dev.openfeature.sdk.MutableTrackingEventDetails;
 import dev.openfeature.sdk.OpenFeatureAPI;
+import dev.openfeature.sdk.ProviderEvaluation;
 import dev.openfeature.sdk.ProviderState;
 import dev.openfeature.sdk.Structure;
 import dev.openfeature.sdk.Value;
 import dev.openfeature.sdk.exceptions.GeneralError;
+import java.net.InetAddress;
 import java.net.InetSocketAddress;
+import java.net.ServerSocket;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
@@ -29,6 +34,8 @@ import pennon.Exposure;
 import pennon.OutcomeEvent;
 import pennon.Subject;
 import pennon.TestClient;
+import pennon.internal.json.Fields;
+import pennon.internal.json.Json;
 
 class PennonProviderTest {
   private static final EvaluationContext ADA = new ImmutableContext("ada");
@@ -59,6 +66,38 @@ class PennonProviderTest {
     Structure object = features.getObjectValue("object", new Value()).asStructure();
     assertEquals(1234567890123456789L, object.getValue("id").asObject());
     assertEquals(List.of(new Value(1), new Value("a")), object.getValue("tags").asList());
+  }
+
+  @Test
+  void aMismatchIsNoExposure() {
+    api.setProviderAndWait(new PennonProvider(flags.setTracked("on", true)));
+    assertEquals(
+        ErrorCode.TYPE_MISMATCH, features.getStringDetails("on", "none", ADA).getErrorCode());
+    assertEquals(List.of(), flags.exposures());
+  }
+
+  @Test
+  void metadataIsThatOfTheConformanceKit() throws Exception {
+    Fields kit = Fields.of(Json.read(Files.readAllBytes(Path.of("../../conformance/usage.json"))));
+    try (ServerSocket silent = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"));
+        Client client =
+            Client.builder("http://127.0.0.1:" + silent.getLocalPort())
+                .environment("production")
+                .bootstrap(Json.write(kit.get("snapshot")))
+                .start()) {
+      PennonProvider provider = new PennonProvider(client);
+      for (Fields read : kit.objects("provider")) {
+        ProviderEvaluation<?> result =
+            read.text("getter").equals("string")
+                ? provider.getStringEvaluation(read.text("flag"), "", ADA)
+                : provider.getBooleanEvaluation(read.text("flag"), false, ADA);
+        read.object("metadata")
+            .map()
+            .forEach(
+                (name, value) ->
+                    assertEquals(value, result.getFlagMetadata().getString((String) name)));
+      }
+    }
   }
 
   @Test

@@ -121,6 +121,8 @@ final class Driver {
       case "environment" -> builder.environment(text);
       case "application" -> builder.application(text);
       case "client_id" -> builder.clientId(text);
+      case "service" -> builder.service(text);
+      case "host" -> builder.host(text);
       case "token" -> builder.token(text);
       case "token_file" -> builder.tokenFile(Path.of(text));
       case "ca_file" -> builder.caFile(Path.of(text));

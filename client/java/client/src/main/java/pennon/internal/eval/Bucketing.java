@@ -5,6 +5,7 @@ import pennon.internal.json.Fields;
 import pennon.internal.json.InvalidDataException;
 import pennon.internal.operators.Buckets;
 import pennon.internal.operators.Numbers;
+import pennon.internal.usage.Result;
 
 /** Which value of a subject a rollout hashes, and how. */
 final class Bucketing {
@@ -12,6 +13,7 @@ final class Bucketing {
 
   private final Operand[] by;
   private final Buckets buckets;
+  private final boolean hasIfMissing;
 
   Bucketing(Fields rollout, long total) {
     List<String> names =
@@ -26,11 +28,14 @@ final class Bucketing {
       by[n] = new Operand(names.get(n));
     }
     buckets = new Buckets(rollout.text("algorithm"), rollout.text("salt"), total);
+    // A flag's rollout names a variant there, and a segment's has a boolean.
+    hasIfMissing = rollout.has("if_missing") && !Boolean.FALSE.equals(rollout.get("if_missing"));
   }
 
   private Bucketing(Operand by, Buckets buckets) {
     this.by = new Operand[] {by};
     this.buckets = buckets;
+    hasIfMissing = false;
   }
 
   /** A layer uses the default algorithm and only the first attribute. */
@@ -38,12 +43,20 @@ final class Bucketing {
     return new Bucketing(by[0], new Buckets(Buckets.DEFAULT_ALGORITHM, salt, slots));
   }
 
-  int bucket(Attributes subject) {
-    Object value = value(subject);
+  int bucket(Evaluation evaluation) {
+    Object value = value(evaluation.subject);
     if (value instanceof String text) {
       return buckets.ofText(text);
     }
-    return value == null ? NONE : buckets.ofInteger(Numbers.digits(value));
+    if (value != null) {
+      return buckets.ofInteger(Numbers.digits(value));
+    }
+    if (!hasIfMissing) {
+      Object first = by[0].of(evaluation.subject);
+      boolean isMissing = first == null || first.equals("");
+      evaluation.note(isMissing ? Result.MISSING_ATTRIBUTE : Result.WRONG_ATTRIBUTE_TYPE, by[0]);
+    }
+    return NONE;
   }
 
   /** The text that is hashed, or null if that is always the subject key. */

@@ -5,8 +5,10 @@ import java.util.List;
 import java.util.Set;
 import pennon.internal.json.Fields;
 import pennon.internal.operators.Lowercase;
+import pennon.internal.operators.Match;
 import pennon.internal.operators.Numbers;
 import pennon.internal.operators.Operator;
+import pennon.internal.usage.Result;
 
 /** One condition of a rule. */
 abstract class Clause {
@@ -132,41 +134,51 @@ abstract class Clause {
       Object value = operand.of(evaluation.subject);
       if (value == null) {
         if (!isOnClock) {
+          if (!ifMissing) {
+            evaluation.note(Result.MISSING_ATTRIBUTE, operand);
+          }
           return ifMissing;
         }
         value = evaluation.nowMillis();
       }
-      return (value instanceof Object[] items ? anyMatches(items) : matches(operator, value))
-          != negate;
+      Match match =
+          value instanceof Object[] items ? compareItems(items) : compare(operator, value);
+      if (match == Match.INCOMPARABLE && !lenient && !isOnClock) {
+        evaluation.note(Result.WRONG_ATTRIBUTE_TYPE, operand);
+      }
+      return (match == Match.YES) != negate;
     }
 
-    private boolean anyMatches(Object[] items) {
+    private Match compareItems(Object[] items) {
+      boolean isComparable = items.length == 0;
       for (Object item : items) {
-        if (matches(itemOperator, item)) {
-          return true;
+        Match match = compare(itemOperator, item);
+        if (match == Match.YES) {
+          return match;
         }
+        isComparable |= match == Match.NO;
       }
-      return false;
+      return isComparable ? Match.NO : Match.INCOMPARABLE;
     }
 
-    private boolean matches(Operator with, Object value) {
+    private Match compare(Operator with, Object value) {
       if (value instanceof String text) {
-        return matchesText(with, text);
+        return compareText(with, text);
       }
-      boolean isMatch =
+      Match match =
           value instanceof Boolean bool
-              ? with.matches(bool)
-              : with.matches(((Number) value).doubleValue());
-      if (isMatch || !lenient) {
-        return isMatch;
+              ? with.compare(bool)
+              : with.compare(((Number) value).doubleValue());
+      if (match == Match.YES || !lenient) {
+        return match;
       }
       String text = value instanceof Double number ? Numbers.plain(number) : value.toString();
-      return text.length() <= NUMBER_TEXT_MAX && matchesText(with, text);
+      return text.length() <= NUMBER_TEXT_MAX ? compareText(with, text) : Match.NO;
     }
 
-    private boolean matchesText(Operator with, String given) {
+    private Match compareText(Operator with, String given) {
       String text = lowercase ? Lowercase.of(given) : given;
-      return lenient ? with.matchesLeniently(text) : with.matches(text);
+      return lenient ? with.compareLeniently(text) : with.compare(text);
     }
   }
 }

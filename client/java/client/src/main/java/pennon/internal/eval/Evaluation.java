@@ -5,6 +5,8 @@ import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.function.LongSupplier;
+import pennon.internal.usage.Counter;
+import pennon.internal.usage.Result;
 
 /** The evaluation of one flag for one subject. It belongs to one thread and never fails. */
 public final class Evaluation {
@@ -19,6 +21,7 @@ public final class Evaluation {
   private Double nowMillis;
   private Map<Node, Object> memo;
   private List<Randomized> randomized;
+  private Counter.Problem problem;
 
   /** The clock gives Unix milliseconds. It is read at most once, and only for {@code $now}. */
   public Evaluation(Snapshot snapshot, Attributes subject, LongSupplier clock) {
@@ -49,6 +52,17 @@ public final class Evaluation {
   /** Null if there are none. */
   public List<Randomized> randomizedPrerequisites() {
     return randomized;
+  }
+
+  /** The first attribute that the evaluation could not use, or null. */
+  public Counter.Problem problem() {
+    return problem;
+  }
+
+  void note(Result result, Operand attribute) {
+    if (problem == null) {
+      problem = new Counter.Problem(result, attribute.name());
+    }
   }
 
   /** Null if the prerequisite is missing or off. */

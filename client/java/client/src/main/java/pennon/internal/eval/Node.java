@@ -1,5 +1,7 @@
 package pennon.internal.eval;
 
+import pennon.internal.usage.Counter;
+
 /** A state in one snapshot, with what follows from the states that it uses. */
 public final class Node {
   /** With more visits than this, an evaluation remembers the states that it has decided. */
@@ -24,9 +26,6 @@ public final class Node {
 
   /** The result for every subject, or null. */
   Outcome constant;
-
-  /** Whether the flag is in the queue of used flags. */
-  private volatile boolean isUsed;
 
   Node(State state) {
     this.state = state;
@@ -65,16 +64,8 @@ public final class Node {
     return blockedBy == null && flag.isDefaultWhenStale() && !flag.isArchived();
   }
 
-  /** True for the first use since {@link #clearUsed}. Other calls write no shared memory. */
-  public boolean markUsed() {
-    if (isUsed) {
-      return false;
-    }
-    isUsed = true;
-    return true;
-  }
-
-  public void clearUsed() {
-    isUsed = false;
+  /** Counts the reads that got no variant. */
+  public Counter reads() {
+    return state.reads();
   }
 }

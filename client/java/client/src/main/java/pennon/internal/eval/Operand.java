@@ -13,6 +13,10 @@ final class Operand {
     isAlias = name.equals("targetingKey");
   }
 
+  String name() {
+    return name;
+  }
+
   boolean isKey() {
     return isKey;
   }

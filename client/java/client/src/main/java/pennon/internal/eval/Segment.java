@@ -16,8 +16,8 @@ public final class Segment {
       Set.of("bucket_by", "algorithm", "salt", "share", "of", "if_missing");
 
   private record Share(Bucketing bucketing, long size, boolean includesMissing) {
-    boolean contains(Attributes subject) {
-      int bucket = bucketing.bucket(subject);
+    boolean contains(Evaluation evaluation) {
+      int bucket = bucketing.bucket(evaluation);
       return bucket == Bucketing.NONE ? includesMissing : bucket < size;
     }
   }
@@ -57,7 +57,7 @@ public final class Segment {
     }
     for (Rule rule : rules) {
       if (Clause.allHold(rule.when, evaluation)
-          && (rule.share == null || rule.share.contains(evaluation.subject))) {
+          && (rule.share == null || rule.share.contains(evaluation))) {
         return true;
       }
     }

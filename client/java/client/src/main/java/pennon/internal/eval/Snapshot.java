@@ -12,7 +12,7 @@ import java.util.SortedSet;
 import java.util.TreeSet;
 import pennon.internal.json.InvalidDataException;
 
-/** All states of an environment at one version. Immutable, apart from the marks for usage. */
+/** All states of an environment at one version. Immutable, apart from its usage counters. */
 public final class Snapshot {
   private final long version;
   private final Digest digest;

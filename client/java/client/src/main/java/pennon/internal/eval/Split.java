@@ -64,7 +64,8 @@ public final class Split {
               key,
               null,
               variants.track() || key != null,
-              key == null ? null : this);
+              key == null ? null : this,
+              variants.reads(variant));
     }
     fallback = (rollout.has("if_missing") ? rollout.text("if_missing") : fallback).intern();
     withoutBucket =
@@ -76,7 +77,8 @@ public final class Split {
             key,
             "BUCKETING_KEY_MISSING",
             false,
-            null);
+            null,
+            variants.reads(fallback));
   }
 
   private static Experiment experiment(Fields fields, Bucketing bucketing, List<StateKey> uses) {
@@ -107,7 +109,7 @@ public final class Split {
     if (experiment != null && !takesPart(evaluation)) {
       return null;
     }
-    int bucket = bucketing.bucket(evaluation.subject);
+    int bucket = bucketing.bucket(evaluation);
     evaluation.bucket = bucket;
     if (bucket == Bucketing.NONE) {
       return withoutBucket;
@@ -128,7 +130,7 @@ public final class Split {
     if (experiment.layer == null) {
       return true;
     }
-    int slot = experiment.layer.slots.bucket(evaluation.subject);
+    int slot = experiment.layer.slots.bucket(evaluation);
     return slot >= experiment.layer.start && slot < experiment.layer.end;
   }
 

@@ -5,6 +5,8 @@ import java.util.List;
 import pennon.internal.json.Fields;
 import pennon.internal.json.InvalidDataException;
 import pennon.internal.json.Json;
+import pennon.internal.usage.Counter;
+import pennon.internal.usage.Result;
 
 /**
  * One flag or segment, ready for evaluation.
@@ -14,6 +16,7 @@ import pennon.internal.json.Json;
  * @param flag null unless it is a flag whose variants and switches are readable
  * @param segment null unless it is a readable segment
  * @param problem why it is unreadable, or null
+ * @param reads counts a flag's reads that got no variant
  */
 public record State(
     StateKey key,
@@ -23,7 +26,8 @@ public record State(
     List<StateKey> uses,
     Flag flag,
     Segment segment,
-    String problem)
+    String problem,
+    Counter reads)
     implements Upsert {
   /** Throws {@link InvalidDataException} only without a kind, key or hash. */
   public static State read(Object json) {
@@ -61,7 +65,8 @@ public record State(
         List.copyOf(uses),
         flag,
         segment,
-        problem);
+        problem,
+        new Counter(key.key(), Result.NOT_FOUND, null));
   }
 
   @Override

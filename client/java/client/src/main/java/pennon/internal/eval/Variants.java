@@ -1,15 +1,23 @@
 package pennon.internal.eval;
 
+import java.util.HashMap;
 import java.util.Map;
 import pennon.Reason;
 import pennon.internal.json.Fields;
 import pennon.internal.json.InvalidDataException;
+import pennon.internal.usage.Counter;
+import pennon.internal.usage.Result;
 
 /** Makes the outcomes of a flag while it is read. */
-record Variants(Map<?, ?> values, boolean track, String off) {
+record Variants(
+    String key, Map<?, ?> values, boolean track, String off, Map<String, Counter> counters) {
   static Variants of(Fields flag) {
     return new Variants(
-        flag.object("variants").map(), flag.bool("track"), flag.text("off_variant"));
+        flag.text("key"),
+        flag.object("variants").map(),
+        flag.bool("track"),
+        flag.text("off_variant"),
+        new HashMap<>());
   }
 
   Object value(String variant) {
@@ -19,7 +27,13 @@ record Variants(Map<?, ?> values, boolean track, String off) {
     return values.get(variant);
   }
 
+  Counter reads(String variant) {
+    return counters.computeIfAbsent(
+        variant.intern(), name -> new Counter(key, Result.VARIANT, name));
+  }
+
   Outcome outcome(String variant, Reason reason, String ruleId) {
-    return new Outcome(variant.intern(), value(variant), reason, ruleId, null, null, track, null);
+    return new Outcome(
+        variant.intern(), value(variant), reason, ruleId, null, null, track, null, reads(variant));
   }
 }

@@ -1,9 +1,6 @@
 package pennon.internal.events;
 
-import java.util.ArrayList;
-import java.util.List;
 import java.util.Queue;
-import java.util.Set;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
@@ -18,10 +15,11 @@ import pennon.internal.eval.Exposures;
 import pennon.internal.eval.Node;
 import pennon.internal.eval.Outcome;
 import pennon.internal.operators.Texts;
+import pennon.internal.usage.Counts;
 
 /**
- * Takes exposures, outcomes and used flags from evaluating threads, without a lock. Outcomes share
- * the queue with exposures, so none overtakes the exposure before it.
+ * Takes exposures, outcomes and counts from evaluating threads, without a lock. Outcomes share the
+ * queue with exposures, so none overtakes the exposure before it.
  */
 public final class Recorder {
   public static final int CAPACITY_DEFAULT = 250_000;
@@ -44,7 +42,7 @@ public final class Recorder {
   private final AtomicLong chars = new AtomicLong();
   private final AtomicLong recorded = new AtomicLong();
   private final AtomicReference<RecentExposures> recent = new AtomicReference<>();
-  private final Queue<Node> used = new ConcurrentLinkedQueue<>();
+  private final Counts counts = new Counts();
   private final Losses losses = new Losses();
   private volatile Thread consumer;
   private volatile boolean isClosed;
@@ -186,22 +184,7 @@ public final class Recorder {
     return losses;
   }
 
-  public void use(Node flag) {
-    if (flag.markUsed()) {
-      used.add(flag);
-    }
-  }
-
-  /** Adds the keys of the flags that were evaluated since the last call. */
-  public void takeUsed(Set<String> keys) {
-    // Taken first: a flag that is in constant use joins the queue again as soon as it is cleared.
-    List<Node> flags = new ArrayList<>();
-    for (Node flag = used.poll(); flag != null; flag = used.poll()) {
-      flags.add(flag);
-    }
-    for (Node flag : flags) {
-      flag.clearUsed();
-      keys.add(flag.key());
-    }
+  public Counts counts() {
+    return counts;
   }
 }

@@ -9,6 +9,8 @@ public record Config(
     Session.Settings session,
     String application,
     String clientId,
+    String service,
+    String host,
     Token token,
     SSLContext tls,
     Addresses.Proxy proxy,

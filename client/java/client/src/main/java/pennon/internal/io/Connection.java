@@ -54,6 +54,8 @@ final class Connection {
   private Set<String> loggedBlocked = Set.of();
 
   private Proof provedBefore;
+  private boolean wasFresh;
+  private boolean isStaleLogged;
 
   /** Null once the session has started. */
   private Probes probes;
@@ -67,8 +69,8 @@ final class Connection {
   private Exchange receipt;
   private boolean isStopped;
 
-  /** The endpoint that last responded if it accepts usage reports, otherwise -1. */
-  private volatile int usageEndpoint = -1;
+  /** Null unless the node that last responded accepts usage reports. */
+  private volatile UsageReporter.Target usageTarget;
 
   Connection(
       Config config,
@@ -154,8 +156,13 @@ final class Connection {
     return stopped;
   }
 
-  int usageEndpoint() {
-    return usageEndpoint;
+  UsageReporter.Target usageTarget() {
+    return usageTarget;
+  }
+
+  boolean hasFlag(String key) {
+    Held held = current.held();
+    return held != null && held.snapshot().flag(key) != null;
   }
 
   /** Call it after any 401 or 403, on any thread. */
@@ -208,6 +215,7 @@ final class Connection {
     session.onEvent(event, now).forEach(this::perform);
     Link link = session.link();
     logFailure(link);
+    logFreshness();
     current.publish(link);
     if (!(event instanceof Event.Bytes)) {
       current.announce();
@@ -338,7 +346,8 @@ final class Connection {
   }
 
   private void learn(Effect.Connect connect, HttpHeaders headers) {
-    usageEndpoint = headers.firstValue("Pennon-Usage").isPresent() ? connect.endpoint() : -1;
+    long level = Http.number(headers, "Pennon-Usage");
+    usageTarget = level > 0 ? new UsageReporter.Target(connect.endpoint(), level) : null;
   }
 
   private void acknowledge(Effect.Acknowledge acknowledge) {
@@ -374,6 +383,23 @@ final class Connection {
         && loggedFailures.add(link.lastFailure().message())) {
       Log.warn("reconnecting: " + link.lastFailure().message());
     }
+  }
+
+  /** Logs turning stale, and the recovery from that. A start from the cache is neither. */
+  private void logFreshness() {
+    Held held = session.held();
+    boolean isFresh = held != null && held.isFresh(clock.now());
+    if (wasFresh && !isFresh) {
+      isStaleLogged = true;
+      Log.warn(
+          "flags are stale: no node confirmed version "
+              + held.version()
+              + " within the staleness bound");
+    } else if (isStaleLogged && isFresh) {
+      isStaleLogged = false;
+      Log.info("flags are fresh again, at version " + held.version());
+    }
+    wasFresh = isFresh;
   }
 
   private void logBlocked(SortedMap<String, String> blocked) {

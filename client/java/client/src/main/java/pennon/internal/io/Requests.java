@@ -5,6 +5,7 @@ import java.net.URLEncoder;
 import java.net.http.HttpRequest;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
@@ -14,10 +15,15 @@ import pennon.internal.json.Json;
 import pennon.internal.session.Effect;
 import pennon.internal.session.Held;
 import pennon.internal.session.Nanos;
+import pennon.internal.usage.Counts;
+import pennon.internal.usage.Pending;
 
 /** Builds every HTTP request of a client. */
 final class Requests {
+  static final int USAGE_LEVEL = 2;
+
   private static final String STATE_FORMAT = "3";
+  private static final String USER_AGENT = "pennon-java/0.4.0";
 
   private final Config config;
   private final String instance = UUID.randomUUID().toString();
@@ -40,7 +46,7 @@ final class Requests {
     }
     HttpRequest.Builder request =
         identified(connect.endpoint(), resource.toString(), connect.poll() ? blocked : null);
-    request.header("Pennon-Usage", "1").header("Pennon-Encodings", "tables, edits");
+    withUsage(request).header("Pennon-Encodings", "tables, edits");
     request.header("Accept", connect.poll() ? "application/json" : "text/event-stream");
     if (connect.poll()) {
       request.header("Accept-Encoding", "gzip");
@@ -48,7 +54,9 @@ final class Requests {
         request.header("If-None-Match", "\"" + connect.since() + "\"");
       }
     }
-    return request.method("GET", new EmptyBody(beforeWrite)).build();
+    return request
+        .method("GET", new WatchedBody(HttpRequest.BodyPublishers.noBody(), beforeWrite))
+        .build();
   }
 
   /** It does not identify the client, so the node expects no receipts. */
@@ -61,8 +69,27 @@ final class Requests {
     return post(identified(receipt.endpoint(), "receipts", blocked), body);
   }
 
-  HttpRequest usage(int endpoint, List<String> flags) {
-    return post(to(endpoint, "usage"), Json.write(Map.of("flags", flags)));
+  HttpRequest usage(int endpoint, Pending.Report report, boolean isKeysOnly, Runnable beforeWrite) {
+    Map<String, Object> json = new HashMap<>();
+    json.put("flags", isKeysOnly ? report.flagKeys() : List.of());
+    if (!isKeysOnly) {
+      json.put("client", config.clientId());
+      json.put("counts", report.counts());
+      json.put("lost", report.lost());
+      json.put("closing", report.closing());
+    }
+    HttpRequest.BodyPublisher body = HttpRequest.BodyPublishers.ofByteArray(Json.write(json));
+    return withUsage(identified(endpoint, "usage", null))
+        .header("Content-Type", "application/json")
+        .POST(new WatchedBody(body, beforeWrite))
+        .build();
+  }
+
+  private HttpRequest.Builder withUsage(HttpRequest.Builder request) {
+    return request
+        .header("Pennon-Usage", Integer.toString(USAGE_LEVEL))
+        .header("Pennon-Service", encode(Counts.cut(config.service())))
+        .header("Pennon-Host", encode(Counts.cut(config.host())));
   }
 
   HttpRequest upload(Uploads.Upload upload) {
@@ -94,7 +121,8 @@ final class Requests {
 
   private HttpRequest.Builder at(int endpoint, String path) {
     String url = config.session().endpoints().get(endpoint) + path;
-    HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url));
+    HttpRequest.Builder request =
+        HttpRequest.newBuilder(URI.create(url)).header("User-Agent", USER_AGENT);
     if (config.proxy() != null && config.proxy().authorization() != null) {
       request.header("Proxy-Authorization", config.proxy().authorization());
     }
@@ -116,16 +144,17 @@ final class Requests {
    * HttpClient has no callback for an open connection, but it asks for the body's length when it
    * makes the request's head. That is after connecting, and necessarily before the node sees it.
    */
-  private record EmptyBody(Runnable beforeWrite) implements HttpRequest.BodyPublisher {
+  private record WatchedBody(HttpRequest.BodyPublisher body, Runnable beforeWrite)
+      implements HttpRequest.BodyPublisher {
     @Override
     public long contentLength() {
       beforeWrite.run();
-      return 0;
+      return body.contentLength();
     }
 
     @Override
     public void subscribe(Flow.Subscriber<? super ByteBuffer> subscriber) {
-      HttpRequest.BodyPublishers.noBody().subscribe(subscriber);
+      body.subscribe(subscriber);
     }
   }
 }

@@ -3,7 +3,6 @@ package pennon.internal.io;
 import static pennon.internal.session.Nanos.SECOND;
 
 import java.net.http.HttpRequest;
-import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.ArrayBlockingQueue;
 import java.util.concurrent.BlockingQueue;
@@ -17,27 +16,25 @@ import pennon.internal.Signal;
 import pennon.internal.Threads;
 import pennon.internal.events.Recorder;
 import pennon.internal.events.Uploads;
-import pennon.internal.events.Usage;
 import pennon.internal.json.Fields;
 import pennon.internal.json.InvalidDataException;
 import pennon.internal.json.Json;
 import pennon.internal.session.Clock;
 import pennon.internal.session.Failure;
 
-/** Uploads events and usage reports on one thread, one request at a time. */
+/** Uploads events and periodic usage reports on one thread, one request at a time. */
 final class Sender {
   private static final long UPLOAD_MAX = 10 * SECOND;
-  private static final long USAGE_MAX = 3 * SECOND;
+  private static final long STOP_MAX = 3 * SECOND;
   private static final long WARNING_INTERVAL = 10 * SECOND;
   private static final int RESPONSE_BYTES_MAX = 8 << 20;
-  private static final int USAGE_FLAGS_MAX = 4_000;
 
   private final Clock clock;
   private final Http http;
   private final Requests requests;
   private final Recorder recorder;
   private final Uploads uploads;
-  private final Usage usage = new Usage();
+  private final int endpoints;
   private final Signal progress = new Signal();
   private final Thread thread = Threads.named("events").newThread(this::run);
   private final AtomicBoolean isHurried = new AtomicBoolean();
@@ -46,9 +43,9 @@ final class Sender {
   private final AtomicLong flushUpTo = new AtomicLong();
 
   private Connection connection;
+  private UsageReporter usage;
   private long quietUntil;
   private boolean isFailing;
-  private volatile boolean isUsageWanted;
   private volatile boolean isStopping;
   private volatile boolean isStopped;
   private volatile String lastFailure;
@@ -58,17 +55,16 @@ final class Sender {
     this.http = http;
     this.requests = requests;
     this.recorder = recorder;
+    endpoints = config.session().endpoints().size();
     String idPrefix = UUID.randomUUID().toString().replace("-", "");
     uploads =
         new Uploads(
-            idPrefix,
-            config.session().endpoints().size(),
-            () -> ThreadLocalRandom.current().nextDouble(),
-            recorder.losses());
+            idPrefix, endpoints, () -> ThreadLocalRandom.current().nextDouble(), recorder.losses());
   }
 
   void start(Connection given) {
     connection = given;
+    usage = new UsageReporter(clock, requests, connection, recorder.counts(), this::send);
     thread.start();
   }
 
@@ -97,28 +93,30 @@ final class Sender {
     return progress.await(() -> isSettled(target), timeout);
   }
 
-  /** Flushes while there is progress, and then reports usage. */
+  /** Says goodbye on the caller's thread, and flushes while there is progress. */
   void drain(long idleMax, long totalMax) throws InterruptedException {
+    long settled = uploads.settled();
     long target = requestFlush();
-    long deadline = clock.now() + totalMax;
+    long progressAt = clock.now();
+    long deadline = progressAt + totalMax;
+    usage.sayGoodbye(endpoints);
     while (!isSettled(target)) {
-      long before = uploads.settled();
-      long timeout = Math.min(idleMax, deadline - clock.now());
-      if (timeout <= 0
+      long before = settled;
+      long timeout = Math.max(0, Math.min(progressAt + idleMax, deadline) - clock.now());
+      if (clock.now() >= deadline
           || !progress.await(() -> isSettled(target) || uploads.settled() > before, timeout)) {
         return;
       }
+      settled = uploads.settled();
+      progressAt = clock.now();
     }
-    isUsageWanted = true;
-    LockSupport.unpark(thread);
-    progress.await(() -> isStopped || !isUsageWanted, USAGE_MAX);
   }
 
   /** Counts what is left as lost. */
   void stop() throws InterruptedException {
     isStopping = true;
     thread.interrupt();
-    progress.await(() -> isStopped, USAGE_MAX);
+    progress.await(() -> isStopped, STOP_MAX);
   }
 
   private long requestFlush() {
@@ -166,7 +164,7 @@ final class Sender {
       upload(upload);
     }
     progress.changed();
-    reportUsage(now);
+    usage.reportIfDue();
     warn(now);
     if (upload == null) {
       recorder.awaitFilling(Math.min(uploads.wakeAt() - clock.now(), SECOND));
@@ -196,24 +194,6 @@ final class Sender {
     }
     lastFailure = failure.message();
     uploads.onFailure(failure, clock.now());
-  }
-
-  private void reportUsage(long now) throws InterruptedException {
-    boolean isLast = isUsageWanted;
-    int endpoint = connection.usageEndpoint();
-    usage.collect(recorder);
-    List<String> flags = endpoint < 0 ? List.of() : isLast ? usage.takeAll() : usage.takeDue(now);
-    for (int from = 0; from < flags.size(); from += USAGE_FLAGS_MAX) {
-      List<String> part = flags.subList(from, Math.min(flags.size(), from + USAGE_FLAGS_MAX));
-      if (send(requests.usage(endpoint, part), USAGE_MAX).failure() != null) {
-        usage.putBack(flags.subList(from, flags.size()));
-        break;
-      }
-    }
-    if (isLast) {
-      isUsageWanted = false;
-      progress.changed();
-    }
   }
 
   private void warn(long now) {

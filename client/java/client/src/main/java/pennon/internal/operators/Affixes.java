@@ -33,7 +33,11 @@ final class Affixes extends Operator {
   }
 
   @Override
-  public boolean matches(String text) {
+  public Match compare(String text) {
+    return Match.of(matches(text));
+  }
+
+  boolean matches(String text) {
     if (values.length > FEW_MAX) {
       return search(text);
     }

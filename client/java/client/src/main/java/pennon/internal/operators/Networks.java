@@ -45,11 +45,12 @@ final class Networks extends Operator {
   }
 
   @Override
-  public boolean matches(String text) {
+  public Match compare(String text) {
     Address address = parse(text);
-    if (address == null) {
-      return false;
-    }
+    return address == null ? Match.INCOMPARABLE : Match.of(contains(address));
+  }
+
+  private boolean contains(Address address) {
     for (Map.Entry<Integer, Set<Address>> networks : byPrefix.entrySet()) {
       int prefix = networks.getKey();
       // An IPv6 network such as ::/0 contains no IPv4 address.

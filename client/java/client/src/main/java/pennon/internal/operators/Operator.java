@@ -11,30 +11,30 @@ import java.util.Set;
 import pennon.internal.json.Fields;
 import pennon.internal.json.InvalidDataException;
 
-/** Compares one value of an attribute with the values of a clause. Another type does not match. */
+/** Compares one value of an attribute with the values of a clause. */
 public abstract class Operator {
-  public boolean matches(String text) {
-    return false;
+  public Match compare(String text) {
+    return Match.INCOMPARABLE;
   }
 
-  public boolean matches(double number) {
-    return false;
+  public Match compare(double number) {
+    return Match.INCOMPARABLE;
   }
 
-  public boolean matches(boolean value) {
-    return false;
+  public Match compare(boolean value) {
+    return Match.INCOMPARABLE;
   }
 
   /** With {@code lenient}, text can also stand for a number or a boolean. */
-  public boolean matchesLeniently(String text) {
-    if (matches(text)) {
-      return true;
+  public Match compareLeniently(String text) {
+    if (compare(text) == Match.YES) {
+      return Match.YES;
     }
     double number = Numbers.parse(text);
     if (!Double.isNaN(number)) {
-      return matches(number);
+      return compare(number);
     }
-    return (text.equals("true") || text.equals("false")) && matches(text.equals("true"));
+    return text.equals("true") || text.equals("false") ? compare(text.equals("true")) : Match.NO;
   }
 
   /** Reads the operator and the values of a clause. */
@@ -99,6 +99,9 @@ public abstract class Operator {
 
   private static final class In extends Operator {
     private final Set<Object> values;
+    private final boolean hasText;
+    private final boolean hasNumber;
+    private final boolean hasBoolean;
 
     In(List<?> given) {
       Set<Object> all = new HashSet<>();
@@ -110,21 +113,24 @@ public abstract class Operator {
                 : valid(value instanceof String || value instanceof Boolean ? value : null));
       }
       values = Sets.compact(all);
+      hasText = given.stream().anyMatch(String.class::isInstance);
+      hasNumber = given.stream().anyMatch(Number.class::isInstance);
+      hasBoolean = all.contains(true) || all.contains(false);
     }
 
     @Override
-    public boolean matches(String text) {
-      return values.contains(text);
+    public Match compare(String text) {
+      return hasText ? Match.of(values.contains(text)) : Match.INCOMPARABLE;
     }
 
     @Override
-    public boolean matches(double number) {
-      return values.contains(number + 0.0);
+    public Match compare(double number) {
+      return hasNumber ? Match.of(values.contains(number + 0.0)) : Match.INCOMPARABLE;
     }
 
     @Override
-    public boolean matches(boolean value) {
-      return values.contains(value);
+    public Match compare(boolean value) {
+      return hasBoolean ? Match.of(values.contains(value)) : Match.INCOMPARABLE;
     }
   }
 
@@ -142,8 +148,8 @@ public abstract class Operator {
     }
 
     @Override
-    public boolean matches(double number) {
-      return bound != null && comparison.admits(Double.compare(number + 0.0, bound));
+    public Match compare(double number) {
+      return Match.of(bound != null && comparison.admits(Double.compare(number + 0.0, bound)));
     }
   }
 
@@ -164,9 +170,13 @@ public abstract class Operator {
     }
 
     @Override
-    public boolean matches(String text) {
+    public Match compare(String text) {
       Version version = Version.parse(text, lenient);
-      if (version == null || sorted.length == 0) {
+      return version == null ? Match.INCOMPARABLE : Match.of(admits(version));
+    }
+
+    private boolean admits(Version version) {
+      if (sorted.length == 0) {
         return false;
       }
       if (comparison == Comparison.EQ) {
@@ -195,22 +205,24 @@ public abstract class Operator {
     }
 
     @Override
-    public boolean matches(String text) {
-      return admits(Times.parse(text));
+    public Match compare(String text) {
+      return compare(Times.parse(text));
     }
 
     @Override
-    public boolean matches(double millis) {
-      return admits(Times.ofMillis(millis));
+    public Match compare(double millis) {
+      return compare(Times.ofMillis(millis));
     }
 
     @Override
-    public boolean matchesLeniently(String text) {
-      return admits(Times.parseLenient(text));
+    public Match compareLeniently(String text) {
+      return compare(Times.parseLenient(text));
     }
 
-    private boolean admits(Instant time) {
-      return time != null && bound != null && comparison.admits(time.compareTo(bound));
+    private Match compare(Instant time) {
+      return time == null
+          ? Match.INCOMPARABLE
+          : Match.of(bound != null && comparison.admits(time.compareTo(bound)));
     }
   }
 }

@@ -25,13 +25,13 @@ final class Patterns extends Operator {
   }
 
   @Override
-  public boolean matches(String text) {
+  public Match compare(String text) {
     for (Automaton automaton : automata) {
       if (automaton.accepts(text)) {
-        return true;
+        return Match.YES;
       }
     }
-    return false;
+    return Match.NO;
   }
 
   private static final class Automaton {

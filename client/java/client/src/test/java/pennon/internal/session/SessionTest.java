@@ -9,13 +9,12 @@ import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
-import pennon.ExposureMode;
 import pennon.Kit;
 import pennon.Polling;
 import pennon.internal.eval.Digest;
-import pennon.internal.events.Recorder;
-import pennon.internal.events.Usage;
 import pennon.internal.json.Json;
+import pennon.internal.usage.Counts;
+import pennon.internal.usage.Pending;
 
 /** What the Rust session's traces cannot cover. */
 class SessionTest {
@@ -87,8 +86,8 @@ class SessionTest {
 
   @Test
   void memoryStaysFlatOver10000Deltas() {
-    Recorder recorder = new Recorder(ExposureMode.AUTOMATIC, 1);
-    Usage usage = new Usage();
+    Counts counts = new Counts();
+    Pending pending = new Pending();
     long warm = 0;
     for (int version = 2; version <= 11_000; version++) {
       change(
@@ -98,15 +97,15 @@ class SessionTest {
               + "\", \"op\": \"in\", \"values\": [\""
               + ("value-" + version).repeat(100)
               + "\"]}");
-      recorder.use(session.held().snapshot().flag("f"));
-      usage.collect(recorder);
+      counts.add(session.held().snapshot().flag("f").reads());
+      counts.collect(pending);
       warm = version == 1_000 ? usedHeap() : warm;
     }
     // A leak of the states would be above 20 MiB.
     long growth = usedHeap() - warm;
     assertTrue(growth < 1 << 20, "the heap grew by " + growth + " bytes");
     assertEquals(11_000, session.held().version());
-    assertEquals(List.of("f"), usage.takeAll());
+    assertEquals(List.of("f"), pending.due(Pending.Scope.EVERYTHING).get(0).flagKeys());
   }
 
   private static long usedHeap() {
