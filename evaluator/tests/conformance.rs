@@ -405,3 +405,19 @@ fn the_usage_snapshot_is_current() {
     kit["snapshot"] = with_tables(&world);
     assert_current("usage.json", &kit);
 }
+
+#[test]
+fn a_fault_names_the_first_unusable_attribute() {
+    let clause = json!({"attribute": "age", "op": "gte", "values": [18]});
+    let world = World::default().with_flag("f", 1, switch(), with_clause(clause));
+    let snapshot = world.load();
+    for (subject, expected) in [
+        (Subject::new("ada"), Some(("age", true))),
+        (Subject::new("ada").with("age", "30"), Some(("age", false))),
+        (Subject::new("ada").with("age", 7), None),
+    ] {
+        let (_, fault) = snapshot.decide_with_fault("f", &subject, &|| None);
+        assert_eq!(fault.map(|fault| (fault.name, fault.is_missing)), expected);
+    }
+    assert_eq!(snapshot.take_used_flags().count(), 0);
+}

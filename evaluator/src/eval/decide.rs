@@ -20,11 +20,12 @@ pub(crate) use self::custom::bucketing_value;
 use crate::eval::evaluate::{Decision, Detail, Evaluation, Reason, VariantRef};
 use crate::eval::loaded::Snapshot;
 use crate::eval::program::{
-    Clause, Contains, Experiment, Flag, Operand, Operands, Segment, Serve, Share, Split, Test,
-    Texts, next_clauses,
+    Bucketing, Clause, Contains, Experiment, Flag, Operand, Operands, Segment, Serve, Share, Split,
+    Test, Texts, next_clauses,
 };
 use crate::eval::subject::{AttributeRef, Entry, Scalar, ScalarRef, Subject, TextRef};
 use crate::eval::table::{FoundFlag, Loaded, Slot, Table};
+use crate::eval::usage::OperandFault;
 use crate::model::limits::CLOSURE_MAX;
 use crate::model::policy::LAYER_SLOTS;
 use crate::operators::bucket::Salted;
@@ -65,6 +66,9 @@ pub(crate) trait Trace {
     /// The bucket of the subject in a rollout or share.
     #[inline]
     fn bucket(&mut self, _bucket: Option<u32>) {}
+    /// A clause or a split could not use its operand.
+    #[inline]
+    fn operand_fault(&mut self, _fault: OperandFault) {}
 }
 
 /// Listens to nothing.
@@ -210,6 +214,7 @@ struct Decider<'a, T> {
 
 /// The attributes that a state names, as far as they were looked up.
 struct Frame<'a> {
+    slot: u32,
     texts: &'a Texts,
     operands: &'a Operands,
     /// For each operand the place of the attribute in the subject, plus two; `ABSENT` or `UNKNOWN`.
@@ -222,8 +227,9 @@ impl<'a> Frame<'a> {
     const UNKNOWN: u16 = 0;
     const ABSENT: u16 = 1;
 
-    fn new(texts: &'a Texts, operands: &'a Operands) -> Frame<'a> {
+    fn new(slot: u32, texts: &'a Texts, operands: &'a Operands) -> Frame<'a> {
         Frame {
+            slot,
             texts,
             operands,
             places: [Self::UNKNOWN; Frame::LEN],
@@ -268,13 +274,13 @@ impl<'a, T: Trace> Decider<'a, T> {
     /// The order of decision, from what comes after `FLAG_NOT_FOUND`.
     fn flag(&mut self, number: u32, slot: &'a Slot, flag: &'a Flag) -> Decision {
         self.trace.flag(number);
-        let decision = self.decision(slot, flag).exposed(flag.track);
+        let decision = self.decision(number, slot, flag).exposed(flag.track);
         self.trace.flag_done(&decision);
         decision.with_prerequisite_exposure(self.has_prerequisite_exposure)
     }
 
     #[inline(always)]
-    fn decision(&mut self, slot: &'a Slot, flag: &'a Flag) -> Decision {
+    fn decision(&mut self, number: u32, slot: &'a Slot, flag: &'a Flag) -> Decision {
         if let Some(decision) = slot.constant() {
             if decision.rule().is_some() {
                 self.trace.rule(0);
@@ -293,7 +299,7 @@ impl<'a, T: Trace> Decider<'a, T> {
                 return Decision::of(variant, Reason::TargetMatch);
             }
         }
-        let mut frame = Frame::new(&flag.texts, &flag.operands);
+        let mut frame = Frame::new(number, &flag.texts, &flag.operands);
         let mut clauses = &*flag.clauses;
         for (place, rule) in flag.rules.iter().enumerate() {
             self.trace.rule(place);
@@ -382,6 +388,9 @@ impl<'a, T: Trace> Decider<'a, T> {
             return true;
         };
         let slot = self.bucket(experiment.split.by, layer.salt, LAYER_SLOTS, frame);
+        if slot.is_none() {
+            self.no_bucket(experiment.split.by, &experiment.split.custom, frame);
+        }
         let within = slot.is_some_and(|slot| (layer.start..layer.end).contains(&slot));
         self.trace.layer(slot, within);
         within
@@ -395,6 +404,7 @@ impl<'a, T: Trace> Decider<'a, T> {
         };
         self.trace.bucket(bucket);
         let Some(bucket) = bucket else {
+            self.no_bucket(split.by, &split.custom, frame);
             return Decision::of(split.fallback, Reason::Split).with(Detail::BucketingKeyMissing);
         };
         Decision::of(split.variant(bucket), Reason::Split).in_bucket(bucket) // I7
@@ -414,6 +424,34 @@ impl<'a, T: Trace> Decider<'a, T> {
             }
             AttributeRef::One(ScalarRef::Boolean(_)) | AttributeRef::Many(_) => None,
         }
+    }
+
+    /// Reports why the subject has no bucket, unless the rollout has `if_missing`.
+    #[inline(never)]
+    fn no_bucket(&mut self, by: Operand, custom: &Option<Box<Bucketing>>, frame: &mut Frame<'a>) {
+        let options = custom.as_ref().map(|custom| &custom.options);
+        if options
+            .is_some_and(|options| options.missing_variant.is_some() || options.includes_missing)
+        {
+            return;
+        }
+        let is_missing = matches!(
+            self.operand(by, frame),
+            None | Some(AttributeRef::One(ScalarRef::String(TextRef {
+                text: "",
+                ..
+            })))
+        );
+        self.fault(by, is_missing, frame);
+    }
+
+    #[inline(always)]
+    fn fault(&mut self, operand: Operand, is_missing: bool, frame: &Frame<'a>) {
+        self.trace.operand_fault(OperandFault {
+            slot: frame.slot,
+            operand,
+            is_missing,
+        });
     }
 
     #[inline(always)]
@@ -455,8 +493,15 @@ impl<'a, T: Trace> Decider<'a, T> {
                 negate,
                 test,
             } => {
-                let operand = self.operand(*operand, frame);
-                (operand.map(|o| passes(test, o, frame.texts)), *negate)
+                let Some(value) = self.operand(*operand, frame) else {
+                    self.fault(*operand, true, frame);
+                    return (None, *negate);
+                };
+                let passed = passes(test, value, frame.texts);
+                if passed.is_none() {
+                    self.fault(*operand, false, frame);
+                }
+                (Some(passed == Some(true)), *negate)
             }
             Clause::Exists { operand, negate } => {
                 (Some(self.operand(*operand, frame).is_some()), *negate)
@@ -520,7 +565,7 @@ impl<'a, T: Trace> Decider<'a, T> {
             return within != 0;
         }
         self.trace.segment(number);
-        let mut frame = Frame::new(&segment.texts, &segment.operands);
+        let mut frame = Frame::new(number, &segment.texts, &segment.operands);
         let mut by = Membership::Nothing;
         let mut clauses = &*segment.clauses;
         for (place, rule) in segment.rules.iter().enumerate() {
@@ -546,6 +591,9 @@ impl<'a, T: Trace> Decider<'a, T> {
             Some(custom) => custom.bucket(self.subject, share.of),
         };
         self.trace.bucket(bucket);
+        if bucket.is_none() {
+            self.no_bucket(share.by, &share.custom, frame);
+        }
         bucket.map_or_else(
             || {
                 share
@@ -568,49 +616,59 @@ impl<'a, T: Trace> Decider<'a, T> {
     }
 }
 
+/// `None` if the test cannot compare the value, which is a non-match.
 #[inline(always)]
-fn passes(test: &Test, operand: AttributeRef<'_>, texts: &Texts) -> bool {
+fn passes(test: &Test, operand: AttributeRef<'_>, texts: &Texts) -> Option<bool> {
     match operand {
         AttributeRef::One(value) => passes_one(test, value, texts),
-        AttributeRef::Many(values) => any_passes(test, values, texts),
+        AttributeRef::Many(values) => any_passes(values, |value| passes_one(test, value, texts)),
     }
 }
 
-/// Apart, so that comparing one value stays in line.
+/// `None` if there are items and none can be compared. Apart, so that comparing one value stays in line.
 #[inline(never)]
-fn any_passes(test: &Test, values: &[Scalar], texts: &Texts) -> bool {
-    let mut values = values.iter();
-    values.any(|value| passes_one(test, value.borrow(), texts))
+fn any_passes(values: &[Scalar], passes: impl Fn(ScalarRef<'_>) -> Option<bool>) -> Option<bool> {
+    let mut outcome = values.is_empty().then_some(false);
+    for value in values {
+        match passes(value.borrow()) {
+            Some(true) => return Some(true),
+            Some(false) => outcome = Some(false),
+            None => {}
+        }
+    }
+    outcome
 }
 
-/// Compares a single value. One of another type than the test is for is a non-match.
+/// Compares a single value; `None` if it has another type than the test is for.
 #[inline(always)]
-fn passes_one(test: &Test, value: ScalarRef<'_>, texts: &Texts) -> bool {
-    match (test, value) {
+fn passes_one(test: &Test, value: ScalarRef<'_>, texts: &Texts) -> Option<bool> {
+    Some(match (test, value) {
         (Test::Text { hash, text }, ScalarRef::String(value)) => {
             *hash == value.hash && is_same(texts.get(*text).as_bytes(), value.text.as_bytes())
         }
         (Test::Texts(table), ScalarRef::String(value)) => {
             table.find(value.text, value.hash).is_some()
         }
-        (Test::In(any), ScalarRef::String(value)) => {
+        (Test::In(any), ScalarRef::String(value)) if any.has_texts => {
             any.texts.find(value.text, value.hash).is_some()
         }
-        (Test::In(any), ScalarRef::Number(number)) => {
+        (Test::In(any), ScalarRef::Number(number)) if !any.numbers.is_empty() => {
             Number::new(number).is_some_and(|number| any.numbers.binary_search(&number).is_ok())
         }
-        (Test::In(any), ScalarRef::Boolean(value)) => any.booleans[usize::from(value)],
+        (Test::In(any), ScalarRef::Boolean(value)) if any.booleans != [false; 2] => {
+            any.booleans[usize::from(value)]
+        }
         (Test::Number(comparison, bound), ScalarRef::Number(number)) => number
             .partial_cmp(bound)
             .is_some_and(|order| comparison.admits(order)),
-        _ => passes_rarely(test, value, texts),
-    }
+        _ => return passes_rarely(test, value, texts),
+    })
 }
 
 /// The tests that take longer than a call.
 #[inline(never)]
-fn passes_rarely(test: &Test, value: ScalarRef<'_>, texts: &Texts) -> bool {
-    match (test, value) {
+fn passes_rarely(test: &Test, value: ScalarRef<'_>, texts: &Texts) -> Option<bool> {
+    Some(match (test, value) {
         (Test::Contains(parts), ScalarRef::String(value)) => match &**parts {
             Contains::Few(parts) => parts
                 .iter()
@@ -630,29 +688,27 @@ fn passes_rarely(test: &Test, value: ScalarRef<'_>, texts: &Texts) -> bool {
             tail.is_some_and(|tail| value.text.ends_with(texts.get(*tail)))
         }
         (Test::SemVer(comparison, versions), ScalarRef::String(value)) => {
-            SemVerRef::parse(value.text).is_some_and(|version| match comparison {
+            let version = SemVerRef::parse(value.text)?;
+            match comparison {
                 Comparison::Eq => versions
                     .binary_search_by(|one| one.borrow().cmp(&version))
                     .is_ok(),
                 _ => versions
                     .iter()
                     .any(|bound| comparison.admits(version.cmp(&bound.borrow()))),
-            })
+            }
         }
         (Test::Time(comparison, bound), ScalarRef::String(value)) => {
-            let time = Instant::parse(value.text);
-            time.is_some_and(|time| comparison.admits(time.cmp(bound)))
+            comparison.admits(Instant::parse(value.text)?.cmp(bound))
         }
         (Test::Time(comparison, bound), ScalarRef::Number(number)) => {
-            let time = Instant::from_millis(number);
-            time.is_some_and(|time| comparison.admits(time.cmp(bound)))
+            comparison.admits(Instant::from_millis(number)?.cmp(bound))
         }
-        (Test::Networks(networks), ScalarRef::String(value)) => {
-            networks.contains(value.text) == Some(true)
-        }
+        (Test::Networks(networks), ScalarRef::String(value)) => networks.contains(value.text)?,
         (Test::Pattern(pattern), ScalarRef::String(value)) => pattern.is_match(value.text),
-        _ => false,
-    }
+        (Test::Nothing, _) => false,
+        _ => return None,
+    })
 }
 
 /// Outcomes of states by slot, for one evaluation, on its stack.

@@ -103,7 +103,8 @@ impl Snapshot {
         self.table.all_flags().map(|flag| &flag.key)
     }
 
-    /// The flags that were evaluated since the last call. A delta carries them over to the next snapshot.
+    /// The flags that [`Snapshot::decide`] and its like evaluated since the last call. A delta carries them over to the
+    /// next snapshot. Pennon's clients keep their own counts instead.
     pub fn take_used_flags(&self) -> impl Iterator<Item = &str> {
         self.table.take_used()
     }

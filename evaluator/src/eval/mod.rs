@@ -8,3 +8,4 @@ pub(crate) mod loaded;
 mod program;
 pub(crate) mod subject;
 mod table;
+pub(crate) mod usage;

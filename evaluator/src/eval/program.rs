@@ -15,6 +15,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use smol_str::SmolStr;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::eval::evaluate::{Decision, Detail, Reason, VariantRef};
 use crate::model::config::OnStale;
@@ -272,12 +273,13 @@ pub(crate) enum Test {
     Networks(Box<Networks>),
     /// The text has a match of a regular expression.
     Pattern(Box<Pattern>),
-    /// Nothing passes: what an empty list would be, if decoding let one through.
+    /// Nothing passes: the list of values is empty.
     Nothing,
 }
 
 pub(crate) struct InTest {
     pub(crate) texts: KeyTable,
+    pub(crate) has_texts: bool,
     /// Sorted.
     pub(crate) numbers: Box<[Number]>,
     pub(crate) booleans: [bool; 2],
@@ -381,6 +383,14 @@ impl Flag {
     pub(crate) fn variant_name(&self, index: u16) -> Option<&str> {
         let variant = self.variants.get(usize::from(index))?;
         Some(self.texts.get(variant.name))
+    }
+
+    /// A hash of the key and the names of the variants, in their order.
+    pub(crate) fn names_hash(&self) -> u64 {
+        let names = self.variants.iter().map(|one| self.texts.get(one.name));
+        names.fold(text_hash(self.key.as_str()), |hash, name| {
+            xxh3_64_with_seed(name.as_bytes(), hash)
+        })
     }
 
     /// The experiment that put the subject of a decision into a bucket.
@@ -767,6 +777,7 @@ impl<'a> Compiler<'a> {
     fn equals(&mut self, strings: &[SmolStr], numbers: &[Number], booleans: [bool; 2]) -> Test {
         let texts = || KeyTable::new(strings.iter().map(|text| (text.as_str(), 0)));
         match (strings, numbers.is_empty() && booleans == [false; 2]) {
+            ([], true) => Test::Nothing,
             ([text], true) => Test::Text {
                 hash: text_hash(text),
                 text: self.texts.add(text),
@@ -774,6 +785,7 @@ impl<'a> Compiler<'a> {
             (_, true) => Test::Texts(texts()),
             (_, false) => Test::In(Box::new(InTest {
                 texts: texts(),
+                has_texts: !strings.is_empty(),
                 numbers: numbers.into(),
                 booleans,
             })),

@@ -41,12 +41,14 @@ pub(crate) struct Table {
 
 /// The place of one key.
 ///
-/// It is as long as a cache line: for a flag that gives everybody the same, nothing else is read. It is
+/// It is about as long as a cache line: for a flag that gives everybody the same, nothing else is read. It is
 /// not aligned to one. Decisions were not faster for it, and allocators are slow to hand out aligned
 /// chunks, which is what a delta needs most.
 #[derive(Clone)]
 pub(crate) struct Slot {
-    key: Arc<str>,
+    pub(crate) key: Arc<str>,
+    /// Of a flag's key and the names of its variants.
+    pub(crate) names_hash: u64,
     pub(crate) loaded: Loaded,
     /// What everybody gets of the flag, when that is known beforehand.
     constant: Decision,
@@ -150,6 +152,7 @@ impl Slot {
     fn vacant(key: Arc<str>) -> Slot {
         Slot {
             key,
+            names_hash: 0,
             loaded: Loaded::Vacant,
             constant: Decision::PENDING,
             config_version: Version::ZERO,
@@ -416,6 +419,9 @@ impl Table {
         };
         let fills = usize::from(!loaded.is_vacant());
         let old = std::mem::replace(&mut place.loaded, loaded.clone());
+        if let Loaded::Flag(loaded) = &loaded {
+            place.names_hash = loaded.flag.names_hash();
+        }
         place.constant = constant.unwrap_or(Decision::PENDING);
         let filled = usize::from(!old.is_vacant());
         self.vacant = self.vacant + filled - fills;

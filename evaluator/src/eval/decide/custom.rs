@@ -6,7 +6,7 @@ use std::fmt::Write;
 
 use arrayvec::ArrayString;
 
-use super::{Decider, Frame, Trace, passes_one};
+use super::{Decider, Frame, Trace, any_passes, passes_one};
 use crate::eval::program::{Bucketing, CustomTest, Operand, Test, Texts};
 use crate::eval::subject::{AttributeRef, ScalarRef, Subject, TextRef};
 use crate::model::extended::{ClauseOptions, RolloutOptions};
@@ -34,18 +34,18 @@ impl<'a, T: Trace> Decider<'a, T> {
                 self.now_ms = self.now_ms.or(self.subject.now_ms()).or_else(self.clock);
                 AttributeRef::One(ScalarRef::Number(self.now_ms? as f64))
             }
-            value => value?,
+            None if options.if_missing => return None,
+            None => {
+                self.fault(*operand, true, frame);
+                return None;
+            }
+            Some(value) => value,
         };
-        Some(match value {
-            AttributeRef::Many(values) => values.iter().any(|one| {
-                passes(
-                    items.as_ref().unwrap_or(test),
-                    options,
-                    one.borrow(),
-                    None,
-                    texts,
-                )
-            }),
+        let passed = match value {
+            AttributeRef::Many(values) => {
+                let test = items.as_ref().unwrap_or(test);
+                any_passes(values, |one| passes(test, options, one, None, texts))
+            }
             AttributeRef::One(value) => {
                 let digits = match *operand {
                     Operand::Attribute(number) if options.lenient => frame
@@ -55,10 +55,15 @@ impl<'a, T: Trace> Decider<'a, T> {
                 };
                 passes(test, options, value, digits, texts)
             }
-        })
+        };
+        if passed.is_none() && !options.is_now {
+            self.fault(*operand, false, frame);
+        }
+        Some(passed == Some(true))
     }
 }
 
+/// `None` if the value has the wrong type, which it never has for a lenient clause.
 /// `digits` are those of an integer, which a float may have rounded.
 fn passes(
     test: &Test,
@@ -66,20 +71,20 @@ fn passes(
     value: ScalarRef<'_>,
     digits: Option<Decimal>,
     texts: &Texts,
-) -> bool {
+) -> Option<bool> {
     let mut written = ArrayString::<64>::new();
     let is_written = match (value, digits) {
         (ScalarRef::String(value), _) => return text_passes(test, options, value.text, texts),
-        _ if passes_one(test, value, texts) => return true,
-        _ if !options.lenient => return false,
+        _ if !options.lenient => return passes_one(test, value, texts),
+        _ if passes_one(test, value, texts) == Some(true) => return Some(true),
         (_, Some(digits)) => written.write_str(digits.as_str()),
         (ScalarRef::Number(number), None) => write!(written, "{}", number + 0.0),
         (ScalarRef::Boolean(value), None) => write!(written, "{value}"),
     };
-    is_written.is_ok() && text_passes(test, options, &written, texts)
+    Some(is_written.is_ok() && text_passes(test, options, &written, texts) == Some(true))
 }
 
-fn text_passes(test: &Test, options: &ClauseOptions, text: &str, texts: &Texts) -> bool {
+fn text_passes(test: &Test, options: &ClauseOptions, text: &str, texts: &Texts) -> Option<bool> {
     let (mut short, long): (_, String);
     let text = match options.ignore_case && !matches!(test, Test::Pattern(_)) {
         false => text,
@@ -103,8 +108,8 @@ fn text_passes(test: &Test, options: &ClauseOptions, text: &str, texts: &Texts) 
             texts,
         )
     };
-    match test {
-        _ if !options.lenient => as_text(),
+    Some(match test {
+        _ if !options.lenient => return as_text(),
         Test::Time(comparison, bound) => {
             lenient::time(text).is_some_and(|time| comparison.admits(time.cmp(bound)))
         }
@@ -119,9 +124,10 @@ fn text_passes(test: &Test, options: &ClauseOptions, text: &str, texts: &Texts) 
             let converted = lenient::number(text)
                 .map(ScalarRef::Number)
                 .or(text.parse().ok().map(ScalarRef::Boolean));
-            as_text() || converted.is_some_and(|value| passes_one(test, value, texts))
+            as_text() == Some(true)
+                || converted.and_then(|value| passes_one(test, value, texts)) == Some(true)
         }
-    }
+    })
 }
 
 /// Calls `with` on the first usable bucketing attribute: its name, its text, and whether it is an integer.
