@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use pennon_client_core::exposures::{CAPACITY_DEFAULT, check_capacity};
 use pennon_client_core::settings;
+use pennon_client_core::usage::Origin;
 use pennon_evaluator::Version;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -29,11 +30,12 @@ use crate::net::endpoint::{Connector, Endpoint, TcpConnector};
 use crate::net::proxy::ProxyConnector;
 use crate::net::token::Token;
 use crate::platform::clock::{BootClock, Clock};
-use crate::platform::process::{Instance, host_name};
+use crate::platform::process::{Instance, host_name, program_name};
 use crate::session::{Counters, Event, Polling, Session, Settings};
 use crate::snapshot::held::{Restored, Source};
 use crate::transport::bare::Offers;
 use crate::transport::receipts::Receipts;
+use crate::transport::usage::Usage;
 use crate::transport::{Driver, Link, OnVersion};
 
 /// How long [`ClientBuilder::connect`] waits for the first snapshot unless told otherwise.
@@ -55,6 +57,9 @@ pub struct ClientBuilder {
     clock: Arc<dyn Clock>,
     seed: Option<u64>,
     client_id: Option<String>,
+    service: Option<String>,
+    host: Option<String>,
+    language: &'static str,
     cache_file: Option<PathBuf>,
     bootstrap: Option<Vec<u8>>,
     inherited: Option<Restored>,
@@ -108,6 +113,9 @@ impl ClientBuilder {
             clock: Arc::new(BootClock),
             seed: None,
             client_id: None,
+            service: None,
+            host: None,
+            language: "rust",
             cache_file: None,
             bootstrap: None,
             inherited: None,
@@ -262,6 +270,26 @@ impl ClientBuilder {
     /// and some random digits. It need not be unique: nodes keep the receipts of each client apart.
     pub fn client_id(mut self, client_id: impl Into<String>) -> ClientBuilder {
         self.client_id = Some(client_id.into());
+        self
+    }
+
+    /// Sets the service that evaluation counts are reported for. The default is `OTEL_SERVICE_NAME`, or else the name of
+    /// the program.
+    pub fn service(mut self, service: impl Into<String>) -> ClientBuilder {
+        self.service = Some(service.into());
+        self
+    }
+
+    /// Sets the host that nodes list this client with. The default is `PENNON_HOST`, or else the host name.
+    pub fn host(mut self, host: impl Into<String>) -> ClientBuilder {
+        self.host = Some(host.into());
+        self
+    }
+
+    /// Sets the language in `User-Agent`, for a binding.
+    #[doc(hidden)]
+    pub fn language(mut self, language: &'static str) -> ClientBuilder {
+        self.language = language;
         self
     }
 
@@ -460,6 +488,24 @@ impl ClientBuilder {
         Ok(endpoints)
     }
 
+    fn origin(&self) -> Origin {
+        let name = |option: &Option<String>, variable, default: fn() -> Option<String>| {
+            // A seeded client sends the same bytes on every host.
+            let defaults = self
+                .seed
+                .is_none()
+                .then(|| [std::env::var(variable).ok(), default()]);
+            let mut names = option
+                .clone()
+                .into_iter()
+                .chain(defaults.into_iter().flatten().flatten());
+            names.find(|name| !name.trim().is_empty())
+        };
+        let service = name(&self.service, "OTEL_SERVICE_NAME", program_name);
+        let host = name(&self.host, "PENNON_HOST", || Some(host_name()));
+        Origin::new(self.language, service.as_deref(), host.as_deref())
+    }
+
     fn driver(
         self,
         endpoints: Arc<[Endpoint]>,
@@ -468,6 +514,7 @@ impl ClientBuilder {
         client_id: String,
         seed: u64,
     ) -> Driver {
+        let origin = self.origin();
         let environment = identity.environment.clone();
         let name = environment.to_string();
         let application = identity.application.clone();
@@ -516,6 +563,12 @@ impl ClientBuilder {
             exposures: Arc::clone(exposures.recorder()),
             counters: Counters::default(),
         };
+        let usage = Usage::new(
+            origin,
+            Arc::clone(exposures.recorder()),
+            Arc::clone(&endpoints),
+            Arc::clone(&self.connector),
+        );
         let offers = Offers::new(endpoints.len());
         let shared = Shared::new(self.clock, endpoints, self.policy, first);
         Driver {
@@ -530,7 +583,8 @@ impl ClientBuilder {
             link: Link::Closed,
             offers,
             receipts: Receipts::default(),
-            usage: Default::default(),
+            usage,
+            freshness_log: Default::default(),
             on_version: self.on_version,
             cache,
             bootstrap: None,

@@ -30,7 +30,7 @@
 //!
 //! | asked | OpenFeature is told |
 //! |---|---|
-//! | a flag that is decided | value, variant, reason; in the metadata `config_version`, `experiment` and `detail` |
+//! | a flag that is decided | value, variant, reason; in the metadata `version`, `flagSetId`, `config_version`, `experiment` and `detail` |
 //! | on a state beyond the staleness bound | the same with the reason `STALE` |
 //! | the same, where [`StalePolicy`](crate::StalePolicy) or the flag wants the caller's default | error `STALE` |
 //! | before the first state | error `PROVIDER_NOT_READY` |
@@ -107,21 +107,24 @@ impl Provider {
         wanted: &str,
         read: impl FnOnce(ValueRef<'_>) -> Option<T>,
     ) -> EvaluationResult<ResolutionDetails<T>> {
-        let evaluation = self.client.evaluate(flag, &self.subject(context));
-        let (Reason::Decided(decided), Some(value)) = (evaluation.reason(), evaluation.value())
-        else {
-            return Err(why_default(flag, &evaluation));
-        };
-        let found = value.value_type().as_str();
-        let value = read(value).ok_or_else(|| {
-            let why = format!("{flag} is of type {found}; {wanted} was requested");
-            refusal(EvaluationErrorCode::TypeMismatch, why)
-        })?;
-        Ok(ResolutionDetails {
-            value,
-            variant: evaluation.variant().map(str::to_owned),
-            reason: Some(reason(decided, evaluation.freshness())),
-            flag_metadata: Some(metadata(&evaluation)),
+        let subject = self.subject(context);
+        self.client.read(|page| {
+            let (evaluation, converted) = page.evaluate_as(flag, &subject, read);
+            let (Reason::Decided(decided), Some(value)) = (evaluation.reason(), evaluation.value())
+            else {
+                return Err(why_default(flag, &evaluation));
+            };
+            let found = value.value_type().as_str();
+            let value = converted.ok_or_else(|| {
+                let why = format!("{flag} is of type {found}; {wanted} was requested");
+                refusal(EvaluationErrorCode::TypeMismatch, why)
+            })?;
+            Ok(ResolutionDetails {
+                value,
+                variant: evaluation.variant().map(str::to_owned),
+                reason: Some(reason(decided, evaluation.freshness())),
+                flag_metadata: Some(metadata(&evaluation)),
+            })
         })
     }
 }
@@ -260,6 +263,11 @@ fn metadata(evaluation: &Evaluation<'_>) -> FlagMetadata {
     // Exact: versions end at 2^53.
     let version = evaluation.config_version().get() as i64;
     let mut metadata = FlagMetadata::default().with_value("config_version", version);
+    // OpenTelemetry's hooks read these two.
+    metadata.add_value("version", version.to_string());
+    if let Some((snapshot, _)) = evaluation.seen() {
+        metadata.add_value("flagSetId", snapshot.environment().as_str());
+    }
     if let Some(experiment) = evaluation.experiment() {
         metadata.add_value("experiment", experiment);
     }

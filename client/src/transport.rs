@@ -17,7 +17,7 @@ pub(crate) mod bare;
 mod polling;
 mod probing;
 pub(crate) mod receipts;
-mod usage;
+pub(crate) mod usage;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -48,7 +48,7 @@ use crate::net::refusal::{Refusal, refusal};
 use crate::net::token::Token;
 use crate::platform::process::Instance;
 use crate::session::{Attempt, Effect, Event, Polled, ReceiptId, Session};
-use crate::snapshot::held::Restored;
+use crate::snapshot::held::{FreshnessLog, Restored};
 use crate::transport::alarm::Alarm;
 use crate::transport::bare::{Bare, News, Offered, Offers};
 use crate::transport::polling::Poll;
@@ -61,6 +61,19 @@ pub(crate) type OnVersion = Box<dyn FnMut(Version) + Send>;
 type Failures = BTreeMap<String, u64>;
 /// Failures that are counted at once; as many that differ are told anyway.
 const FAILURES_MAX: usize = 256;
+
+/// The `Requests` of a driver. A method would borrow all of its fields.
+macro_rules! requests {
+    ($driver:ident) => {
+        Requests {
+            environment: $driver.environment.as_str(),
+            application: $driver.application.as_deref(),
+            client_id: &$driver.client_id,
+            instance: $driver.instance.id(),
+            token: $driver.token.header(),
+        }
+    };
+}
 
 /// What the task needs besides the session.
 pub(crate) struct Driver {
@@ -76,6 +89,7 @@ pub(crate) struct Driver {
     pub(crate) offers: Offers,
     pub(crate) receipts: Receipts,
     pub(crate) usage: usage::Usage,
+    pub(crate) freshness_log: FreshnessLog,
     pub(crate) on_version: Option<OnVersion>,
     pub(crate) cache: Option<Cache>,
     pub(crate) bootstrap: Option<Restored>,
@@ -105,7 +119,9 @@ impl Driver {
             };
             let wake = self.session.wake_at(now).into_iter().chain([exposures]);
             alarm.set(wake.chain(self.reload_token_at()).min(), now);
-            self.report_usage(now);
+            let held = self.session.held().map(Arc::as_ref);
+            self.usage
+                .report(requests!(self), self.session.endpoint(), held, now);
             let event = tokio::select! {
                 biased;
                 _ = &mut gone => break,
@@ -124,6 +140,7 @@ impl Driver {
                 // A single-threaded runtime can go on in the child. The connections are the
                 // parent's; the session opens new ones when they stay silent.
                 (self.link, self.receipts) = (Link::Closed, Receipts::default());
+                self.usage.forget();
                 if matches!(event, Event::Message { .. } | Event::Polled { .. }) {
                     continue;
                 }
@@ -137,11 +154,17 @@ impl Driver {
         if let Some(cache) = self.cache.take() {
             cache.close(self.session.held().cloned()).await;
         }
-        self.usage.sent().await;
-        self.report_usage(Duration::MAX);
+        if self.instance.renew_after_fork() {
+            self.usage.forget();
+        }
         let clock = Arc::clone(&self.shared.clock);
         drop(self.shared); // Who watches the client is told of its end now.
-        tokio::join!(self.exposures.close(self.token, clock), self.usage.sent());
+        let held = self.session.held().map(Arc::as_ref);
+        tokio::join!(
+            self.exposures.close(self.token.clone(), clock),
+            self.usage
+                .close(requests!(self), self.session.endpoint(), held),
+        );
     }
 
     fn reload_token_at(&self) -> Option<Duration> {
@@ -202,7 +225,7 @@ impl Driver {
             self.warn();
         }
         if requested {
-            self.link.request(self.usage.accepted.clone());
+            self.link.request(self.usage.reporter.clone());
         }
         for effect in effects {
             match effect {
@@ -216,7 +239,8 @@ impl Driver {
                     since,
                     cluster_id,
                 } => {
-                    let mut wanted = self.requests().stream(since, cluster_id.as_deref());
+                    let request = requests!(self).stream(since, cluster_id.as_deref());
+                    let mut wanted = self.usage.origin.add_to(request);
                     let offered = self.offers.offer(endpoint);
                     if offered.is_some() {
                         let switch = HeaderValue::from_static("upgrade");
@@ -233,9 +257,10 @@ impl Driver {
                     cluster_id,
                 } => {
                     self.receipts.rest();
+                    let request = requests!(self).poll(since, cluster_id.as_deref());
                     let poll = Poll {
                         environment: self.environment.clone(),
-                        outgoing: self.requests().poll(since, cluster_id.as_deref()),
+                        outgoing: self.usage.origin.add_to(request),
                     };
                     self.connect(attempt, endpoint, Wanted::Poll(poll));
                 }
@@ -247,6 +272,12 @@ impl Driver {
                 } => self.acknowledge(receipt, endpoint, version),
                 Effect::Save => self.save(),
             }
+        }
+        if let Some(warning) = self
+            .freshness_log
+            .warning(self.session.held().map(Arc::as_ref), now)
+        {
+            tracing::warn!(environment = self.environment.as_str(), "{warning}");
         }
         let cache = self.cache.as_ref().map(Cache::status);
         if is_news {
@@ -288,11 +319,6 @@ impl Driver {
             if catch_unwind(AssertUnwindSafe(|| call(version))).is_err() {
                 tracing::error!(%version, "the on_version callback panicked");
             }
-        }
-        if let Some(held) = held {
-            self.usage
-                .flags
-                .follow(&held.snapshot, self.session.counters().snapshots);
         }
     }
 
@@ -339,19 +365,9 @@ impl Driver {
         let Some(endpoint) = self.shared.endpoints.get(endpoint).cloned() else {
             return;
         };
-        let outgoing = self.requests().receipt(version);
+        let outgoing = self.usage.origin.add_to(requests!(self).receipt(version));
         let connector = Arc::clone(&self.connector);
         self.receipts.send(receipt, connector, endpoint, outgoing);
-    }
-
-    fn requests(&self) -> Requests<'_> {
-        Requests {
-            environment: self.environment.as_str(),
-            application: self.application.as_deref(),
-            client_id: &self.client_id,
-            instance: self.instance.id(),
-            token: self.token.header(),
-        }
     }
 }
 
@@ -511,7 +527,7 @@ impl Link {
     }
 
     /// Writes the request, if the connection is open and waits for that.
-    fn request(&mut self, accepted: usage::Accepted) {
+    fn request(&mut self, reporter: usage::SharedReporter) {
         match std::mem::replace(self, Link::Closed) {
             Link::Dialed {
                 attempt,
@@ -519,7 +535,7 @@ impl Link {
                 wanted: Wanted::Poll(poll),
                 connection,
             } => {
-                let polling = Box::pin(poll.ask(connection, endpoint, accepted));
+                let polling = Box::pin(poll.ask(connection, endpoint, reporter));
                 *self = Link::Polling { attempt, polling };
             }
             Link::Dialed {
@@ -533,7 +549,7 @@ impl Link {
                     outgoing,
                     offered,
                     endpoint.clone(),
-                    accepted,
+                    reporter,
                 ));
                 *self = Link::Asking {
                     attempt,
@@ -627,7 +643,7 @@ async fn ask(
     outgoing: Outgoing,
     mut offered: Option<Offered>,
     endpoint: Endpoint,
-    accepted: usage::Accepted,
+    reporter: usage::SharedReporter,
 ) -> Result<(Source, FrameDecoder), Refusal> {
     let no_answer = Refusal::no_answer;
     if let Some(offered) = &mut offered {
@@ -635,7 +651,7 @@ async fn ask(
     }
     let response = connection.send(&outgoing, &endpoint).await;
     let response = response.map_err(|e| no_answer(e.into_error()))?;
-    accepted.learn(response.headers());
+    reporter.learn(response.status(), response.headers());
     let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS
         && response
             .headers()

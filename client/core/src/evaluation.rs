@@ -13,13 +13,14 @@ use std::time::Duration;
 
 use arc_swap::Guard;
 use pennon_evaluator::{
-    Decision, Detail, Freshness, OnStale, Snapshot, Subject, ValueRef, Version,
+    Decision, Detail, Freshness, OnStale, Snapshot, Subject, ValueRef, ValueType, Version,
 };
 use serde::de::DeserializeOwned;
 
 use crate::exposures::Recorder;
 use crate::platform::clock::Clock;
 use crate::snapshot::held::Held;
+use crate::usage::ReadResult;
 
 /// What to answer beyond the staleness bound. A flag that says `"on_stale": "default"` gives the
 /// default under both.
@@ -61,6 +62,47 @@ impl std::fmt::Display for Reason {
     }
 }
 
+/// The getters of the Python and JavaScript clients, which pass them by number.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Getter {
+    Any,
+    Boolean,
+    String,
+    Integer,
+    Number,
+    Object,
+}
+
+impl Getter {
+    #[inline]
+    pub fn numbered(number: u32) -> Getter {
+        match number {
+            1 => Getter::Boolean,
+            2 => Getter::String,
+            3 => Getter::Integer,
+            4 => Getter::Number,
+            5 => Getter::Object,
+            _ => Getter::Any,
+        }
+    }
+
+    /// The value, if it has this getter's type.
+    #[inline]
+    pub fn accept(self, value: ValueRef<'_>) -> Option<ValueRef<'_>> {
+        let fits = match self {
+            Getter::Any => true,
+            Getter::Boolean => value.as_bool().is_some(),
+            Getter::String => value.as_str().is_some(),
+            Getter::Integer => value.as_i64().is_some() || value.as_u64().is_some(),
+            Getter::Number => value.as_f64().is_some(),
+            Getter::Object => value.value_type() == ValueType::Object,
+        };
+        fits.then_some(value)
+    }
+}
+
 /// What a flag evaluates to for a subject, and what that rests on.
 #[derive(Clone, Debug)]
 pub struct Evaluation<'a> {
@@ -70,6 +112,8 @@ pub struct Evaluation<'a> {
     at: Duration,
     freshness: Freshness,
     reason: Reason,
+    /// Whether the value did not fit the getter, so that the subject never saw it.
+    is_wrong_type: bool,
 }
 
 /// How the state of an evaluation is kept.
@@ -115,6 +159,7 @@ impl Evaluation<'static> {
             at,
             freshness,
             reason,
+            is_wrong_type: false,
         }
     }
 
@@ -144,6 +189,7 @@ impl Evaluation<'_> {
             at: self.at,
             freshness: self.freshness,
             reason: self.reason,
+            is_wrong_type: self.is_wrong_type,
         }
     }
 
@@ -193,12 +239,15 @@ impl Evaluation<'_> {
     /// says `track`, and what was decided is served. Unless told otherwise, the client has recorded it.
     /// It says nothing of the experiments of prerequisites, which are recorded too.
     pub fn exposure_due(&self) -> bool {
-        self.served().is_some_and(|answer| answer.exposure_due)
+        !self.is_wrong_type && self.served().is_some_and(|answer| answer.exposure_due)
     }
 
-    /// The state and what was decided on it, if that is what is served.
+    /// The state and what was decided on it, unless staleness or an error gave the caller's default.
     #[doc(hidden)]
     pub fn seen(&self) -> Option<(&Snapshot, Decision)> {
+        if self.is_wrong_type || self.decision.reason() == pennon_evaluator::Reason::FlagNotFound {
+            return None;
+        }
         Some((self.served_by()?, self.decision))
     }
 
@@ -273,33 +322,63 @@ impl<'a> Page<'a> {
     /// As `Client::evaluate`, borrowing the state.
     #[inline(always)]
     pub fn evaluate(&self, flag: &str, subject: &Subject) -> Evaluation<'a> {
+        self.evaluate_as(flag, subject, Some).0
+    }
+
+    /// Every read of one flag comes here. `convert` gives `None` for a value of the wrong type, and it runs first,
+    /// because a value that the caller does not get is no exposure.
+    #[doc(hidden)]
+    #[inline(always)]
+    pub fn evaluate_as<T>(
+        &self,
+        flag: &str,
+        subject: &Subject,
+        convert: impl FnOnce(ValueRef<'a>) -> Option<T>,
+    ) -> (Evaluation<'a>, Option<T>) {
+        let counts = self.terms.exposures.counts();
+        let mut evaluation = Evaluation {
+            held: HeldRef::Borrowed(self.held),
+            decision: Decision::NOT_FOUND,
+            at: Duration::ZERO,
+            freshness: Freshness::Stale,
+            reason: Reason::NotReady,
+            is_wrong_type: false,
+        };
         let Some(held) = self.held else {
-            return Evaluation {
-                held: HeldRef::Borrowed(None),
-                decision: Decision::NOT_FOUND,
-                at: Duration::ZERO,
-                freshness: Freshness::Stale,
-                reason: Reason::NotReady,
-            };
+            counts.read_without_snapshot(flag);
+            return (evaluation, None);
         };
-        let (at, freshness) = held.judge_by(self.terms.clock); // I5
-        let decision = held
-            .snapshot
-            .decide_with_clock(flag, subject, &|| self.terms.clock.unix_ms());
-        let reason = match self.gives_default(held, decision, freshness) {
-            true => Reason::Stale,
-            false => {
-                self.expose(held, decision, subject, at);
-                Reason::Decided(decision.reason())
-            }
-        };
-        Evaluation {
-            held: HeldRef::Borrowed(Some(held)),
-            decision,
-            at,
-            freshness,
-            reason,
+        let snapshot = &held.snapshot;
+        (evaluation.at, evaluation.freshness) = held.judge_by(self.terms.clock); // I5
+        let (decision, fault) =
+            snapshot.decide_with_fault(flag, subject, &|| self.terms.clock.unix_ms());
+        evaluation.decision = decision;
+        if self.gives_default(held, decision, evaluation.freshness) {
+            evaluation.reason = Reason::Stale;
+            counts.read(snapshot, flag, decision, ReadResult::Default);
+            return (evaluation, None);
         }
+        evaluation.reason = Reason::Decided(decision.reason());
+
+        let (result, value) = match snapshot.value_of(decision).map(convert) {
+            Some(Some(value)) => (ReadResult::Variant, Some(value)),
+            Some(None) => (ReadResult::WrongType, None),
+            None if decision.reason() == pennon_evaluator::Reason::FlagNotFound => {
+                (ReadResult::NotFound, None)
+            }
+            None => (ReadResult::Default, None),
+        };
+        evaluation.is_wrong_type = result == ReadResult::WrongType;
+        if decision.any_exposure_due() && !evaluation.is_wrong_type {
+            self.terms
+                .exposures
+                .due(snapshot, decision, subject, evaluation.at);
+        }
+        counts.read(snapshot, flag, decision, result);
+        if let Some(fault) = fault {
+            counts.attribute(snapshot, decision, fault);
+        }
+        (evaluation, value)
     }
 
     /// As `Client::all_flags`, in the order of the keys and borrowing the state.
@@ -307,6 +386,7 @@ impl<'a> Page<'a> {
         &self,
         subject: &'s Subject,
     ) -> impl Iterator<Item = (&'a str, Evaluation<'a>)> + use<'a, 's> {
+        self.terms.exposures.counts().bulk_read();
         let page = *self;
         let flags = self.held.into_iter().flat_map(move |held| {
             // All flags share one reading of each clock.
@@ -325,6 +405,7 @@ impl<'a> Page<'a> {
                     at,
                     freshness,
                     reason,
+                    is_wrong_type: false,
                 };
                 (flag, evaluation)
             })
@@ -342,63 +423,38 @@ impl<'a> Page<'a> {
     /// As `Client::bool`.
     #[inline]
     pub fn bool(&self, flag: &str, subject: &Subject, default: bool) -> bool {
-        let value = self.served(flag, subject).and_then(ValueRef::as_bool);
+        let value = self.evaluate_as(flag, subject, ValueRef::as_bool).1;
         value.unwrap_or(default)
     }
 
     /// As `Client::number`.
     pub fn number(&self, flag: &str, subject: &Subject, default: f64) -> f64 {
-        let value = self.served(flag, subject).and_then(ValueRef::as_f64);
+        let value = self.evaluate_as(flag, subject, ValueRef::as_f64).1;
         value.unwrap_or(default)
     }
 
     /// As `Client::integer`.
     pub fn integer(&self, flag: &str, subject: &Subject, default: i64) -> i64 {
-        let value = self.served(flag, subject).and_then(ValueRef::as_i64);
+        let value = self.evaluate_as(flag, subject, ValueRef::as_i64).1;
         value.unwrap_or(default)
     }
 
     /// Returns the value of a string flag, or the default when there is none. Allocates nothing,
     /// unlike `Client::string`.
     pub fn str(&self, flag: &str, subject: &Subject, default: &'a str) -> &'a str {
-        let value = self.served(flag, subject).and_then(ValueRef::as_str);
+        let value = self.evaluate_as(flag, subject, ValueRef::as_str).1;
         value.unwrap_or(default)
     }
 
     /// As `Client::value`.
     pub fn value<T: DeserializeOwned>(&self, flag: &str, subject: &Subject, default: T) -> T {
-        let value = self.served(flag, subject);
-        let read = value.and_then(|value| serde_json::from_str(value.as_json()).ok());
-        read.unwrap_or(default)
+        let parse = |value: ValueRef<'_>| serde_json::from_str(value.as_json()).ok();
+        self.evaluate_as(flag, subject, parse).1.unwrap_or(default)
     }
 
     /// Returns the version; none before the first snapshot.
     pub fn version(&self) -> Option<Version> {
         self.held.map(|held| held.snapshot.version())
-    }
-
-    /// The value to serve; none when the caller's default holds.
-    #[inline]
-    fn served(&self, flag: &str, subject: &Subject) -> Option<ValueRef<'a>> {
-        let held = self.held?;
-        let (at, freshness) = held.judge_by(self.terms.clock); // I5
-        let decision = held
-            .snapshot
-            .decide_with_clock(flag, subject, &|| self.terms.clock.unix_ms());
-        if self.gives_default(held, decision, freshness) {
-            return None;
-        }
-        self.expose(held, decision, subject, at);
-        held.snapshot.value_of(decision)
-    }
-
-    /// Records that what was decided is served, if that is asked for.
-    #[inline(always)]
-    fn expose(&self, held: &Held, decision: Decision, subject: &Subject, at: Duration) {
-        if decision.any_exposure_due() {
-            let exposures = self.terms.exposures;
-            exposures.due(&held.snapshot, decision, subject, at);
-        }
     }
 
     #[inline]

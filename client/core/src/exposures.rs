@@ -37,6 +37,7 @@ use self::queue::{Producer, Slot};
 use self::uploads::{Settled, Uploads};
 use crate::platform::clock::Clock;
 use crate::platform::process::Process;
+use crate::usage::Counts;
 
 /// For how long the same exposure is not recorded again: subject, flag, variant, experiment, unit and the version
 /// at which the flag, or what it uses, last changed. It is shorter where there are more than some
@@ -120,8 +121,9 @@ pub struct ExposureCounters {
     pub dropped: u64,
 }
 
-/// What evaluations tell of exposures.
+/// What evaluations record: exposures, and their counts.
 pub struct Recorder {
+    counts: Counts,
     mode: Exposures,
     /// Whether nodes take exposures, as far as is known.
     taken: AtomicBool,
@@ -161,6 +163,7 @@ impl Recorder {
     ) -> (Recorder, Queue) {
         let (queue, waiting) = queue::new(capacity);
         let recorder = Recorder {
+            counts: Counts::default(),
             mode,
             taken: AtomicBool::new(true),
             lately: OnceLock::new(),
@@ -177,6 +180,12 @@ impl Recorder {
             process: Process::default(),
         };
         (recorder, waiting)
+    }
+
+    /// The evaluation counts.
+    #[inline]
+    pub fn counts(&self) -> &Counts {
+        &self.counts
     }
 
     /// Records what an evaluation asks for. `now` may be a quick reading.

@@ -105,13 +105,23 @@ impl Requests<'_> {
         post(self.environment, "receipts", self.headers(), body)
     }
 
-    /// Reports the flags that were evaluated.
+    /// Reports the flags that were evaluated, to a node that takes no counts.
     pub fn usage(&self, flags: &[String]) -> Vec<Outgoing> {
         let report = |flags: &[String]| {
             let body = json!({ "flags": flags }).to_string();
             post(self.environment, "usage", headers(self.token), body)
         };
         flags.chunks(USAGE_FLAGS_MAX).map(report).collect()
+    }
+
+    /// Reports evaluation counts.
+    pub(crate) fn usage_counts(&self, report: serde_json::Value) -> Outgoing {
+        post(
+            self.environment,
+            "usage",
+            self.headers(),
+            report.to_string(),
+        )
     }
 
     /// `resource` ends where the next query parameter can follow.

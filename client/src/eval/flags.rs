@@ -63,6 +63,9 @@ impl Shared {
         policy: StalePolicy,
         first: Report,
     ) -> Shared {
+        // The Python client recognizes the target.
+        let warn = |warning: &str| tracing::warn!(target: "pennon_client::evaluation", "{warning}");
+        first.exposures.counts().warn_with(warn);
         Shared {
             clock,
             endpoints,
@@ -190,8 +193,8 @@ impl Client {
 
     /// Decides a flag for a subject.
     ///
-    /// Takes no lock and allocates nothing, except that the first evaluation on a thread makes the
-    /// thread known.
+    /// Takes no lock and allocates nothing, except on a thread's first evaluation, on the first
+    /// error of a flag, and when a counter needs more room.
     pub fn evaluate(&self, flag: &str, subject: &Subject) -> Evaluation<'static> {
         let shared = &self.shared;
         let held = shared.current.guard();
@@ -199,7 +202,7 @@ impl Client {
     }
 
     /// Evaluates every flag that is not archived, at one version; empty before the first snapshot. It records
-    /// no exposures and does not count as usage. Call [`Client::record_exposure`] for what the subject then sees.
+    /// no exposures and counts as one bulk read. Call [`Client::record_exposure`] for what the subject then sees.
     ///
     /// ```
     /// use pennon_client::{Subject, testing::TestClient};
@@ -255,8 +258,8 @@ impl Client {
         self.read(|page| page.value(flag, subject, default))
     }
 
-    /// Reads flags from the state of this moment: several see one version, and nothing is counted or
-    /// locked, so this is the fastest way to decide.
+    /// Reads flags from the state of this moment: several see one version, and no reference is counted or
+    /// lock taken, so this is the fastest way to decide.
     ///
     /// ```no_run
     /// # use pennon_client::{Client, Subject};

@@ -94,7 +94,7 @@ fn build(outgoing: &Outgoing, endpoint: &Endpoint) -> Result<Request<Full<Bytes>
         .map_err(|e| Error::settings(format!("{endpoint}: {e}")))?;
     request.headers_mut().insert(HOST, host);
     let agent = HeaderValue::from_static(AGENT);
-    request.headers_mut().insert(USER_AGENT, agent);
+    request.headers_mut().entry(USER_AGENT).or_insert(agent);
     Ok(request)
 }
 

@@ -14,7 +14,7 @@ use crate::platform::text_file::read_text;
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 const FILE_LEN_MAX: u64 = 64 << 10;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Token {
     header: Option<HeaderValue>,
     file: Option<PathBuf>,

@@ -18,6 +18,11 @@ pub(crate) fn host_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_else(|_| "unknown".to_owned())
 }
 
+pub(crate) fn program_name() -> Option<String> {
+    let path = std::env::current_exe().ok()?;
+    Some(path.file_stem()?.to_string_lossy().into_owned())
+}
+
 /// One client in one process. Nodes keep receipts per instance, so a client id can be reused.
 pub(crate) struct Instance {
     process: Process,

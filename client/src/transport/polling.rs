@@ -31,7 +31,7 @@ impl Poll {
         self,
         mut connection: Connection,
         endpoint: Endpoint,
-        accepted: super::usage::Accepted,
+        reporter: super::usage::SharedReporter,
     ) -> Result<Polled, Refusal> {
         let response = connection.send(&self.outgoing, &endpoint).await;
         let response = response.map_err(|e| Refusal::no_answer(e.into_error()))?;
@@ -39,7 +39,7 @@ impl Poll {
             return Err(refusal(response, &self.outgoing, &endpoint).await);
         }
         let (head, body) = response.into_parts();
-        accepted.learn(&head.headers);
+        reporter.learn(head.status, &head.headers);
         let at = |error: Error| Refusal::no_answer(error.at(&endpoint));
         if head.status == StatusCode::NOT_MODIFIED {
             return response::polled(&head.headers, None, &self.environment).map_err(at);

@@ -1,95 +1,161 @@
-//! Reports which flags were evaluated: soon after the start, then every minute, and at the end.
+//! Sends the usage reports that the core's `Reporter` makes.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use http::{HeaderMap, StatusCode};
-use pennon_client_core::usage::UsedFlags;
+use pennon_client_core::request::Requests;
+use pennon_client_core::usage::{CLOSE_TIME_MAX, Delivery, Origin, Reporter, SEND_TIME_MAX};
 use pennon_evaluator::wire::HEADER_USAGE;
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::Driver;
-use crate::net::http1::Connection;
+use crate::exposures::Recorder;
+use crate::net::endpoint::{Connector, Endpoint};
+use crate::net::http1::{Connection, NoAnswer, Outgoing};
+use crate::net::refusal::refusal;
+use crate::snapshot::held::Held;
 
-const SEND_MAX: Duration = Duration::from_secs(3);
+/// Shared with the stream or poll in flight, whose response says what the node accepts.
+#[derive(Clone, Default)]
+pub(crate) struct SharedReporter(Arc<Mutex<Reporter>>);
 
-/// Whether the node that answered last accepts reports.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Accepted(Arc<AtomicBool>);
+impl SharedReporter {
+    fn lock(&self) -> MutexGuard<'_, Reporter> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 
-impl Accepted {
-    pub(crate) fn learn(&self, response: &HeaderMap) {
-        self.0
-            .store(response.contains_key(HEADER_USAGE), Ordering::Relaxed);
+    pub(crate) fn learn(&self, status: StatusCode, response: &HeaderMap) {
+        if !status.is_client_error() && !status.is_server_error() {
+            self.lock().learn(response.get(HEADER_USAGE));
+        }
     }
 }
 
-type Sending = std::pin::Pin<Box<dyn Future<Output = Result<(), Unsent>> + Send>>;
+/// Gives the outcome of a report, and whether a node rejected its token.
+type Sending = Pin<Box<dyn Future<Output = (Delivery, bool)> + Send>>;
 
-#[derive(Default)]
 pub(crate) struct Usage {
-    pub(super) accepted: Accepted,
-    pub(super) flags: UsedFlags,
+    pub(super) origin: Origin,
+    pub(super) reporter: SharedReporter,
+    recorder: Arc<Recorder>,
+    endpoints: Arc<[Endpoint]>,
+    connector: Arc<dyn Connector>,
     sending: Option<Sending>,
     /// Whether a node rejected the token of the last report.
     pub(super) denied: bool,
 }
 
-struct Unsent {
-    flags: Vec<String>,
-    denied: bool,
-}
-
 impl Usage {
+    pub(crate) fn new(
+        origin: Origin,
+        recorder: Arc<Recorder>,
+        endpoints: Arc<[Endpoint]>,
+        connector: Arc<dyn Connector>,
+    ) -> Usage {
+        Usage {
+            origin,
+            reporter: SharedReporter::default(),
+            recorder,
+            endpoints,
+            connector,
+            sending: None,
+            denied: false,
+        }
+    }
+
+    /// Starts a report if one is due.
+    pub(super) fn report(
+        &mut self,
+        requests: Requests<'_>,
+        endpoint: usize,
+        held: Option<&Held>,
+        now: Duration,
+    ) {
+        self.reporter.lock().tick(self.recorder.counts(), held, now);
+        self.start(requests, endpoint);
+    }
+
+    fn start(&mut self, requests: Requests<'_>, endpoint: usize) {
+        let Some((offset, request)) = self.reporter.lock().next(requests) else {
+            return;
+        };
+        let endpoint = self.endpoints[(endpoint + offset) % self.endpoints.len()].clone();
+        let request = self.origin.add_to(request);
+        self.sending = Some(Box::pin(send(
+            Arc::clone(&self.connector),
+            endpoint,
+            request,
+        )));
+    }
+
     pub(super) fn is_sending(&self) -> bool {
         self.sending.is_some()
     }
 
     /// Waits for the report in flight. Dropping the future loses nothing.
     pub(super) async fn sent(&mut self) {
-        if let Some(sending) = &mut self.sending
-            && let Err(unsent) = sending.await
-        {
-            self.flags.put_back(unsent.flags);
-            self.denied = unsent.denied;
+        if let Some(sending) = &mut self.sending {
+            let (delivery, denied) = sending.await;
+            self.reporter.lock().settle(delivery);
+            self.denied = denied;
+            self.sending = None;
         }
+    }
+
+    /// Sends the remaining counts and the goodbye.
+    pub(super) async fn close(
+        mut self,
+        requests: Requests<'_>,
+        endpoint: usize,
+        held: Option<&Held>,
+    ) {
+        let endpoints = self.endpoints.len();
+        self.reporter
+            .lock()
+            .close(self.recorder.counts(), held, endpoints);
+        self.sent().await;
+        let sending = async {
+            self.start(requests, endpoint);
+            while self.is_sending() {
+                self.sent().await;
+                self.start(requests, endpoint);
+            }
+        };
+        // Without a goodbye, nodes list the client as probably exited.
+        let _ = timeout(CLOSE_TIME_MAX, sending).await;
+    }
+
+    /// In a forked process, the counts and the goodbye are the parent's.
+    pub(super) fn forget(&mut self) {
         self.sending = None;
+        self.reporter.lock().forget(self.recorder.counts());
     }
 }
 
-impl Driver {
-    /// Starts a report if one is due.
-    pub(super) fn report_usage(&mut self, now: Duration) {
-        let usage = &mut self.usage;
-        if usage.is_sending() || !usage.accepted.0.load(Ordering::Relaxed) {
-            return;
-        }
-        let flags = usage.flags.take(now);
-        let endpoint = self.shared.endpoints.get(self.session.endpoint());
-        let Some(endpoint) = endpoint.filter(|_| !flags.is_empty()).cloned() else {
-            return;
-        };
-        let (requests, connector) = (self.requests().usage(&flags), self.connector.clone());
-        self.usage.sending = Some(Box::pin(async move {
-            let send = async {
-                for request in requests {
-                    let mut connection = Connection::open(&*connector, &endpoint).await.ok()?;
-                    let status = connection.send(&request, &endpoint).await.ok()?.status();
-                    if !status.is_success() {
-                        return Some(status);
-                    }
-                }
-                Some(StatusCode::OK)
-            };
-            let status = tokio::time::timeout(SEND_MAX, send).await.ok().flatten();
-            let denied = matches!(
-                status,
-                Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
-            );
-            match status {
-                Some(StatusCode::OK) => Ok(()),
-                _ => Err(Unsent { flags, denied }),
+async fn send(
+    connector: Arc<dyn Connector>,
+    endpoint: Endpoint,
+    request: Outgoing,
+) -> (Delivery, bool) {
+    let deadline = Instant::now() + SEND_TIME_MAX;
+    let Ok(Ok(mut connection)) =
+        timeout_at(deadline, Connection::open(&*connector, &endpoint)).await
+    else {
+        return (Delivery::NotCounted, false);
+    };
+    let exchange = async {
+        match connection.send(&request, &endpoint).await {
+            Ok(response) if response.status().is_success() => (Delivery::Counted, false),
+            Ok(response) => {
+                let error = refusal(response, &request, &endpoint).await.error;
+                (Delivery::of_error(&error), error.is_denied())
             }
-        }));
-    }
+            Err(NoAnswer::NotSent(_)) => (Delivery::NotCounted, false),
+            Err(NoAnswer::Lost(_)) => (Delivery::Uncertain, false),
+        }
+    };
+    timeout_at(deadline, exchange)
+        .await
+        .unwrap_or((Delivery::Uncertain, false))
 }

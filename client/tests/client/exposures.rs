@@ -317,7 +317,7 @@ fn events_that_are_left_when_the_runtime_ends_are_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_flags_records_neither_exposures_nor_usage() {
+async fn all_flags_records_no_exposures_and_marks_no_flag_as_used() {
     let (net, mut requests) = Net::new();
     let client = builder(&net).start().unwrap();
     let user = Subject::new("ada");

@@ -25,3 +25,4 @@ mod testing;
 #[cfg(feature = "tls")]
 mod tls;
 mod tokens;
+mod usage;

@@ -92,3 +92,16 @@ async fn an_evaluation_allocates_nothing() {
     });
     assert!(string.count_total > 0);
 }
+
+#[test]
+fn the_first_read_of_a_known_flag_allocates_nothing() {
+    let flags = TestClient::new()
+        .set("first", true)
+        .set("a-flag-with-a-key-that-is-long", true);
+    let subject = Subject::new("user-42");
+    assert!(flags.is_enabled("first", &subject));
+    let counted = allocation_counter::measure(|| {
+        std::hint::black_box(flags.is_enabled("a-flag-with-a-key-that-is-long", &subject));
+    });
+    assert_eq!(counted.count_total, 0);
+}

@@ -236,7 +236,10 @@ async fn reasons_and_metadata_are_those_that_nodes_tell_other_languages() {
         assert_eq!(told.reason.unwrap().to_string(), reason, "{flag}");
         assert_eq!(told.variant.as_deref(), Some(variant), "{flag}");
         assert_eq!(told.value, variant == "on", "{flag}");
-        let mut metadata = FlagMetadata::default().with_value("config_version", 4);
+        let mut metadata = FlagMetadata::default()
+            .with_value("config_version", 4)
+            .with_value("version", "4")
+            .with_value("flagSetId", "production");
         if flag == "experiment" {
             metadata.add_value("experiment", "ckt-42");
         }

@@ -188,3 +188,29 @@ impl Held {
         (now, self.freshness(now).1)
     }
 }
+
+/// Says when to log that a client has turned stale or recovered. Starting from a cache is neither.
+#[derive(Debug, Default)]
+pub struct FreshnessLog {
+    /// None until the client is first fresh.
+    last: Option<Freshness>,
+}
+
+impl FreshnessLog {
+    pub fn warning(&mut self, held: Option<&Held>, now: Duration) -> Option<String> {
+        let held = held?;
+        let freshness = held.freshness(now).1;
+        if self.last.unwrap_or(Freshness::Stale) == freshness {
+            return None;
+        }
+        self.last.replace(freshness)?;
+        let version = held.snapshot.version();
+        Some(match freshness {
+            Freshness::Fresh => format!("flags are fresh again, at version {version}"),
+            Freshness::Stale => format!(
+                "flags are stale: no node has confirmed version {version} within the staleness bound of {:?}",
+                held.bound
+            ),
+        })
+    }
+}

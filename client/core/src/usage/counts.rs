@@ -1,0 +1,187 @@
+//! Counts reads by flag and result, and warns when an error gives the caller's default.
+//!
+//! Counters are found by a hash of names, so they do not depend on the snapshot that a read used.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use pennon_evaluator::{AttributeFault, Decision, Snapshot};
+use serde::Serialize;
+use smol_str::SmolStr;
+
+use super::shortened;
+use super::table::{Table, get_or_make};
+
+const CAPACITY_MIN: usize = 1_024;
+/// The most flags that are warned about.
+const WARNED_MAX: usize = 256;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ReadResult {
+    Variant,
+    Default,
+    NotFound,
+    WrongType,
+    MissingAttribute,
+    WrongAttributeType,
+    Bulk,
+}
+
+impl ReadResult {
+    /// An attribute is counted in addition to its read.
+    pub(super) fn is_read(self) -> bool {
+        !matches!(self, Self::MissingAttribute | Self::WrongAttributeType)
+    }
+
+    /// Above the 16 bits of a variant's index.
+    fn hash(self) -> u64 {
+        (self as u64) << 16
+    }
+}
+
+/// An entry of a report, without its count.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Key {
+    pub(super) flag: Arc<str>,
+    pub(super) result: ReadResult,
+    #[serde(skip_serializing_if = "SmolStr::is_empty")]
+    name: SmolStr,
+}
+
+impl Key {
+    pub(super) fn new(flag: Arc<str>, result: ReadResult, name: &str) -> Key {
+        let name = name.into();
+        Key { flag, result, name }
+    }
+}
+
+/// The reads of one client that are not yet in a report.
+#[derive(Default)]
+pub struct Counts {
+    known: OnceLock<Table>,
+    /// Keys that were not in the snapshot. It does not grow, because an application can make up keys without end.
+    unknown: OnceLock<Table>,
+    /// The same before the first snapshot. It is separate, so that valid keys leave room for mistyped ones.
+    not_ready: OnceLock<Table>,
+    bulk: AtomicU64,
+    lost: AtomicU64,
+    warned: Mutex<BTreeSet<Arc<str>>>,
+    warn: OnceLock<fn(&str)>,
+}
+
+impl Counts {
+    /// Sets the function that logs a warning. It is called on the evaluating thread.
+    pub fn warn_with(&self, warn: fn(&str)) {
+        self.warn.get_or_init(|| warn);
+    }
+
+    #[inline(always)]
+    pub(crate) fn read(
+        &self,
+        snapshot: &Snapshot,
+        flag: &str,
+        decision: Decision,
+        result: ReadResult,
+    ) {
+        let Some((flag, hash)) = snapshot.flag_identity(decision) else {
+            return self.add_unknown(&self.unknown, flag, result);
+        };
+        let hash = hash ^ result.hash() ^ u64::from(decision.variant_index());
+        self.known(snapshot).add(hash, &|| {
+            let variant = snapshot
+                .variant_of(decision)
+                .filter(|_| result == ReadResult::Variant);
+            self.first_read(Key::new(Arc::clone(flag), result, variant.unwrap_or("")))
+        });
+    }
+
+    pub(crate) fn attribute(
+        &self,
+        snapshot: &Snapshot,
+        decision: Decision,
+        fault: AttributeFault<'_>,
+    ) {
+        let Some((flag, hash)) = snapshot.flag_identity(decision) else {
+            return;
+        };
+        let result = match fault.is_missing {
+            true => ReadResult::MissingAttribute,
+            false => ReadResult::WrongAttributeType,
+        };
+        let hash = hash ^ result.hash() ^ fault.name_hash;
+        self.known(snapshot)
+            .add(hash, &|| Key::new(Arc::clone(flag), result, fault.name));
+    }
+
+    pub(crate) fn read_without_snapshot(&self, flag: &str) {
+        self.add_unknown(&self.not_ready, flag, ReadResult::Default);
+    }
+
+    pub(crate) fn bulk_read(&self) {
+        self.bulk.fetch_add(1, Relaxed);
+    }
+
+    #[inline(always)]
+    fn known(&self, snapshot: &Snapshot) -> &Table {
+        get_or_make(&self.known, || {
+            Table::new(CAPACITY_MIN.max(3 * snapshot.flags().count()))
+        })
+    }
+
+    #[inline(never)]
+    fn add_unknown(&self, table: &OnceLock<Table>, flag: &str, result: ReadResult) {
+        let flag = shortened(flag);
+        let hash = Snapshot::key_hash(flag) ^ result.hash();
+        let key = || self.first_read(Key::new(flag.into(), result, ""));
+        if !get_or_make(table, || Table::new(CAPACITY_MIN)).try_add(hash, &key) {
+            self.lost.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Warns if the result is an error, once per flag.
+    #[cold]
+    fn first_read(&self, key: Key) -> Key {
+        let problem = match key.result {
+            ReadResult::NotFound => {
+                "was not found (it is unknown, archived, or has no policy in this environment)"
+            }
+            ReadResult::WrongType => "has a value of another type than the getter reads",
+            _ => return key,
+        };
+        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned.len() > WARNED_MAX || !warned.insert(Arc::clone(&key.flag)) {
+            return key;
+        }
+        let warning = match warned.len() > WARNED_MAX {
+            true => "further warnings about flags that give the caller's default are suppressed"
+                .to_owned(),
+            false => format!(
+                "flag {:?} {problem}, so the caller's default applies",
+                key.flag
+            ),
+        };
+        // A logger may evaluate flags.
+        drop(warned);
+        if let Some(warn) = self.warn.get() {
+            warn(&warning);
+        }
+        key
+    }
+
+    /// Moves all counts to `totals`, and returns the number of reads that found no counter.
+    pub(super) fn drain(&self, totals: &mut BTreeMap<Key, u64>) -> u64 {
+        let mut add = |key: &Key, count| *totals.entry(key.clone()).or_default() += count;
+        for table in [&self.known, &self.unknown, &self.not_ready] {
+            if let Some(table) = table.get() {
+                table.drain(&mut add);
+            }
+        }
+        let bulk = self.bulk.swap(0, Relaxed);
+        if bulk > 0 {
+            add(&Key::new("".into(), ReadResult::Bulk, ""), bulk);
+        }
+        self.lost.swap(0, Relaxed)
+    }
+}

@@ -1,0 +1,312 @@
+//! Decides which counts to report and when, and what a failed report means. The host sends one request at a time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::USER_AGENT;
+use http::{HeaderMap, HeaderValue};
+use pennon_evaluator::wire::HEADER_USAGE;
+use serde::Serialize;
+use serde_json::json;
+
+use super::counts::{Counts, Key, ReadResult};
+use super::shortened;
+use crate::error::Error;
+use crate::request::{Outgoing, Requests, segment};
+use crate::snapshot::held::Held;
+
+/// The timeout of one report.
+pub const SEND_TIME_MAX: Duration = Duration::from_secs(3);
+/// How long a closing client tries to send its last reports.
+pub const CLOSE_TIME_MAX: Duration = Duration::from_secs(5);
+
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// Shorter, because an edge runtime discards a client without notice.
+const INTERVAL_ON_DEMAND: Duration = Duration::from_secs(10);
+const ENTRIES_MAX: usize = 2_000;
+const UNKNOWN_KEYS_MAX: usize = 100;
+
+/// The headers that say who evaluates flags.
+#[derive(Clone, Debug)]
+pub struct Origin(HeaderMap);
+
+impl Origin {
+    pub fn new(language: &str, service: Option<&str>, host: Option<&str>) -> Origin {
+        let encoded = |name: &str| segment(shortened(name)).to_string();
+        let agent = format!("pennon-{language}/{}", env!("CARGO_PKG_VERSION"));
+        let mut headers = HeaderMap::new();
+        for (name, value) in [
+            (USER_AGENT.as_str(), Some(agent)),
+            (HEADER_USAGE, Some("2".to_owned())),
+            ("pennon-service", service.map(encoded)),
+            ("pennon-host", host.map(encoded)),
+        ] {
+            // Percent-encoded text is always a valid value.
+            if let Some(Ok(value)) = value.map(HeaderValue::try_from) {
+                headers.insert(name, value);
+            }
+        }
+        Origin(headers)
+    }
+
+    pub fn add_to(&self, mut request: Outgoing) -> Outgoing {
+        request.headers.extend(self.0.clone());
+        request
+    }
+}
+
+/// What became of a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Delivery {
+    Counted,
+    NotCounted,
+    Uncertain,
+}
+
+impl Delivery {
+    /// Of a report that was written and got an error response, or none.
+    pub fn of_error(error: &Error) -> Delivery {
+        let is_from_node = error.version().is_some() || error.problem().is_some();
+        match error.status() {
+            Some(401 | 403 | 404 | 408 | 429) => Delivery::NotCounted,
+            Some(503) if is_from_node => Delivery::NotCounted,
+            _ => Delivery::Uncertain,
+        }
+    }
+}
+
+/// What the current node accepts.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Accepted {
+    #[default]
+    Nothing,
+    Keys,
+    Counts,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Open,
+    /// Each failure moves on to the next endpoint.
+    Closing {
+        failures: usize,
+        endpoints: usize,
+    },
+    Closed,
+}
+
+struct Report {
+    entries: Vec<Entry>,
+    lost: u64,
+    is_closing: bool,
+    is_goodbye: bool,
+}
+
+#[derive(Serialize)]
+struct Entry {
+    #[serde(flatten)]
+    key: Key,
+    count: u64,
+}
+
+#[derive(Default)]
+pub struct Reporter {
+    accepted: Accepted,
+    phase: Phase,
+    /// Counts that wait for their time.
+    waiting: BTreeMap<Key, u64>,
+    /// Counts to send now.
+    due: BTreeMap<Key, u64>,
+    in_flight: Option<Report>,
+    /// What a node has seen. Early reports do not repeat it, because each opens a connection.
+    reported: BTreeSet<Key>,
+    /// Reads that no node has counted, and whether they need a report even without entries.
+    lost: u64,
+    is_gap_due: bool,
+    next_at: Duration,
+    interval: Duration,
+}
+
+impl Reporter {
+    /// Takes the `Pennon-Usage` header of a stream or poll that succeeded.
+    pub fn learn(&mut self, header: Option<&HeaderValue>) {
+        self.accepted = match header {
+            None => Accepted::Nothing,
+            Some(level) if level == "1" => Accepted::Keys,
+            Some(_) => Accepted::Counts,
+        };
+    }
+
+    /// Makes counts due by the timer: new results early on, then all of them every minute.
+    pub fn tick(&mut self, counts: &Counts, held: Option<&Held>, now: Duration) {
+        if self.phase != Phase::Open || self.accepted == Accepted::Nothing || now < self.next_at {
+            return;
+        }
+        self.interval = (self.interval * 2).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        self.next_at = now.saturating_add(self.interval);
+        self.collect(counts, held, self.interval == INTERVAL_MAX);
+    }
+
+    /// Instead of `tick`, for a client without timers: new results are due at once.
+    pub fn flush(&mut self, counts: &Counts, held: Option<&Held>, now: Duration) {
+        let takes_all = now >= self.next_at;
+        if takes_all {
+            let takes_counts = self.accepted == Accepted::Counts;
+            self.next_at = now
+                + if takes_counts {
+                    INTERVAL_ON_DEMAND
+                } else {
+                    INTERVAL_MAX
+                };
+        }
+        self.collect(counts, held, takes_all);
+    }
+
+    /// Makes all counts due, and the goodbye.
+    pub fn close(&mut self, counts: &Counts, held: Option<&Held>, endpoints: usize) {
+        if self.phase == Phase::Open {
+            self.phase = Phase::Closing {
+                failures: 0,
+                endpoints,
+            };
+            self.collect(counts, held, true);
+        }
+    }
+
+    /// Resumes if flags were read after the goodbye, and says so. The host must then connect as a new instance.
+    pub fn reopen(&mut self, counts: &Counts) -> bool {
+        let mut reads = BTreeMap::new();
+        if self.phase == Phase::Closed {
+            self.lost += counts.drain(&mut reads);
+        }
+        for (key, count) in &reads {
+            *self.waiting.entry(key.clone()).or_default() += count;
+            self.phase = Phase::Open;
+        }
+        !reads.is_empty()
+    }
+
+    /// Starts again without any counts. In a forked process, they are the parent's to report.
+    pub fn forget(&mut self, counts: &Counts) {
+        counts.drain(&mut BTreeMap::new());
+        *self = Reporter::default();
+    }
+
+    fn collect(&mut self, counts: &Counts, held: Option<&Held>, takes_all: bool) {
+        self.lost += counts.drain(&mut self.waiting);
+        self.postpone();
+        let mut unknown = BTreeSet::new();
+        for (key, count) in std::mem::take(&mut self.waiting) {
+            let is_known = key.result == ReadResult::Bulk
+                || held.is_some_and(|held| held.snapshot.has_flag(&key.flag));
+            if !is_known && unknown.len() < UNKNOWN_KEYS_MAX {
+                unknown.insert(Arc::clone(&key.flag));
+            }
+            if !is_known && !unknown.contains(&key.flag) {
+                self.lose(&key, count);
+            } else if takes_all || !self.reported.contains(&key) {
+                self.due.insert(key, count);
+            } else {
+                self.waiting.insert(key, count);
+            }
+        }
+        self.is_gap_due = takes_all && self.lost > 0;
+    }
+
+    fn lose(&mut self, key: &Key, count: u64) {
+        if key.result.is_read() {
+            self.lost += count;
+        }
+    }
+
+    /// The next request, and how many endpoints after the session's it is for. `settle` must follow.
+    pub fn next(&mut self, requests: Requests<'_>) -> Option<(usize, Outgoing)> {
+        let (offset, is_closing) = match self.phase {
+            _ if self.in_flight.is_some() || self.accepted == Accepted::Nothing => return None,
+            Phase::Open => (0, false),
+            Phase::Closing { failures, .. } => (failures, true),
+            Phase::Closed => return None,
+        };
+        let is_goodbye = is_closing && self.due.len() <= ENTRIES_MAX;
+        let entries = std::iter::from_fn(|| self.due.pop_first()).take(ENTRIES_MAX);
+        let mut report = Report {
+            entries: entries.map(|(key, count)| Entry { key, count }).collect(),
+            lost: 0,
+            is_closing,
+            is_goodbye,
+        };
+        let is_gap_due = std::mem::take(&mut self.is_gap_due);
+        let request = match self.accepted {
+            Accepted::Counts if report.entries.is_empty() && !is_goodbye && !is_gap_due => None,
+            Accepted::Counts => {
+                report.lost = std::mem::take(&mut self.lost);
+                Some(requests.usage_counts(json!({
+                    "flags": [],
+                    "client": requests.client_id,
+                    "lost": report.lost,
+                    "closing": is_goodbye,
+                    "counts": report.entries,
+                })))
+            }
+            _ => requests.usage(&self.keep_only_keys(&mut report)).pop(),
+        }?;
+        self.in_flight = Some(report);
+        Some((offset, request))
+    }
+
+    /// For an older node. The reads become a gap, which a newer node will be told of.
+    fn keep_only_keys(&mut self, report: &mut Report) -> Vec<String> {
+        let mut flags = Vec::new();
+        for Entry { key, count } in &mut report.entries {
+            self.lose(key, std::mem::take(count));
+            flags.extend((key.result != ReadResult::Bulk).then(|| key.flag.to_string()));
+        }
+        flags.dedup();
+        flags
+    }
+
+    /// Takes the outcome of the request in flight.
+    pub fn settle(&mut self, delivery: Delivery) {
+        let Some(report) = self.in_flight.take() else {
+            return;
+        };
+        if delivery == Delivery::Counted {
+            self.reported
+                .extend(report.entries.into_iter().map(|entry| entry.key));
+            if report.is_goodbye {
+                self.phase = Phase::Closed;
+            }
+            return;
+        }
+        self.lost += report.lost;
+        for Entry { key, mut count } in report.entries {
+            // It is never counted twice: a load balancer may send a repeat to another node.
+            if delivery == Delivery::Uncertain {
+                self.lose(&key, std::mem::take(&mut count));
+            }
+            *self.due.entry(key).or_default() += count;
+        }
+        match &mut self.phase {
+            // A report from before `close` does not use up an endpoint.
+            Phase::Closing { .. } if !report.is_closing => {}
+            Phase::Closing {
+                failures,
+                endpoints,
+            } if *failures + 1 < *endpoints => *failures += 1,
+            Phase::Closing { .. } => self.phase = Phase::Closed,
+            Phase::Open | Phase::Closed => self.postpone(),
+        }
+    }
+
+    /// Has the counts that are due wait for the next report.
+    fn postpone(&mut self) {
+        for (key, count) in std::mem::take(&mut self.due) {
+            self.reported.remove(&key);
+            *self.waiting.entry(key).or_default() += count;
+        }
+    }
+}
