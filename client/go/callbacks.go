@@ -125,6 +125,7 @@ func (s *subscribers) runUnlocked(checks []func() bool) {
 func init() {
 	live.NewTestClient = func(shared *live.Shared, stalePolicy string) (any, func()) {
 		c := newClient(shared, StalePolicy(stalePolicy), ExposuresAutomatic)
+		c.environment = "test"
 		c.subscribers = &subscribers{}
 		return c, c.subscribers.deliver
 	}

@@ -36,6 +36,7 @@ var (
 type Client struct {
 	Flags
 
+	environment string
 	driver      *live.Driver // nil in a test client
 	subscribers *subscribers // only in a test client
 	lifetime    context.Context
@@ -63,6 +64,7 @@ func Start(config Config) (*Client, error) {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	c := newClient(live.NewShared(config.ExposureCapacity, config.Logger), config.StalePolicy, config.Exposures)
+	c.environment = config.Environment
 	c.driver = live.Start(settings, c.shared)
 	return c, nil
 }
@@ -103,6 +105,9 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 	})
 	return c, nil
 }
+
+// Environment returns the key of the environment. It is "test" in a test client.
+func (c *Client) Environment() string { return c.environment }
 
 // isRefused reports whether waiting is pointless. One of several URLs could be wrong, so each gets a try.
 func (c *Client) isRefused(endpoints int) bool {
@@ -161,8 +166,9 @@ func (c *Client) Flush(ctx context.Context) (lost uint64, err error) {
 	return c.shared.Recorder.Losses.Take(), nil
 }
 
-// Close disconnects, writes the cache and sends the remaining events. It gives up after 5 seconds without progress,
-// and fails if events were lost since the last Flush. Evaluations keep working on the last snapshot, which turns stale.
+// Close disconnects, writes the cache and sends the remaining events and counts. It gives up after 5 seconds without
+// progress, and fails if events were lost since the last Flush. Evaluations keep working on the last snapshot, which
+// turns stale.
 func (c *Client) Close() error {
 	c.closeOnce.Do(func() {
 		if c.driver != nil {

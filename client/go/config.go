@@ -68,6 +68,10 @@ type Config struct {
 	Application string
 	// ClientID is the name in receipts. The default has the host name and the process id.
 	ClientID string
+	// Service names this program in usage reports. The default is OTEL_SERVICE_NAME, or else the executable's name.
+	Service string
+	// Host names this machine in the list of clients. The default is PENNON_HOST, or else the host name.
+	Host string
 
 	// Token is a server token. It takes precedence over TokenFile.
 	Token string
@@ -104,15 +108,23 @@ type Config struct {
 // ConfigFromEnv reads PENNON_URL (comma-separated), PENNON_ENV, PENNON_TOKEN, PENNON_TOKEN_FILE, PENNON_CA_FILE and
 // PENNON_PROXY. You can change the result before you connect.
 func ConfigFromEnv() Config {
-	get := func(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 	return Config{
-		URLs:        strings.FieldsFunc(get("PENNON_URL"), func(r rune) bool { return r == ',' }),
-		Environment: get("PENNON_ENV"),
-		Token:       get("PENNON_TOKEN"),
-		TokenFile:   get("PENNON_TOKEN_FILE"),
-		CAFile:      get("PENNON_CA_FILE"),
-		Proxy:       get("PENNON_PROXY"),
+		URLs:        strings.FieldsFunc(variable("PENNON_URL"), func(r rune) bool { return r == ',' }),
+		Environment: variable("PENNON_ENV"),
+		Token:       variable("PENNON_TOKEN"),
+		TokenFile:   variable("PENNON_TOKEN_FILE"),
+		CAFile:      variable("PENNON_CA_FILE"),
+		Proxy:       variable("PENNON_PROXY"),
 	}
+}
+
+func variable(name string) string { return strings.TrimSpace(os.Getenv(name)) }
+
+func programName() string {
+	if len(os.Args) == 0 {
+		return "go"
+	}
+	return filepath.Base(os.Args[0])
 }
 
 func (c *Config) setDefaults() {
@@ -121,9 +133,11 @@ func (c *Config) setDefaults() {
 	c.Exposures = cmp.Or(c.Exposures, ExposuresAutomatic)
 	c.ExposureCapacity = cmp.Or(c.ExposureCapacity, events.CapacityDefault)
 	c.Logger = cmp.Or(c.Logger, slog.Default()).With("component", "pennon", "environment", c.Environment)
+	hostName, _ := os.Hostname() // Neither the host nor the id needs to be unique.
+	c.Service = cmp.Or(c.Service, variable("OTEL_SERVICE_NAME"), programName())
+	c.Host = cmp.Or(c.Host, variable("PENNON_HOST"), hostName)
 	if c.ClientID == "" {
-		name, _ := os.Hostname() // The id need not be unique.
-		c.ClientID = fmt.Sprintf("%.200s-%d-%04x", cmp.Or(name, "unknown"), os.Getpid(), rand.N(1<<16))
+		c.ClientID = fmt.Sprintf("%.200s-%d-%04x", cmp.Or(hostName, "unknown"), os.Getpid(), rand.N(1<<16))
 	}
 }
 
@@ -169,6 +183,7 @@ func (c *Config) settings() (s live.Settings, err error) {
 		c.Logger.Warn("StalenessMax is below 4 s, but nodes send a heartbeat only every 2 s, so results can turn stale on a healthy cluster; lower the environment's staleness bound instead")
 	}
 	s.Environment, s.Application, s.ClientID, s.StalenessMax = c.Environment, c.Application, c.ClientID, c.StalenessMax
+	s.Service, s.Host = c.Service, c.Host
 	s.Polling = map[Polling]session.Polling{PollingNever: session.PollingNever, PollingOnly: session.PollingOnly}[c.Polling]
 	s.Endpoints = make([]string, len(c.URLs))
 	for i, url := range c.URLs {

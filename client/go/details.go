@@ -30,12 +30,15 @@ const (
 	ReasonStale              Reason = "STALE"
 )
 
+// DetailTypeMismatch is the detail of a value that [Flags.TypedDetails] refused.
+const DetailTypeMismatch = "TYPE_MISMATCH"
+
 // Details is an evaluation, and the snapshot that it was made on. Fields that do not apply are zero.
 type Details struct {
 	Value   Value
 	Variant string
 	Reason  Reason
-	// Detail qualifies the reason: ARCHIVED, BUCKETING_KEY_MISSING, GRAPH_UNSOUND or NEEDS_UPGRADE.
+	// Detail qualifies the reason: ARCHIVED, BUCKETING_KEY_MISSING, GRAPH_UNSOUND, NEEDS_UPGRADE or TYPE_MISMATCH.
 	Detail     string
 	RuleID     string
 	Experiment string
@@ -104,6 +107,17 @@ func (v Value) Int() (int64, bool) {
 		return int64(integer.Magnitude), true
 	}
 	return 0, false
+}
+
+func (v Value) isBool() bool { return v.scalar().Kind == host.Boolean }
+
+func (v Value) isText() bool { return v.scalar().Kind == host.Text }
+
+func (v Value) isFloat() bool { return v.scalar().IsNumber() }
+
+func (v Value) isInt() bool {
+	_, ok := v.Int()
+	return ok
 }
 
 // JSON returns any value as JSON text, or "null" if there is none.

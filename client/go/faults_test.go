@@ -77,7 +77,7 @@ func (n scriptedNode) next(resource string) exchange {
 
 func startScripted(t *testing.T, config Config) (*Client, scriptedNode, *logs) {
 	node, log, ended := scriptedNode{t, map[string]chan exchange{}}, &logs{}, make(chan struct{})
-	for _, resource := range []string{"stream", "receipts", "events", "exposures"} {
+	for _, resource := range []string{"stream", "receipts", "events", "exposures", "usage"} {
 		node.requests[resource] = make(chan exchange)
 	}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -12,6 +12,7 @@ import (
 	"pennon/internal/live"
 	"pennon/internal/rawjson"
 	"pennon/internal/session"
+	"pennon/internal/usage"
 )
 
 // Subject is whom a flag is evaluated for. You can keep one and use it from many goroutines, if none changes its map.
@@ -64,7 +65,7 @@ func (f *Flags) IsEnabled(flag string, subject Subject) bool { return f.Bool(fla
 
 // Bool returns the value of a boolean flag, or the fallback if the flag is missing or has another type.
 func (f *Flags) Bool(flag string, subject Subject, fallback bool) bool {
-	if value, ok := f.value(flag, subject).Bool(); ok {
+	if value, ok := f.value(flag, subject, Value.isBool).Bool(); ok {
 		return value
 	}
 	return fallback
@@ -72,7 +73,7 @@ func (f *Flags) Bool(flag string, subject Subject, fallback bool) bool {
 
 // Int is like Bool, for a whole number that fits an int64.
 func (f *Flags) Int(flag string, subject Subject, fallback int64) int64 {
-	if value, ok := f.value(flag, subject).Int(); ok {
+	if value, ok := f.value(flag, subject, Value.isInt).Int(); ok {
 		return value
 	}
 	return fallback
@@ -80,7 +81,7 @@ func (f *Flags) Int(flag string, subject Subject, fallback int64) int64 {
 
 // Float is like Bool, for any number.
 func (f *Flags) Float(flag string, subject Subject, fallback float64) float64 {
-	if value, ok := f.value(flag, subject).Float(); ok {
+	if value, ok := f.value(flag, subject, Value.isFloat).Float(); ok {
 		return value
 	}
 	return fallback
@@ -88,7 +89,7 @@ func (f *Flags) Float(flag string, subject Subject, fallback float64) float64 {
 
 // String is like Bool, for a string.
 func (f *Flags) String(flag string, subject Subject, fallback string) string {
-	if value, ok := f.value(flag, subject).Text(); ok {
+	if value, ok := f.value(flag, subject, Value.isText).Text(); ok {
 		return value
 	}
 	return fallback
@@ -98,40 +99,56 @@ func (f *Flags) String(flag string, subject Subject, fallback string) string {
 // value does not fit, the target keeps its contents, which serve as the default. In an `any`, an integer beyond 2^53
 // becomes an int64 or uint64, and other numbers are float64.
 func (f *Flags) JSON(flag string, subject Subject, target any) bool {
-	value, pointer := f.value(flag, subject), reflect.ValueOf(target)
-	if !value.Exists() || pointer.Kind() != reflect.Pointer || pointer.IsNil() {
-		return false
-	}
-	// Decoding writes part of a value even if it fails.
-	decoded := reflect.New(pointer.Type().Elem())
-	if rawjson.Unmarshal(value.JSON(), decoded.Interface()) != nil {
-		return false
-	}
-	pointer.Elem().Set(decoded.Elem())
-	return true
+	pointer := reflect.ValueOf(target)
+	return f.value(flag, subject, func(value Value) bool {
+		if pointer.Kind() != reflect.Pointer || pointer.IsNil() {
+			return false
+		}
+		// Decoding writes part of a value even if it fails.
+		decoded := reflect.New(pointer.Type().Elem())
+		if rawjson.Unmarshal(value.JSON(), decoded.Interface()) != nil {
+			return false
+		}
+		pointer.Elem().Set(decoded.Elem())
+		return true
+	}).Exists()
 }
 
 // Details evaluates a flag, and says why it has this value and how old the snapshot is.
 func (f *Flags) Details(flag string, subject Subject) Details {
-	return f.details(flag, subject, recording{due: f.recordsDue})
+	return f.TypedDetails(flag, subject, nil)
+}
+
+// TypedDetails is like Details, for a caller that can use only some values. If fits refuses the value, the result has
+// no value and the detail TYPE_MISMATCH, and is logged and counted as a wrong type instead of recording an exposure.
+func (f *Flags) TypedDetails(flag string, subject Subject, fits func(Value) bool) Details {
+	return f.details(flag, subject, recording{due: f.recordsDue}, fits)
 }
 
 // RecordExposure is like Details, and records an exposure even if the flag does not ask for one.
 func (f *Flags) RecordExposure(flag string, subject Subject) Details {
-	return f.details(flag, subject, recording{due: f.recordsAny, always: f.recordsAny})
+	return f.details(flag, subject, recording{due: f.recordsAny, always: f.recordsAny}, nil)
 }
 
-// AllFlags evaluates every flag that is not archived, at one version. It records no exposures and no usage.
+// AllFlags evaluates every flag that is not archived, at one version. It records no exposures, and counts as one bulk
+// read instead of a read of each flag.
 func (f *Flags) AllFlags(subject Subject) map[string]Details {
+	f.shared.Counts.AddBulk()
 	all := map[string]Details{}
 	held, now := f.held.Load(), nowAtLatest()
 	if held == nil {
 		return all
 	}
 	held.EachFlag(func(node *eval.Node) {
-		if !node.IsArchived() {
-			all[node.Name()] = f.describe(held, node, subject, recording{}, now)
+		if node.IsArchived() {
+			return
 		}
+		d := f.beforeDecision(held, node, now)
+		if d.Reason != ReasonStale {
+			decision, _ := node.Evaluate(eval.Subject(subject), &f.shared.Env, nil)
+			d.describe(node, decision)
+		}
+		all[node.Name()] = d
 	})
 	return all
 }
@@ -146,48 +163,79 @@ type recording struct {
 func nowAtLatest() time.Duration { return clock.Now() + clock.ErrorMax }
 
 // value reads the clock only if the result depends on it.
-func (f *Flags) value(flag string, subject Subject) Value {
+func (f *Flags) value(flag string, subject Subject, fits func(Value) bool) Value {
 	held := f.held.Load()
 	if held == nil {
+		f.countUndecided(flag, nil, usage.Default)
 		return Value{}
 	}
 	node := held.Flag(flag)
+	if f.isDefaultIfStale(node) && !held.IsFresh(nowAtLatest()) {
+		f.countUndecided(flag, node, usage.Default)
+		return Value{}
+	}
 	if node == nil {
+		f.countUndecided(flag, nil, usage.NotFound)
 		return Value{}
 	}
-	node.MarkUsed()
-	if (f.defaultIfStale || node.DefaultIfStale()) && !held.IsFresh(nowAtLatest()) {
-		return Value{}
+	if decision, result := f.read(held, node, subject, recording{due: f.recordsDue}, fits); result == usage.Variant {
+		return Value{decision.Variant}
 	}
-	return Value{f.decide(held, node, subject, recording{due: f.recordsDue}).Variant}
+	return Value{}
 }
 
-func (f *Flags) details(flag string, subject Subject, record recording) Details {
+func (f *Flags) details(flag string, subject Subject, record recording, fits func(Value) bool) Details {
 	held := f.held.Load()
 	if held == nil {
+		f.countUndecided(flag, nil, usage.Default)
 		return Details{Reason: ReasonNotReady, Age: AgeUnknown}
 	}
 	node := held.Flag(flag)
-	if node != nil {
-		node.MarkUsed()
+	d := f.beforeDecision(held, node, nowAtLatest())
+	switch {
+	case d.Reason == ReasonStale:
+		f.countUndecided(flag, node, usage.Default)
+	case node == nil:
+		f.countUndecided(flag, nil, usage.NotFound)
+	default:
+		decision, result := f.read(held, node, subject, record, fits)
+		if d.describe(node, decision); result == usage.WrongType {
+			d.Value, d.Variant, d.Detail, d.ExposureDue = Value{}, "", DetailTypeMismatch, false
+		}
 	}
-	return f.describe(held, node, subject, record, nowAtLatest())
+	return d
 }
 
-// describe takes a nil node for an unknown flag.
-func (f *Flags) describe(held *session.Held, node *eval.Node, subject Subject, record recording, now time.Duration) (d Details) {
+// isDefaultIfStale, like the next two methods, takes a nil node for an unknown flag.
+func (f *Flags) isDefaultIfStale(node *eval.Node) bool {
+	return f.defaultIfStale || node != nil && node.DefaultIfStale()
+}
+
+// beforeDecision has the reason ReasonStale if the flag must not be evaluated.
+func (f *Flags) beforeDecision(held *session.Held, node *eval.Node, now time.Duration) (d Details) {
 	d.Reason, d.Version, d.Fresh, d.Age = ReasonFlagNotFound, held.Version, held.IsFresh(now), ageOf(held, now)
 	if node != nil {
 		d.Enabled, d.ConfigVersion = node.IsEnabled(), node.ConfigVersion
 	}
-	if !d.Fresh && (f.defaultIfStale || node != nil && node.DefaultIfStale()) {
+	if !d.Fresh && f.isDefaultIfStale(node) {
 		d.Reason = ReasonStale
-		return d
 	}
+	return d
+}
+
+func (f *Flags) countUndecided(flag string, node *eval.Node, result usage.Result) {
+	var counter *usage.Counter
 	if node == nil {
-		return d
+		counter = f.shared.Counts.Unknown(flag, result)
+	} else {
+		counter = node.Reads(nil).With(result, usage.Problem{})
 	}
-	decision := f.decide(held, node, subject, record)
+	if f.shared.Counts.Add(counter) && result.IsError() {
+		f.shared.WarnOfDefault(flag, result)
+	}
+}
+
+func (d *Details) describe(node *eval.Node, decision eval.Decision) {
 	if decision.Variant != nil {
 		d.Value, d.Variant = Value{decision.Variant}, decision.Variant.Name
 	}
@@ -196,20 +244,61 @@ func (f *Flags) describe(held *session.Held, node *eval.Node, subject Subject, r
 	}
 	d.Reason, d.Detail = Reason(decision.Reason.String()), node.Detail(decision)
 	d.RuleID, d.Experiment, d.ExposureDue = decision.RuleID(), decision.Experiment(), node.ExposureDue(decision)
-	return d
 }
 
-func (f *Flags) decide(held *session.Held, node *eval.Node, subject Subject, record recording) eval.Decision {
-	valid, env := eval.Subject{Key: host.Valid(subject.Key), Attributes: subject.Attributes}, &f.shared.Env
-	if !record.due {
-		return node.Evaluate(valid, env, nil)
+// read evaluates a flag, counts the result, and records the exposures unless it is an error. fits may be nil.
+func (f *Flags) read(held *session.Held, node *eval.Node, subject Subject, record recording, fits func(Value) bool) (eval.Decision, usage.Result) {
+	var prerequisites assignments
+	decision, problem := node.Evaluate(eval.Subject(subject), &f.shared.Env, prerequisites.add)
+	result := resultOf(Value{decision.Variant}, fits)
+	if f.shared.Counts.Add(node.Reads(decision.Variant).With(result, problem)) && result.IsError() {
+		f.shared.WarnOfDefault(node.Name(), result)
 	}
+	isExposed := record.always || node.ExposureDue(decision)
+	if !record.due || result.IsError() || !isExposed && prerequisites.count == 0 {
+		return decision, result
+	}
+	valid, env := eval.Subject{Key: host.Valid(subject.Key), Attributes: subject.Attributes}, &f.shared.Env
 	expose := func(node *eval.Node, decision eval.Decision) {
 		f.shared.Recorder.Expose(node, decision, valid, env, held.Version, clock.Now())
 	}
-	decision := node.Evaluate(valid, env, expose)
-	if record.always || node.ExposureDue(decision) {
+	if prerequisites.count > len(prerequisites.first) {
+		node.Evaluate(valid, env, expose) // Evaluating again avoids an allocation for the rest.
+	} else {
+		for _, one := range prerequisites.first[:prerequisites.count] {
+			expose(one.flag, one.decision)
+		}
+	}
+	if isExposed {
 		expose(node, decision)
 	}
-	return decision
+	return decision, result
+}
+
+func resultOf(value Value, fits func(Value) bool) usage.Result {
+	switch {
+	case value.variant == nil:
+		return usage.NotFound
+	case !value.Exists():
+		return usage.Default
+	case fits != nil && !fits(value):
+		return usage.WrongType
+	}
+	return usage.Variant
+}
+
+// assignments holds back the exposures of prerequisites until the flag's value is known to fit.
+type assignments struct {
+	count int
+	first [3]struct {
+		flag     *eval.Node
+		decision eval.Decision
+	}
+}
+
+func (a *assignments) add(flag *eval.Node, decision eval.Decision) {
+	if a.count < len(a.first) {
+		a.first[a.count].flag, a.first[a.count].decision = flag, decision
+	}
+	a.count++
 }

@@ -82,15 +82,6 @@ func TestPinnedFlagsStayAtTheirVersion(t *testing.T) {
 	expect(t, pinned.AllFlags(ada)["f"].Version, 1)
 }
 
-func TestUsageSurvivesChangesAndOmitsAllFlags(t *testing.T) {
-	c, _ := offline(t, flagState("used", 1, nil), flagState("listed", 1, nil))
-	c.AllFlags(ada)
-	c.IsEnabled("used", ada)
-	publish(t, c, 2, flagState("used", 2, nil), flagState("listed", 1, nil))
-	expect(t, c.snapshot().TakeUsed(), []string{"used"})
-	expect(t, c.snapshot().TakeUsed(), nil)
-}
-
 func TestExposureModes(t *testing.T) {
 	for mode, want := range map[Exposures][]uint64{ExposuresAutomatic: {1, 2}, ExposuresExplicit: {0, 1}, ExposuresOff: {0, 0}} {
 		base, _ := offline(t, flagState("tracked", 1, object{"track": true}), flagState("plain", 2, nil))

@@ -39,18 +39,18 @@ func FuzzDecoders(f *testing.F) {
 			}
 			c.shared.Held.Store(session.Fixed(snapshot, true, 0))
 			c.AllFlags(Subject{attribute, object{"a": attribute, "value": attribute, "plan": []any{attribute, 1}}})
-			again, err := eval.Load(1, must(rawjson.Parse([]byte(rawjson.Array(snapshot.Sources())))).Items(), nil)
+			again, err := eval.Load(1, must(rawjson.Parse([]byte(rawjson.Array(snapshot.Sources())))).Items())
 			expect(t, err, nil)
 			expect(t, again.ChangedSince(snapshot), nil)
 		}
 		if state, err := rawjson.Parse(data); err == nil {
-			exercise(eval.Load(1, []rawjson.Value{state}, nil))
+			exercise(eval.Load(1, []rawjson.Value{state}))
 			hash := eval.ReadDigest(&rawjson.Reader{}, rawjson.Field{Value: state.Get("hash")})
 			exercise(base.Apply(&eval.Delta{From: 1, To: 2, Upserts: []rawjson.Value{state}, Digest: hash}))
 		}
 		if name, data, err := wire.NewEventReader(bytes.NewReader(data), 4096).Next(); err == nil {
 			if m, _ := wire.DecodeEvent(name, data); m != nil {
-				exercise(eval.Load(m.Version, m.States, base))
+				exercise(eval.Load(m.Version, m.States))
 			}
 		}
 	})

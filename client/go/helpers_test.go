@@ -57,7 +57,7 @@ func publish(t testing.TB, c *Client, version uint64, states ...json.RawMessage)
 	for _, state := range states {
 		sources = append(sources, rawjson.Value(state))
 	}
-	snapshot, err := eval.Load(version, sources, c.snapshot())
+	snapshot, err := eval.Load(version, sources)
 	if err != nil {
 		t.Fatal(err)
 	}

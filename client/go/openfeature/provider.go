@@ -3,6 +3,7 @@ package pennonprovider
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -108,19 +109,20 @@ func resolve[T any](client *pennon.Client, flag string, fallback T, subject open
 	if err != nil {
 		return fail(openfeature.NewInvalidContextResolutionError(err.Error()))
 	}
-	found := client.Details(flag, pennon.Subject{Key: key, Attributes: subject})
-	value, fits := read(found.Value)
+	value := fallback
+	found := client.TypedDetails(flag, pennon.Subject{Key: key, Attributes: subject}, func(given pennon.Value) (fits bool) {
+		value, fits = read(given)
+		return fits
+	})
 	switch {
 	case found.Reason == pennon.ReasonNotReady:
 		return fail(openfeature.NewProviderNotReadyResolutionError("the client has no snapshot"))
 	case found.Reason == pennon.ReasonFlagNotFound:
 		return fail(openfeature.NewFlagNotFoundResolutionError(strings.TrimSpace("flag " + flag + " was not found " + found.Detail)))
-	case !found.Value.Exists():
-		value = fallback
-	case !fits:
+	case found.Detail == pennon.DetailTypeMismatch:
 		return fail(openfeature.NewTypeMismatchResolutionError("flag " + flag + " has another type"))
 	}
-	return value, describe(found)
+	return value, describe(found, client.Environment())
 }
 
 func subjectKey(targetingKey any) (string, error) {
@@ -130,11 +132,15 @@ func subjectKey(targetingKey any) (string, error) {
 	return pennon.KeyOf(targetingKey)
 }
 
-func describe(found pennon.Details) openfeature.ProviderResolutionDetail {
+func describe(found pennon.Details, environment string) openfeature.ProviderResolutionDetail {
 	detail := openfeature.ProviderResolutionDetail{
-		Reason:       reasons[found.Reason],
-		Variant:      found.Variant,
-		FlagMetadata: openfeature.FlagMetadata{"config_version": int64(found.ConfigVersion)},
+		Reason:  reasons[found.Reason],
+		Variant: found.Variant,
+		FlagMetadata: openfeature.FlagMetadata{
+			"config_version": int64(found.ConfigVersion),
+			"version":        strconv.FormatUint(found.ConfigVersion, 10),
+			"flagSetId":      environment,
+		},
 	}
 	if !found.Fresh {
 		detail.Reason = StaleReason

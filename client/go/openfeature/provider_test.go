@@ -2,6 +2,7 @@ package pennonprovider_test
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"log/slog"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 	"github.com/open-feature/go-sdk/openfeature"
 
 	"pennon"
+	"pennon/internal/kit"
 	pennonprovider "pennon/openfeature"
 	"pennon/pennontest"
 )
@@ -186,4 +188,39 @@ func TestAFailedInitializationIsFollowedByReady(t *testing.T) {
 	isAccepted.Store(true)
 	eventually(t, "a fresh snapshot", func() bool { return flags.Status().Fresh })
 	awaitState(t, client, openfeature.ReadyState)
+}
+
+func TestAMismatchIsNoExposure(t *testing.T) {
+	flags := pennontest.New(t, map[string]any{"layout": pennontest.Flag{Value: "grid", Track: true}})
+	details, _ := connect(t, flags).BooleanValueDetails(ctx, "layout", true, ada)
+	expect(t, []any{details.Value, details.ErrorCode, len(flags.Exposures())}, []any{true, openfeature.TypeMismatchCode, 0})
+}
+
+func TestMetadataOfTheConformanceKit(t *testing.T) {
+	file := kit.Load[struct {
+		Snapshot json.RawMessage
+		Provider []struct {
+			Flag, Getter string
+			Metadata     map[string]any
+		}
+	}](t, "usage.json")
+	node := httptest.NewServer(http.NotFoundHandler())
+	defer node.Close()
+	client, err := pennon.Start(pennon.Config{
+		URLs: []string{node.URL}, Environment: "production", Bootstrap: file.Snapshot, Logger: slog.New(slog.DiscardHandler),
+	})
+	expect(t, err, nil)
+	defer client.Close()
+	provider, subject := pennonprovider.New(client), openfeature.FlattenedContext{openfeature.TargetingKey: "ada"}
+	for _, one := range file.Provider {
+		var metadata openfeature.FlagMetadata
+		if one.Getter == "string" {
+			metadata = provider.StringEvaluation(ctx, one.Flag, "", subject).FlagMetadata
+		} else {
+			metadata = provider.BooleanEvaluation(ctx, one.Flag, false, subject).FlagMetadata
+		}
+		for name, want := range one.Metadata {
+			expect(t, metadata[name], want)
+		}
+	}
 }

@@ -170,7 +170,7 @@ func (c *Client) publish(change func() error) error {
 	for _, source := range c.states {
 		states = append(states, source)
 	}
-	snapshot, err := eval.Load(c.version, states, nil)
+	snapshot, err := eval.Load(c.version, states)
 	if err == nil {
 		c.shared.Held.Store(session.Fixed(snapshot, !c.isStale, clock.Now()))
 	}

@@ -137,7 +137,7 @@ func Bootstrap(data []byte, identity Identity) (*session.Stored, error) {
 }
 
 func load(version uint64, states []rawjson.Value, digest eval.Digest) (*eval.Snapshot, error) {
-	snapshot, err := eval.Load(version, states, nil)
+	snapshot, err := eval.Load(version, states)
 	if err != nil {
 		return nil, err
 	}

@@ -70,16 +70,18 @@ type attribute struct {
 }
 
 type clause struct {
-	attribute  attribute
-	kind       testKind
-	orders     orders
-	negate     bool
-	ifMissing  bool
-	ignoreCase bool
-	lenient    bool
-	isClock    bool
-	booleans   uint8 // bit 0 for false, bit 1 for true
-	texts      []string
+	attribute    attribute
+	kind         testKind
+	orders       orders
+	negate       bool
+	ifMissing    bool
+	ignoreCase   bool
+	lenient      bool
+	isClock      bool
+	takesText    bool
+	takesNumbers bool
+	booleans     uint8 // bit 0 for false, bit 1 for true
+	texts        []string
 	*operands
 }
 
@@ -133,6 +135,7 @@ func (c *compiler) comparison(cl *clause, fields *rawjson.Members) {
 	if c.Option(fields.Take("inclusive")) && cl.kind == testTime {
 		cl.orders |= equal
 	}
+	cl.takesText, cl.takesNumbers = cl.kind != testNumber, cl.kind == testNumber
 	values := fields.Take("values")
 	if c.Option(fields.Take("whole_items")) && cl.kind == testContains {
 		items := *cl
@@ -181,6 +184,7 @@ func (c *compiler) equality(cl *clause, values rawjson.Field) {
 			numbers = append(numbers, c.number(rawjson.Field{Name: values.Name, Value: item}))
 		}
 	}
+	cl.takesText, cl.takesNumbers = len(cl.texts) > 0, len(numbers) > 0
 	if len(numbers) > 0 || len(cl.texts) > fewTexts {
 		slices.Sort(numbers)
 		cl.operands = &operands{numbers: numbers, set: make(map[string]struct{}, len(cl.texts))}

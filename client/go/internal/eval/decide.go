@@ -5,9 +5,10 @@ import (
 
 	"pennon/internal/host"
 	"pennon/internal/operator"
+	"pennon/internal/usage"
 )
 
-// Subject is whom a flag is evaluated for. Key must be valid UTF-8.
+// Subject is whom a flag is evaluated for. For an exposure, Key must be valid UTF-8.
 type Subject struct {
 	Key        string
 	Attributes map[string]any
@@ -102,24 +103,43 @@ type evaluation struct {
 	randomized func(*Node, Decision)
 	nowMillis  int64
 	memo       *memo
+	unusable   *attribute // the first that it could not use
+	unusableAs usage.Result
 }
 
-// Evaluate decides a flag. If randomized is not nil, it receives each prerequisite whose experiment assigned the
-// subject, possibly more than once.
-func (n *Node) Evaluate(subject Subject, env *Env, randomized func(*Node, Decision)) Decision {
+func (e *evaluation) note(result usage.Result, a *attribute) {
+	if e.unusable == nil {
+		e.unusable, e.unusableAs = a, result
+	}
+}
+
+func (e *evaluation) problem() usage.Problem {
+	if e.unusable == nil {
+		return usage.Problem{}
+	}
+	return usage.Problem{Result: e.unusableAs, Attribute: e.unusable.name}
+}
+
+// Evaluate decides a flag, and names the first attribute that it could not use. If randomized is not nil, it receives
+// each prerequisite whose experiment assigned the subject, possibly more than once.
+func (n *Node) Evaluate(subject Subject, env *Env, randomized func(*Node, Decision)) (Decision, usage.Problem) {
 	switch {
 	case n.archived || n.isBlocked:
-		return Decision{}
+		return Decision{}, usage.Problem{}
 	case n.isInactive:
-		return Decision{Variant: n.off, Reason: Disabled}
+		return Decision{Variant: n.off, Reason: Disabled}, usage.Problem{}
 	case !n.isSound && !n.isConstant():
-		return Decision{Variant: n.off, Reason: PrerequisiteFailed}
+		return Decision{Variant: n.off, Reason: PrerequisiteFailed}, usage.Problem{}
+	case len(n.rules) == 0 && len(n.prerequisites) == 0 && n.targets == nil && n.fallback.variant != nil:
+		return Decision{Variant: n.fallback.variant, Reason: Static}, usage.Problem{}
 	}
-	e := evaluation{Subject: subject, env: env, randomized: randomized}
+	var e evaluation // A composite literal would be built and then copied, which costs a tenth of a simple evaluation.
+	e.Key, e.Attributes, e.env, e.randomized = host.Valid(subject.Key), subject.Attributes, env, randomized
 	if n.visits > unmemoizedVisitsMax {
 		return decideWithMemo(e, n)
 	}
-	return e.decide(n)
+	decision := e.decide(n)
+	return decision, e.problem()
 }
 
 // isConstant reports whether the first rule serves everyone one variant, whatever later rules use.
@@ -129,9 +149,10 @@ func (n *Node) isConstant() bool {
 }
 
 //go:noinline
-func decideWithMemo(e evaluation, n *Node) Decision {
+func decideWithMemo(e evaluation, n *Node) (Decision, usage.Problem) {
 	e.memo = new(memo)
-	return e.decide(n)
+	decision := e.decide(n)
+	return decision, e.problem()
 }
 
 func (e *evaluation) decide(n *Node) Decision {
@@ -210,6 +231,14 @@ func (e *evaluation) bucket(b *bucketing) (uint32, bool) {
 	}
 	if integer, ok := value.Integer(); ok {
 		return b.algorithm.BucketInteger(b.salt, integer, b.total), true
+	}
+	if !b.hasIfMissing {
+		result := usage.MissingAttribute
+		// Text that gives no bucket is empty.
+		if first, _ := e.attribute(&b.by[0]); first.IsPresent() && first.Kind != host.Text {
+			result = usage.WrongAttributeType
+		}
+		e.note(result, &b.by[0])
 	}
 	return 0, false
 }

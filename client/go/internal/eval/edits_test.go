@@ -44,7 +44,7 @@ func TestEditVectors(t *testing.T) {
 		t.Fatal("no cases")
 	}
 	for _, one := range cases {
-		before, err := Load(1, []rawjson.Value{rawjson.Value(one.Base)}, nil)
+		before, err := Load(1, []rawjson.Value{rawjson.Value(one.Base)})
 		if err != nil {
 			t.Fatal(err)
 		}

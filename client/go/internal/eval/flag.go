@@ -8,6 +8,7 @@ import (
 	"pennon/internal/host"
 	"pennon/internal/operator"
 	"pennon/internal/rawjson"
+	"pennon/internal/usage"
 )
 
 const (
@@ -22,6 +23,7 @@ type Variant struct {
 	// Scalar is missing for null, an object and an array.
 	Scalar host.Value
 	index  uint32
+	reads  *usage.Counter
 }
 
 type flagState struct {
@@ -36,7 +38,8 @@ type flagState struct {
 	targets        map[string]*Variant
 	rules          []rule
 	fallback       serve
-	variants       []Variant // sorted by name
+	variants       []Variant      // sorted by name
+	reads          *usage.Counter // those that got no variant
 }
 
 type prerequisite struct {
@@ -58,10 +61,11 @@ type serve struct {
 }
 
 type bucketing struct {
-	by        []attribute
-	algorithm operator.Algorithm
-	salt      string
-	total     uint32
+	by           []attribute
+	algorithm    operator.Algorithm
+	salt         string
+	total        uint32
+	hasIfMissing bool
 }
 
 type rollout struct {
@@ -86,12 +90,14 @@ type layer struct {
 
 func (c *compiler) flag(fields rawjson.Members) {
 	f := &c.state.flagState
+	f.reads = usage.NewCounter(c.state.key.Name, usage.NotFound, "")
 	for _, field := range c.Object(fields.Take("variants")) {
 		f.variants = append(f.variants, Variant{Name: field.Name, JSON: field.Value, Scalar: scalar(field.Value)})
 	}
 	slices.SortFunc(f.variants, func(a, b Variant) int { return strings.Compare(a.Name, b.Name) })
 	for i := range f.variants {
 		f.variants[i].index = uint32(i)
+		f.variants[i].reads = usage.NewCounter(c.state.key.Name, usage.Variant, f.variants[i].Name)
 	}
 	f.off = c.variant(fields.Take("off_variant"))
 	f.defaultIfStale = c.oneOf(fields.Take("on_stale"), "serve", "default") == "default"
@@ -202,7 +208,7 @@ func (c *compiler) rollout(f rawjson.Field) *rollout {
 	case r.total == 0:
 		c.Fail("a rollout has no weight")
 	case named.Value != "":
-		r.ifMissing = c.variant(named)
+		r.ifMissing, r.hasIfMissing = c.variant(named), true
 	case slices.Contains(r.variants, c.state.off):
 		r.ifMissing = c.state.off
 	default:

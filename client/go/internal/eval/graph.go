@@ -1,6 +1,6 @@
 package eval
 
-import "sync/atomic"
+import "pennon/internal/usage"
 
 const (
 	depthMax   = 20
@@ -11,8 +11,6 @@ const (
 type Node struct {
 	*state
 	links []*Node // by position in uses; nil for a missing state
-	// used is shared by all versions of a flag.
-	used *atomic.Bool
 	// ConfigVersion is the version at which the state, or one that it uses, last changed.
 	ConfigVersion uint64
 	// fingerprint covers the hashes of the same states.
@@ -45,11 +43,12 @@ func (n *Node) IsEnabled() bool { return !n.isInactive && !n.isBlocked }
 // DefaultIfStale reports whether the flag says "on_stale": "default".
 func (n *Node) DefaultIfStale() bool { return n.defaultIfStale }
 
-// MarkUsed writes only the first time, so that CPUs keep sharing the cache line.
-func (n *Node) MarkUsed() {
-	if !n.used.Load() {
-		n.used.Store(true)
+// Reads returns the counter of a variant, or with nil the one for reads that got no variant.
+func (n *Node) Reads(variant *Variant) *usage.Counter {
+	if variant == nil {
+		return n.reads
 	}
+	return variant.reads
 }
 
 // link resolves the references of a node that no evaluation can see yet.

@@ -8,7 +8,27 @@ import (
 
 	"pennon/internal/host"
 	"pennon/internal/operator"
+	"pennon/internal/usage"
 )
+
+// verdict is the comparison of one value with a clause. That of a list is the greatest among its items.
+type verdict uint8
+
+const (
+	incomparable verdict = iota
+	failed
+	passed
+)
+
+func verdictOf(passes, isComparable bool) verdict {
+	switch {
+	case !isComparable:
+		return incomparable
+	case passes:
+		return passed
+	}
+	return failed
+}
 
 func (e *evaluation) allHold(n *Node, clauses []clause) bool {
 	for i := range clauses {
@@ -24,20 +44,29 @@ func (e *evaluation) holds(n *Node, cl *clause) bool {
 		return e.segmentsHold(n, cl)
 	}
 	value, list := e.attribute(&cl.attribute)
+	var found verdict
 	switch {
 	case cl.kind == testExists:
 		return value.IsPresent() != cl.negate
 	case value.IsScalar():
-		return cl.passes(value) != cl.negate
+		found = cl.compare(value)
 	case value.Kind == host.List:
-		return e.anyItemPasses(cl, list) != cl.negate
+		found = e.compareItems(cl, list)
 	case cl.isClock:
 		if e.nowMillis == 0 {
 			e.nowMillis = e.env.NowMillis()
 		}
-		return cl.passes(host.OfInt(e.nowMillis)) != cl.negate
+		found = cl.compare(host.OfInt(e.nowMillis))
+	case cl.ifMissing:
+		return true
+	default:
+		e.note(usage.MissingAttribute, &cl.attribute)
+		return false
 	}
-	return cl.ifMissing
+	if found == incomparable && !cl.lenient && !cl.isClock {
+		e.note(usage.WrongAttributeType, &cl.attribute)
+	}
+	return (found == passed) != cl.negate
 }
 
 // segmentsHold is false, negated or not, if the result depends on a missing segment.
@@ -78,35 +107,41 @@ func (e *evaluation) attribute(a *attribute) (value host.Value, list any) {
 	return value, list
 }
 
-func (e *evaluation) anyItemPasses(cl *clause, list any) bool {
+func (e *evaluation) compareItems(cl *clause, list any) verdict {
 	if cl.items != nil {
 		cl = cl.items
 	}
+	best, isEmpty := incomparable, true
 	for i := range host.Len(list) {
 		item := host.Item(list, i)
 		if item.IsNumber() {
 			item = host.OfFloat(item.Float())
 		}
-		if item.IsScalar() && cl.passes(item) {
-			return true
-		}
-		if !item.IsScalar() && item.Kind != host.Missing {
+		if item.IsScalar() {
+			best, isEmpty = max(best, cl.compare(item)), false
+		} else if item.Kind != host.Missing {
 			e.env.Unusable(cl.attribute.name)
 		}
+		if best == passed {
+			break
+		}
 	}
-	return false
+	if isEmpty {
+		return failed
+	}
+	return best
 }
 
-func (cl *clause) passes(value host.Value) bool {
+func (cl *clause) compare(value host.Value) verdict {
 	switch {
-	case value.Kind != host.Text:
-		return cl.passesExactly(value) || cl.lenient && cl.passesAsText(value)
-	case cl.ignoreCase:
-		return cl.passesInLowercase(value.Text)
+	case value.Kind != host.Text && cl.lenient:
+		return verdictOf(cl.compareExactly(value) == passed || cl.passesAsText(value), true)
+	case value.Kind == host.Text && cl.ignoreCase:
+		return cl.compareInLowercase(value.Text)
 	case cl.lenient:
-		return cl.passesLeniently(value.Text)
+		return verdictOf(cl.passesLeniently(value.Text), true)
 	}
-	return cl.passesExactly(value)
+	return cl.compareExactly(value)
 }
 
 // passesAsText writes a number or boolean as text.
@@ -123,41 +158,44 @@ func (cl *clause) passesAsText(value host.Value) bool {
 	return len(text) <= textLenMax && cl.passesLeniently(operator.View(text))
 }
 
-func (cl *clause) passesInLowercase(text string) bool {
+func (cl *clause) compareInLowercase(text string) verdict {
 	text = operator.View(operator.AppendLowercase(make([]byte, 0, 1024), text))
 	if cl.lenient {
-		return cl.passesLeniently(text)
+		return verdictOf(cl.passesLeniently(text), true)
 	}
-	return cl.passesExactly(host.OfText(text))
+	return cl.compareExactly(host.OfText(text))
 }
 
 func (cl *clause) passesLeniently(text string) bool {
 	if cl.kind == testTime {
-		return cl.admitsTime(operator.ParseLenientInstant(text))
+		return cl.compareTime(operator.ParseLenientInstant(text)) == passed
 	}
-	if cl.passesExactly(host.OfText(text)) {
+	if cl.compareExactly(host.OfText(text)) == passed {
 		return true
 	}
 	if number, ok := operator.ParseNumber(text); ok {
-		return cl.passesExactly(host.OfFloat(number))
+		return cl.compareExactly(host.OfFloat(number)) == passed
 	}
-	return (text == "true" || text == "false") && cl.passesExactly(host.OfBool(text == "true"))
+	return (text == "true" || text == "false") && cl.compareExactly(host.OfBool(text == "true")) == passed
 }
 
-// passesExactly is false for a value of another type than the operator's.
-func (cl *clause) passesExactly(value host.Value) bool {
+func (cl *clause) compareExactly(value host.Value) verdict {
 	switch {
 	case cl.kind == testTime:
-		return cl.admitsTime(instantOf(value))
-	case value.Kind == host.Text:
-		return cl.passesText(value.Text)
+		return cl.compareTime(instantOf(value))
 	case value.Kind == host.Boolean:
-		return cl.booleans&booleanBit(value) != 0
+		return verdictOf(cl.booleans&booleanBit(value) != 0, cl.booleans != 0)
+	case value.Kind == host.Text && cl.kind == testVersion:
+		return cl.compareVersion(value.Text)
+	case value.Kind == host.Text && cl.kind == testNetwork:
+		return verdictOf(cl.networks.Contains(value.Text))
+	case value.Kind == host.Text:
+		return verdictOf(cl.passesText(value.Text), cl.takesText)
 	case cl.kind == testIn:
 		_, found := slices.BinarySearch(cl.numbers, value.Float())
-		return found
+		return verdictOf(found, cl.takesNumbers)
 	}
-	return len(cl.numbers) > 0 && cl.orders.admit(cmp.Compare(value.Float(), cl.numbers[0]))
+	return verdictOf(len(cl.numbers) > 0 && cl.orders.admit(cmp.Compare(value.Float(), cl.numbers[0])), cl.takesNumbers)
 }
 
 func (cl *clause) passesText(text string) bool {
@@ -174,10 +212,6 @@ func (cl *clause) passesText(text string) bool {
 		return operator.Prefixes(cl.texts).Match(text)
 	case testEndsWith:
 		return operator.Suffixes(cl.texts).Match(text)
-	case testVersion:
-		return cl.admitsVersion(text)
-	case testNetwork:
-		return cl.networks.Contains(text)
 	}
 	for i := range cl.automata {
 		if cl.automata[i].Accepts(text) {
@@ -187,18 +221,18 @@ func (cl *clause) passesText(text string) bool {
 	return false
 }
 
-func (cl *clause) admitsVersion(text string) bool {
+func (cl *clause) compareVersion(text string) verdict {
 	version, ok := operator.ParseVersion(text, cl.lenient)
 	if !ok || len(cl.versions) == 0 {
-		return false
+		return verdictOf(false, ok)
 	}
 	// Only semver_eq keeps several bounds.
 	at := sort.Search(len(cl.versions)-1, func(i int) bool { return version.Compare(&cl.versions[i]) <= 0 })
-	return cl.orders.admit(version.Compare(&cl.versions[at]))
+	return verdictOf(cl.orders.admit(version.Compare(&cl.versions[at])), true)
 }
 
-func (cl *clause) admitsTime(time operator.Instant, ok bool) bool {
-	return ok && len(cl.times) > 0 && cl.orders.admit(time.Compare(cl.times[0]))
+func (cl *clause) compareTime(time operator.Instant, ok bool) verdict {
+	return verdictOf(len(cl.times) > 0 && cl.orders.admit(time.Compare(cl.times[0])), ok)
 }
 
 func instantOf(value host.Value) (operator.Instant, bool) {

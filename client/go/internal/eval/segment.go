@@ -14,8 +14,7 @@ type segmentRule struct {
 
 type share struct {
 	bucketing
-	size      uint32
-	ifMissing bool
+	size uint32
 }
 
 func (c *compiler) segment(fields rawjson.Members) {
@@ -46,7 +45,7 @@ func (c *compiler) share(f rawjson.Field) *share {
 	fields := c.Object(f)
 	s := &share{bucketing: c.bucketing(&fields)}
 	s.size = c.uint32(fields.Take("share"))
-	s.ifMissing = c.Option(fields.Take("if_missing"))
+	s.hasIfMissing = c.Option(fields.Take("if_missing"))
 	if s.total = uint32(c.Uint(fields.Take("of"), weightsMax)); s.total == 0 {
 		c.Fail("a share is of 0")
 	}
@@ -79,5 +78,5 @@ func (e *evaluation) inShare(s *share) bool {
 	if bucket, ok := e.bucket(&s.bucketing); ok {
 		return bucket < s.size
 	}
-	return s.ifMissing
+	return s.hasIfMissing
 }

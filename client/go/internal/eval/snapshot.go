@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 
 	"pennon/internal/rawjson"
 )
@@ -36,8 +35,8 @@ type Delta struct {
 // ErrGap means that a delta does not start at the snapshot's version, or does not advance it.
 var ErrGap = errors.New("the versions do not continue the snapshot")
 
-// Load builds a snapshot. It takes over the usage marks of previous, which may be nil.
-func Load(version uint64, states []rawjson.Value, previous *Snapshot) (*Snapshot, error) {
+// Load builds a snapshot.
+func Load(version uint64, states []rawjson.Value) (*Snapshot, error) {
 	s := &Snapshot{Version: version, flags: make(map[string]*Node, len(states)), others: map[Key]*Node{}}
 	for _, source := range states {
 		compiled, err := compile(source)
@@ -47,7 +46,7 @@ func Load(version uint64, states []rawjson.Value, previous *Snapshot) (*Snapshot
 		if s.node(compiled.key) != nil {
 			return nil, fmt.Errorf("%s occurs twice", compiled.key)
 		}
-		s.put(compiled, previous)
+		s.put(compiled)
 	}
 	s.linkAll()
 	return s, nil
@@ -81,7 +80,7 @@ func (s *Snapshot) Apply(delta *Delta) (*Snapshot, error) {
 			return nil, err
 		}
 		named = append(named, compiled.key)
-		next.put(compiled, s)
+		next.put(compiled)
 	}
 	if slices.SortFunc(named, compareKeys); len(slices.Compact(named)) != len(named) {
 		return nil, errors.New("a state occurs twice")
@@ -108,16 +107,6 @@ func (s *Snapshot) EachFlag(visit func(*Node)) {
 	for _, n := range s.flags {
 		visit(n)
 	}
-}
-
-// TakeUsed returns the flags that were marked since the last call.
-func (s *Snapshot) TakeUsed() (flags []string) {
-	for key, n := range s.flags {
-		if n.used.Load() && n.used.Swap(false) {
-			flags = append(flags, key)
-		}
-	}
-	return flags
 }
 
 // HasSubstitutes reports whether a node simplified a flag for an older client.
@@ -188,16 +177,11 @@ func (s *Snapshot) set(n *Node) {
 	}
 }
 
-func (s *Snapshot) put(compiled *state, previous *Snapshot) {
+func (s *Snapshot) put(compiled *state) {
 	// Deleting first also releases the map's key, which points into the old state's source.
 	s.remove(compiled.key)
 	s.lastID++
 	n := &Node{state: compiled, id: s.lastID}
-	if previous != nil && previous.node(n.key) != nil {
-		n.used = previous.node(n.key).used
-	} else {
-		n.used = new(atomic.Bool)
-	}
 	s.set(n)
 	s.Digest = s.Digest.plus(n.hash)
 }
@@ -220,7 +204,7 @@ func (s *Snapshot) linkAll() {
 	nodes := s.nodes()
 	for i, n := range nodes {
 		if n.progress == linked && len(n.uses) > 0 {
-			nodes[i] = &Node{state: n.state, used: n.used, id: n.id}
+			nodes[i] = &Node{state: n.state, id: n.id}
 			s.set(nodes[i])
 		}
 	}

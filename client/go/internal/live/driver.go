@@ -16,6 +16,7 @@ import (
 	"pennon/internal/events"
 	"pennon/internal/session"
 	"pennon/internal/transport"
+	"pennon/internal/usage"
 	"pennon/internal/wire"
 )
 
@@ -43,7 +44,7 @@ type Driver struct {
 	session   *session.Session
 	transport *transport.Transport
 	saver     *saver
-	usage     usage
+	reporter  reporter
 
 	reports         chan report
 	wake            broadcast.Nudge
@@ -57,6 +58,8 @@ type Driver struct {
 	responses       uint64 // at the last failure
 	failuresByError map[string]uint
 	unreadable      string // the last one that was logged
+	wasFresh        bool
+	isStaleLogged   bool
 }
 
 type report struct {
@@ -81,7 +84,7 @@ func Start(settings Settings, shared *Shared) *Driver {
 		uploadsStopped: make(chan struct{}),
 	}
 	d.Uploader = events.NewUploader(shared.Recorder, len(settings.Endpoints), d.transport.Upload, shared.Logger)
-	d.usage = usage{shared: shared, transport: d.transport, unsent: map[string]bool{}, reported: map[string]bool{}}
+	d.reporter = reporter{shared: shared, transport: d.transport, pending: usage.NewPending()}
 	settings.Token.OnChange = func() {
 		d.hasNewToken.Store(true)
 		d.wake.Send()
@@ -94,7 +97,7 @@ func Start(settings Settings, shared *Shared) *Driver {
 	d.restore(ctx, settings)
 	d.shared.Status.Store(d.status())
 	d.spawn(func() { d.run(ctx) })
-	d.spawn(func() { d.usage.run(ctx) })
+	d.spawn(func() { d.reporter.run(ctx) })
 	d.spawn(func() { d.housekeep(ctx) })
 	go func() {
 		defer close(d.uploadsStopped)
@@ -108,7 +111,7 @@ func (d *Driver) Close() {
 	d.stop()
 	d.running.Wait()
 	d.spawn(func() { d.saver.close(d.session.Held()) })
-	d.spawn(func() { d.usage.report(context.Background(), true) })
+	d.spawn(d.reporter.sayGoodbye)
 	d.Uploader.Drain()
 	d.stopUploads()
 	<-d.uploadsStopped
@@ -239,6 +242,7 @@ func (d *Driver) tell(ctx context.Context, event session.Event, now time.Duratio
 	if status.Failures > failures {
 		d.logFailure(status)
 	}
+	d.logFreshness(now)
 	d.shared.Status.Store(status)
 	d.shared.Changed.Notify()
 }
@@ -291,6 +295,21 @@ func (d *Driver) logFailure(status *Status) {
 	if times := d.failuresByError[key]; bits.OnesCount(times) == 1 {
 		d.shared.Logger.Warn("reconnecting", "error", err, "times", times)
 	}
+}
+
+// logFreshness logs turning stale, and the recovery from that. A start from the cache is neither.
+func (d *Driver) logFreshness(now time.Duration) {
+	held := d.session.Held()
+	isFresh := held != nil && held.IsFresh(now)
+	switch {
+	case d.wasFresh && !isFresh:
+		d.isStaleLogged = true
+		d.shared.Logger.Warn("flags are stale: no node confirmed them within the staleness bound", "version", held.Version)
+	case d.isStaleLogged && isFresh:
+		d.isStaleLogged = false
+		d.shared.Logger.Info("flags are fresh again", "version", held.Version)
+	}
+	d.wasFresh = isFresh
 }
 
 // withoutDigits makes errors comparable that differ only in a local port or the name of a temporary file.

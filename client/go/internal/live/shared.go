@@ -2,6 +2,7 @@
 package live
 
 import (
+	"fmt"
 	"log/slog"
 	"maps"
 	"strings"
@@ -12,10 +13,11 @@ import (
 	"pennon/internal/eval"
 	"pennon/internal/events"
 	"pennon/internal/session"
+	"pennon/internal/usage"
 )
 
-// unusableNamesMax bounds the warnings about attributes.
-const unusableNamesMax = 256
+// loggedNamesMax bounds the warnings about attributes, and those about flags.
+const loggedNamesMax = 256
 
 // Status is what the background goroutines report.
 type Status struct {
@@ -29,8 +31,11 @@ type Shared struct {
 	Held     atomic.Pointer[session.Held] // nil before the first snapshot
 	Env      eval.Env
 	Recorder *events.Recorder
+	Counts   *usage.Counts
 	Logger   *slog.Logger
-	unusable atomic.Pointer[map[string]bool]
+
+	loggedAttributes loggedNames
+	loggedFlags      loggedNames
 
 	Status atomic.Pointer[Status]
 	// Changed is notified after Held or Status changes, and when the snapshot turns stale.
@@ -39,24 +44,48 @@ type Shared struct {
 
 // NewShared starts without a snapshot.
 func NewShared(capacity int, logger *slog.Logger) *Shared {
-	s := &Shared{Recorder: events.NewRecorder(capacity), Logger: logger}
-	s.Env = eval.Env{NowMillis: func() int64 { return time.Now().UnixMilli() }, Unusable: s.warnOnce}
-	s.unusable.Store(&map[string]bool{})
+	s := &Shared{Recorder: events.NewRecorder(capacity), Counts: usage.NewCounts(), Logger: logger}
+	s.Env = eval.Env{NowMillis: func() int64 { return time.Now().UnixMilli() }, Unusable: s.warnOfAttribute}
+	s.loggedAttributes.Store(&map[string]bool{})
+	s.loggedFlags.Store(&map[string]bool{})
 	s.Status.Store(&Status{})
 	return s
 }
 
-func (s *Shared) warnOnce(name string) {
+// WarnOfDefault logs, once per flag, that an error gave the caller its default.
+func (s *Shared) WarnOfDefault(flag string, result usage.Result) {
+	if flag = usage.Cut(flag); !s.loggedFlags.add(flag) {
+		return
+	}
+	cause := "was not found; check its key, and that it is not archived and has a policy in this environment"
+	if result == usage.WrongType {
+		cause = "has a value of another type; use the getter for its type"
+	}
+	s.Logger.Warn(fmt.Sprintf("returning the default: flag %q %s", strings.Clone(flag), cause))
+}
+
+func (s *Shared) warnOfAttribute(name string) {
+	if s.loggedAttributes.add(name) {
+		s.Logger.Warn("ignoring an attribute, or items of it, that rules cannot use", "attribute", name)
+	}
+}
+
+// loggedNames is a bounded set that is copied on write.
+type loggedNames struct {
+	atomic.Pointer[map[string]bool]
+}
+
+// add reports whether the name is new and there was room for it.
+func (l *loggedNames) add(name string) bool {
 	for {
-		known := s.unusable.Load()
-		if (*known)[name] || len(*known) >= unusableNamesMax {
-			return
+		known := l.Load()
+		if (*known)[name] || len(*known) >= loggedNamesMax {
+			return false
 		}
 		more := maps.Clone(*known)
 		more[strings.Clone(name)] = true
-		if s.unusable.CompareAndSwap(known, &more) {
-			s.Logger.Warn("ignoring an attribute, or items of it, that rules cannot use", "attribute", name)
-			return
+		if l.CompareAndSwap(known, &more) {
+			return true
 		}
 	}
 }

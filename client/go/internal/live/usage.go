@@ -5,23 +5,24 @@ import (
 	"time"
 
 	"pennon/internal/transport"
+	"pennon/internal/usage"
 )
 
 const (
 	usageIntervalFirst = time.Second
 	usageIntervalMax   = time.Minute
 	usageTimeMax       = 3 * time.Second
+	goodbyeTimeMax     = 5 * time.Second // for all endpoints together
 )
 
-// usage reports which flags were evaluated: new ones soon after the start, then all every minute, and at the end.
-type usage struct {
+// reporter sends the counts: new results soon after the start, then all every minute, and at the end.
+type reporter struct {
 	shared    *Shared
 	transport *transport.Transport
-	unsent    map[string]bool
-	reported  map[string]bool // by the early reports, which do not repeat a flag
+	pending   *usage.Pending
 }
 
-func (u *usage) run(ctx context.Context) {
+func (r *reporter) run(ctx context.Context) {
 	timer := time.NewTimer(usageIntervalFirst)
 	defer timer.Stop()
 	for interval := usageIntervalFirst; ; timer.Reset(interval) {
@@ -30,39 +31,44 @@ func (u *usage) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		interval = min(2*interval, usageIntervalMax)
-		u.report(ctx, interval == usageIntervalMax)
+		scope := usage.Unreported
+		if interval = min(2*interval, usageIntervalMax); interval == usageIntervalMax {
+			scope = usage.Everything
+		}
+		// Close waits for the request, because the counts of a cancelled one would be lost.
+		r.report(context.WithoutCancel(ctx), r.shared.Status.Load().Endpoint, scope)
 	}
 }
 
-// report keeps the flags of a failed request for the next one.
-func (u *usage) report(ctx context.Context, mayRepeat bool) {
-	held := u.shared.Held.Load()
-	if held == nil || !u.transport.AcceptsUsage.Load() {
-		return
-	}
-	if mayRepeat {
-		clear(u.reported)
-	}
-	for _, flag := range held.TakeUsed() {
-		u.unsent[flag] = true
-	}
-	var flags []string
-	for flag := range u.unsent {
-		if held.Flag(flag) == nil {
-			delete(u.unsent, flag)
-		} else if !u.reported[flag] {
-			flags = append(flags, flag)
+// sayGoodbye tries the current endpoint first, and then the others.
+func (r *reporter) sayGoodbye() {
+	ctx, cancel := context.WithTimeout(context.Background(), goodbyeTimeMax)
+	defer cancel()
+	first, count := r.shared.Status.Load().Endpoint, len(r.transport.Endpoints)
+	for i := 0; i < count && ctx.Err() == nil; i++ {
+		if r.report(ctx, (first+i)%count, usage.Goodbye) {
+			return
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, usageTimeMax)
-	defer cancel()
-	if err := u.transport.ReportUsage(ctx, u.shared.Status.Load().Endpoint, flags); err != nil {
-		u.shared.Logger.Debug("a usage report failed", "error", err)
-		return
+}
+
+// report is false if a request failed. It sends nothing before a node has said that it accepts usage.
+func (r *reporter) report(ctx context.Context, endpoint int, scope usage.Scope) bool {
+	held := r.shared.Held.Load()
+	r.shared.Counts.Collect(r.pending)
+	r.pending.Limit(func(flag string) bool { return held != nil && held.Flag(flag) != nil })
+	if r.transport.UsageLevel.Load() == 0 {
+		return true
 	}
-	for _, flag := range flags {
-		delete(u.unsent, flag)
-		u.reported[flag] = true
+	for _, report := range r.pending.Due(scope) {
+		request, cancel := context.WithTimeout(ctx, usageTimeMax)
+		outcome, err := r.transport.ReportUsage(request, endpoint, report)
+		cancel()
+		r.pending.Settle(report, outcome)
+		if err != nil {
+			r.shared.Logger.Debug("a usage report failed", "error", err)
+			return false
+		}
 	}
+	return true
 }

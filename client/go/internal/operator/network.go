@@ -35,15 +35,15 @@ func ParseNetworks(texts []string) (Networks, error) {
 }
 
 // Contains reports whether a text is an address in one of the networks. An IPv4-mapped address counts as IPv4.
-func (n Networks) Contains(text string) bool {
+func (n Networks) Contains(text string) (found, isAddress bool) {
 	address, ok := parseAddress(text)
 	if !ok {
-		return false
+		return false, false
 	}
 	at, isStart := slices.BinarySearchFunc(n, address, func(network netip.Prefix, address netip.Addr) int {
 		return network.Addr().Compare(address)
 	})
-	return isStart || at > 0 && n[at-1].Contains(address)
+	return isStart || at > 0 && n[at-1].Contains(address), true
 }
 
 // parseAddress replaces netip.ParseAddr, which accepts zones, allocates its errors and retains the text.

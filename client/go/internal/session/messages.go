@@ -149,16 +149,13 @@ func (s *Session) onSnapshot(m *wire.Message, p proof, now time.Duration) error 
 		return err
 	}
 	next := Held{ClusterID: h.clusterID, proof: p}
-	if s.held != nil {
-		if m.Version < s.held.Version {
-			return fmt.Errorf("the node offers version %d, older than %d", m.Version, s.held.Version)
-		}
-		next.Snapshot = s.held.Snapshot
+	if s.held != nil && m.Version < s.held.Version {
+		return fmt.Errorf("the node offers version %d, older than %d", m.Version, s.held.Version)
 	}
 	if s.held != nil && s.held.ClusterID == h.clusterID {
 		next.proof, next.Readable = s.held.proof.fresher(p), s.held.Readable
 	}
-	snapshot, err := eval.Load(m.Version, m.States, next.Snapshot)
+	snapshot, err := eval.Load(m.Version, m.States)
 	if err == nil {
 		err = snapshot.Check(m.Digest)
 	}

@@ -155,7 +155,7 @@ func (f *traceFile) event(t *testing.T, one trace, step step) Event {
 		event.Message = m
 	case Restored:
 		m := f.message(t, step)
-		snapshot, err := eval.Load(m.Version, m.States, nil)
+		snapshot, err := eval.Load(m.Version, m.States)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -35,7 +35,8 @@ func (t *Transport) Subscribe(ctx context.Context, effect session.Effect, needsU
 	})
 	response, err := t.do(ctx, t.single, t.subscription(effect, needsUpgrade))
 	if err == nil {
-		t.AcceptsUsage.Store(response.Header.Get(headerUsage) != "")
+		level, _ := strconv.ParseUint(response.Header.Get(headerUsage), 10, 64) // Without the header, the node accepts no usage.
+		t.UsageLevel.Store(level)
 		t.LacksTables.Store(!strings.Contains(response.Header.Get(headerEncodings), "tables"))
 		if effect.Kind == session.Poll {
 			err = t.readPoll(response, tell)
@@ -49,8 +50,7 @@ func (t *Transport) Subscribe(ctx context.Context, effect session.Effect, needsU
 }
 
 func (t *Transport) subscription(effect session.Effect, needsUpgrade bool) request {
-	r := request{endpoint: effect.Endpoint, query: url.Values{"client": {t.ClientID}}, header: http.Header{}}
-	r.header.Set(headerUsage, "1")
+	r := request{endpoint: effect.Endpoint, query: url.Values{"client": {t.ClientID}}, header: t.usageHeader()}
 	r.header.Set(headerEncodings, "tables, edits")
 	if t.Application != "" {
 		r.query.Set("app", t.Application)

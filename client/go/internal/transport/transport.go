@@ -28,8 +28,6 @@ const (
 	stateFormat      = "3"
 	responseLenMax   = 1 << 20
 	idleTimeMax      = 10 * time.Second
-	usageFlagsMax    = 4000
-	headerUsage      = "Pennon-Usage"
 	headerEncodings  = "Pennon-Encodings"
 	headerNeedsNewer = "Pennon-Needs-Upgrade"
 )
@@ -40,6 +38,8 @@ type Settings struct {
 	Environment string
 	Application string
 	ClientID    string
+	Service     string
+	Host        string
 	Token       *Token
 	TLS         *tls.Config
 	Proxy       *url.URL
@@ -48,9 +48,9 @@ type Settings struct {
 // Transport is safe for concurrent use. It follows no redirects, so a token goes only to the configured endpoints.
 type Transport struct {
 	Settings
-	// AcceptsUsage and LacksTables describe the node that last answered a stream or poll.
-	AcceptsUsage atomic.Bool
-	LacksTables  atomic.Bool
+	// UsageLevel and LacksTables describe the node that last answered a stream or poll.
+	UsageLevel  atomic.Uint64
+	LacksTables atomic.Bool
 
 	instance string
 	// single opens a connection for each request, so that it reports each step and is never retried unnoticed.
@@ -100,6 +100,7 @@ func (t *Transport) do(ctx context.Context, via *http.Transport, r request) (*ht
 		return nil, &wire.Error{Kind: wire.Protocol, Err: err}
 	}
 	outgoing.Header = r.header
+	outgoing.Header.Set("User-Agent", userAgent)
 	outgoing.Header.Set("Pennon-Client-Instance", t.instance)
 	outgoing.Header.Set("Pennon-State-Format", stateFormat)
 	if token := *t.Token.value.Load(); token != "" {
@@ -148,7 +149,7 @@ func (t *Transport) post(ctx context.Context, r request) ([]byte, *wire.Error) {
 }
 
 func encode(value map[string]any) []byte {
-	body, _ := json.Marshal(value) // It has only strings and integers.
+	body, _ := json.Marshal(value) // It has only strings, booleans and integers.
 	return body
 }
 
@@ -175,17 +176,6 @@ func (t *Transport) Acknowledge(ctx context.Context, receipt session.Effect) *wi
 	body := encode(map[string]any{"client": t.ClientID, "version": receipt.Readable})
 	_, err := t.post(ctx, request{endpoint: receipt.Endpoint, resource: "receipts", header: header, body: body})
 	return err
-}
-
-// ReportUsage names the flags that were evaluated.
-func (t *Transport) ReportUsage(ctx context.Context, endpoint int, flags []string) *wire.Error {
-	for ; len(flags) > 0; flags = flags[min(len(flags), usageFlagsMax):] {
-		body := encode(map[string]any{"flags": flags[:min(len(flags), usageFlagsMax)]})
-		if _, err := t.post(ctx, request{endpoint: endpoint, resource: "usage", header: http.Header{}, body: body}); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // Upload implements events.Send.

@@ -29,6 +29,8 @@ type Error struct {
 	Endpoint   string
 	Status     int
 	RetryAfter *time.Duration
+	// IsFromNode is false if a proxy may have made the response.
+	IsFromNode bool
 }
 
 // Errorf makes an Error.
@@ -48,6 +50,7 @@ func Refusal(path string, status int, header http.Header, body []byte) *Error {
 	}
 	err := Errorf(Refused, "%s: %.500s (%d)", path, reason, status)
 	err.Status = status
+	err.IsFromNode = header.Get("Pennon-Version") != "" || strings.HasPrefix(header.Get("Content-Type"), "application/problem+json")
 	if seconds, invalid := strconv.ParseUint(header.Get("Retry-After"), 10, 32); invalid == nil {
 		delay := time.Duration(seconds) * time.Second
 		err.RetryAfter = &delay

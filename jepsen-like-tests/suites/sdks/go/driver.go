@@ -161,6 +161,8 @@ type options struct {
 	Environment      string             `json:"environment"`
 	Application      string             `json:"application"`
 	ClientID         string             `json:"client_id"`
+	Service          string             `json:"service"`
+	Host             string             `json:"host"`
 	Token            string             `json:"token"`
 	TokenFile        string             `json:"token_file"`
 	CAFile           string             `json:"ca_file"`
@@ -179,6 +181,7 @@ func (d *driver) connect(a arguments) (err error) {
 	o := argument(a, 1, options{ConnectTimeout: new(float64)})
 	config := pennon.Config{
 		URLs: argument[[]string](a, 0, nil), Environment: o.Environment, Application: o.Application, ClientID: o.ClientID,
+		Service: o.Service, Host: o.Host,
 		Token: o.Token, TokenFile: o.TokenFile, CAFile: o.CAFile, Proxy: o.Proxy,
 		CacheFile: o.CacheFile, Bootstrap: []byte(o.Bootstrap),
 		StalenessMax: seconds(o.StalenessMax), StalePolicy: o.StalePolicy, Polling: o.Polling,

@@ -1,0 +1,66 @@
+package transport
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"pennon/internal/usage"
+	"pennon/internal/wire"
+)
+
+const (
+	headerUsage      = "Pennon-Usage"
+	usageLevelCounts = 2
+	userAgent        = "pennon-go/0.4.0"
+)
+
+// usageHeader has the headers of streams, polls and usage reports.
+func (t *Transport) usageHeader() http.Header {
+	return http.Header{
+		headerUsage:      {strconv.Itoa(usageLevelCounts)},
+		"Pennon-Service": {percentEncode(usage.Cut(t.Service))},
+		"Pennon-Host":    {percentEncode(usage.Cut(t.Host))},
+	}
+}
+
+func percentEncode(text string) string { return strings.ReplaceAll(url.QueryEscape(text), "+", "%20") }
+
+// ReportUsage sends the counts, or only their flag keys if the node accepts no more.
+func (t *Transport) ReportUsage(ctx context.Context, endpoint int, report usage.Report) (usage.Outcome, *wire.Error) {
+	success := usage.Counted
+	body := map[string]any{"flags": []string{}, "client": t.ClientID, "counts": report.Counts, "lost": report.Lost, "closing": report.Closing}
+	if t.UsageLevel.Load() < usageLevelCounts {
+		keys := report.FlagKeys()
+		if len(keys) == 0 {
+			return usage.KeysOnly, nil
+		}
+		success, body = usage.KeysOnly, map[string]any{"flags": keys}
+	}
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
+	// An idle connection may be dead, which would make the report uncertain.
+	response, err := t.do(ctx, t.single, request{endpoint: endpoint, resource: "usage", header: t.usageHeader(), body: encode(body)})
+	switch {
+	case err == nil:
+		response.Body.Close()
+		return success, nil
+	case !connected.Load() || countedNothing(err):
+		return usage.NotCounted, err
+	}
+	return usage.Uncertain, err
+}
+
+func countedNothing(err *wire.Error) bool {
+	switch err.Status {
+	case http.StatusNotFound, http.StatusRequestTimeout, http.StatusTooManyRequests:
+		return true
+	case http.StatusServiceUnavailable:
+		return err.IsFromNode
+	}
+	return err.IsDenied()
+}
