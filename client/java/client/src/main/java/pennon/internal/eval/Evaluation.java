@@ -61,7 +61,7 @@ public final class Evaluation {
 
   void note(Result result, Operand attribute) {
     if (problem == null) {
-      problem = new Counter.Problem(result, attribute.name());
+      problem = attribute.problem(result);
     }
   }
 
