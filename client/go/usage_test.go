@@ -147,6 +147,20 @@ func TestAStaleDefaultIsNoError(t *testing.T) {
 	expect(t, []any{counts, log.count("default")}, []any{map[string]uint64{"f default": 2}, 0})
 }
 
+func TestAnEmptyClauseAndALayerWithIfMissingBlameNoAttribute(t *testing.T) {
+	rollout := object{
+		"bucket_by": "org", "algorithm": "murmur3-v1", "salt": "", "if_missing": "off", "weights": []any{object{"variant": "on", "weight": 1}},
+		"experiment": object{"key": "x", "layer": object{"key": "l", "salt": "l", "range": []int{0, 10_000}}},
+	}
+	c, _ := offline(t, flagState("f", 1, object{"rules": []any{
+		object{"id": "a", "when": []any{object{"attribute": "plan", "op": "in", "values": []any{}}}, "serve": object{"variant": "off"}},
+		object{"id": "b", "when": []any{}, "serve": object{"rollout": rollout}},
+	}}))
+	c.IsEnabled("f", Subject{"ada", object{"plan": "pro"}})
+	counts, _ := goodbye(t, c, usage.NewPending())
+	expect(t, counts, map[string]uint64{"f variant on": 1})
+}
+
 func TestJSONThatDoesNotFitIsNoExposure(t *testing.T) {
 	c, _ := offline(t, flagState("f", 1, object{"track": true}))
 	expect(t, c.JSON("f", ada, new(string)), false)

@@ -78,6 +78,7 @@ type clause struct {
 	ignoreCase   bool
 	lenient      bool
 	isClock      bool
+	takesAll     bool // no value has the wrong type
 	takesText    bool
 	takesNumbers bool
 	booleans     uint8 // bit 0 for false, bit 1 for true
@@ -137,6 +138,7 @@ func (c *compiler) comparison(cl *clause, fields *rawjson.Members) {
 	}
 	cl.takesText, cl.takesNumbers = cl.kind != testNumber, cl.kind == testNumber
 	values := fields.Take("values")
+	cl.takesAll = cl.lenient || cl.isClock || len(c.Items(values)) == 0
 	if c.Option(fields.Take("whole_items")) && cl.kind == testContains {
 		items := *cl
 		items.kind = testIn

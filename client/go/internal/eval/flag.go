@@ -215,7 +215,7 @@ func (c *compiler) rollout(f rawjson.Field) *rollout {
 		r.ifMissing = r.variants[len(r.variants)-1]
 	}
 	if experiment := fields.Take("experiment"); experiment.Value != "" {
-		r.experiment = c.experiment(experiment, r.by[:min(1, len(r.by))])
+		r.experiment = c.experiment(experiment, &r.bucketing)
 	}
 	c.Done(fields)
 	return r
@@ -239,14 +239,14 @@ func (c *compiler) bucketing(fields *rawjson.Members) (b bucketing) {
 	return b
 }
 
-func (c *compiler) experiment(f rawjson.Field, layerBy []attribute) *experiment {
+func (c *compiler) experiment(f rawjson.Field, split *bucketing) *experiment {
 	fields := c.Object(f)
 	e := &experiment{key: c.Text(fields.Take("key")), holdout: -1}
 	if holdout := fields.Take("holdout"); holdout.Value != "" {
 		e.holdout = c.use(KindSegment, c.Text(holdout))
 	}
 	if layer := fields.Take("layer"); layer.Value != "" {
-		e.layer = c.layer(layer, layerBy)
+		e.layer = c.layer(layer, split)
 	}
 	if breakdowns := fields.Take("breakdowns"); breakdowns.Value != "" {
 		e.breakdowns = rawjson.List(&c.Reader, breakdowns, c.attribute)
@@ -255,10 +255,12 @@ func (c *compiler) experiment(f rawjson.Field, layerBy []attribute) *experiment 
 	return e
 }
 
-func (c *compiler) layer(f rawjson.Field, by []attribute) *layer {
+func (c *compiler) layer(f rawjson.Field, split *bucketing) *layer {
 	fields := c.Object(f)
 	c.Text(fields.Take("key"))
-	l := &layer{bucketing: bucketing{by: by, salt: c.Text(fields.Take("salt")), total: layerSlots}}
+	l := &layer{bucketing: bucketing{
+		by: split.by[:min(1, len(split.by))], salt: c.Text(fields.Take("salt")), total: layerSlots, hasIfMissing: split.hasIfMissing,
+	}}
 	if bounds := rawjson.List(&c.Reader, fields.Take("range"), c.uint32); len(bounds) == 2 {
 		l.start, l.end = bounds[0], bounds[1]
 	} else {

@@ -63,7 +63,7 @@ func (e *evaluation) holds(n *Node, cl *clause) bool {
 		e.note(usage.MissingAttribute, &cl.attribute)
 		return false
 	}
-	if found == incomparable && !cl.lenient && !cl.isClock {
+	if found == incomparable && !cl.takesAll {
 		e.note(usage.WrongAttributeType, &cl.attribute)
 	}
 	return (found == passed) != cl.negate

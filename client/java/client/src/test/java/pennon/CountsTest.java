@@ -13,6 +13,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestFactory;
 import pennon.internal.eval.Snapshot;
 import pennon.internal.json.Fields;
+import pennon.internal.json.Json;
 import pennon.internal.session.Held;
 import pennon.internal.usage.Pending;
 
@@ -160,6 +161,24 @@ class CountsTest {
         List.of(Map.of("flag", "f", "result", "default", "count", 2L)),
         goodbye(flags, pending).counts());
     assertEquals(0, logs.count("default"));
+  }
+
+  @Test
+  void anEmptyClauseAndALayerWithIfMissingBlameNoAttribute() {
+    Map<String, Object> flag = Kit.flag("f", 1, "");
+    flag.put(
+        "rules",
+        Json.read(
+            """
+        [{"id": "a", "when": [{"attribute": "plan", "op": "in", "values": []}], "serve": {"variant": "off"}},
+         {"id": "b", "when": [], "serve": {"rollout": {"bucket_by": "org", "algorithm": "murmur3-v1",
+          "salt": "", "if_missing": "off", "weights": [{"variant": "on", "weight": 1}],
+          "experiment": {"key": "x", "layer": {"key": "l", "salt": "l", "range": [0, 10000]}}}}}]
+        """));
+    flag.put("default", Map.of("variant", "on"));
+    FixedFlags flags = new FixedFlags(Kit.snapshot(List.of(flag)));
+    flags.isEnabled("f", Subject.of("ada", Map.of("plan", "pro")));
+    assertEquals(List.of(variantOn("f", 1)), goodbye(flags, pending).counts());
   }
 
   @Test

@@ -32,15 +32,15 @@ final class Bucketing {
     hasIfMissing = rollout.has("if_missing") && !Boolean.FALSE.equals(rollout.get("if_missing"));
   }
 
-  private Bucketing(Operand by, Buckets buckets) {
+  private Bucketing(Operand by, Buckets buckets, boolean hasIfMissing) {
     this.by = new Operand[] {by};
     this.buckets = buckets;
-    hasIfMissing = false;
+    this.hasIfMissing = hasIfMissing;
   }
 
   /** A layer uses the default algorithm and only the first attribute. */
   Bucketing forLayer(String salt, int slots) {
-    return new Bucketing(by[0], new Buckets(Buckets.DEFAULT_ALGORITHM, salt, slots));
+    return new Bucketing(by[0], new Buckets(Buckets.DEFAULT_ALGORITHM, salt, slots), hasIfMissing);
   }
 
   int bucket(Evaluation evaluation) {

@@ -109,6 +109,9 @@ abstract class Clause {
     private final boolean ifMissing;
     private final boolean isOnClock;
 
+    /** Whether no value has the wrong type. */
+    private final boolean takesAll;
+
     Compare(Fields clause) {
       super(clause);
       String attribute = clause.text("attribute");
@@ -124,6 +127,7 @@ abstract class Clause {
       lenient = clause.option("lenient");
       ifMissing = clause.option("if_missing");
       isOnClock = !clause.option("no_clock") && attribute.equals("$now");
+      takesAll = lenient || isOnClock || clause.list("values").isEmpty();
       if (lowercase) {
         Lowercase.preload();
       }
@@ -143,7 +147,7 @@ abstract class Clause {
       }
       Match match =
           value instanceof Object[] items ? compareItems(items) : compare(operator, value);
-      if (match == Match.INCOMPARABLE && !lenient && !isOnClock) {
+      if (match == Match.INCOMPARABLE && !takesAll) {
         evaluation.note(Result.WRONG_ATTRIBUTE_TYPE, operand);
       }
       return (match == Match.YES) != negate;
