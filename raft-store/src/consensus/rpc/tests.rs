@@ -89,7 +89,8 @@ async fn a_joint_configuration_that_an_older_leader_left_is_completed() {
     let members = std::collections::BTreeMap::from([1, 2].map(|id| (id, Member::default())));
     let joint = EntryPayload::Membership(Membership::new(sides, members).unwrap());
     append(&raft, vec![EntryPayload::Blank, joint], id(1, 1)).await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    raft.elect().await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(raft.status().role, Role::Leader);
     assert_eq!(raft.status().change, Change::Halfway);
     raft.finish_change(&raft.turn().await).await.unwrap();
