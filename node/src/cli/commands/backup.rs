@@ -17,12 +17,16 @@ use pennon_cli::commands::{delivery, repository};
 use pennon_cli::compact::Compact;
 use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::output::replacement::Replacement;
-use pennon_cli::output::terminal::{Cell, Joined, Paint, SHOWN_MAX, Terminal, agree, counted};
+use pennon_cli::output::terminal::{
+    Cell, Joined, Paint, SHOWN_MAX, Terminal, agree, counted, shown,
+};
 use pennon_cli::output::warnings;
 use pennon_cli::remote::connection::Asking;
 use pennon_client::Version;
 use pennon_client::admin::Expected;
-use pennon_client::api::{ObjectName, Operation as _, Restored, RestoredObject, ops};
+use pennon_client::api::{
+    ObjectName, Operation as _, Restored, RestoredObject, WriteOperation as _, ops,
+};
 use pennon_editing::kinds::KindSpec;
 use pennon_editing::present::named;
 use pennon_editing::stored;
@@ -35,6 +39,9 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::Predecessor;
 use pennon_server::verify;
 use serde_json::{Value, json};
+
+/// The longest reason that a node accepts, in bytes.
+const REASON_LEN_MAX: usize = 1_000;
 
 #[derive(Args, Debug)]
 #[command(
@@ -257,8 +264,8 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     sets.announce(&asking);
     if command.why.is_dry_run() || objects.is_empty() {
         report(&asking, &preview, true, sets.count())?;
-        return match is_stranding && command.yes && !command.why.is_dry_run() {
-            true => continue_versions(&asking, machine).await,
+        return match command.yes && !command.why.is_dry_run() {
+            true => finish(&asking, machine, is_stranding).await,
             false => Ok(()),
         };
     }
@@ -288,11 +295,53 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     if asking.terminal.is_table() {
         warnings::report(&asking.terminal, &restored.warnings);
     }
+    finish(&asking, machine, is_stranding).await?;
+    delivery::report(&asking, restored.delivery)
+}
+
+/// What follows the configuration. Repeating the restore repeats what is missing of it.
+async fn finish(asking: &Asking, backup: &Machine, is_stranding: bool) -> Result<(), Failure> {
+    let hint = "The configuration is restored. Run the restore again with --yes to finish it.";
+    let disabled = repeat_kill_switches(asking, backup).await;
+    disabled.map_err(|why| why.hint(hint))?;
     // Last, so that clients of the other cluster accept no partial restore.
     if is_stranding {
-        continue_versions(&asking, machine).await?;
+        let raised = continue_versions(asking, backup).await;
+        raised.map_err(|why| why.hint(hint))?;
     }
-    delivery::report(&asking, restored.delivery)
+    Ok(())
+}
+
+/// Disables again what a kill switch kept off in the backup, since only a disable writes a record or a hold.
+async fn repeat_kill_switches(asking: &Asking, backup: &Machine) -> Result<(), Failure> {
+    let records = backup.all_objects().map(|(id, _)| id);
+    for id in records.filter(|id| id.stored_kind() == Kind::KillSwitch) {
+        let Some((environment, record)) = id
+            .environment()
+            .zip(backup.kill_switch(&id.sibling(Kind::Policy)))
+        else {
+            continue;
+        };
+        let found = asking.find(&named(id)).await?;
+        let has_hold = |found: &Value| found["hold"] == true;
+        if found.is_some_and(|found| has_hold(&found.value) || !record.hold) {
+            continue;
+        }
+        let mut reason = format!("restored: {record}");
+        reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
+        let disable = ops::DisableFlag::new(environment.as_str(), id.key());
+        asking
+            .call(
+                disable
+                    .hold(record.hold.then_some(true))
+                    .reason(reason.as_str()),
+            )
+            .await?;
+        asking
+            .terminal
+            .note(shown(&format!("{} in {environment} is {record}", id.key())));
+    }
+    Ok(())
 }
 
 /// Whether the clients of the backup's cluster would reject this one for its lower versions. Says so.
@@ -327,13 +376,7 @@ async fn continue_versions(asking: &Asking, backup: &Machine) -> Result<(), Fail
         .await?
         .map_or(Expected::Absent, |_| Expected::Exists);
     let put = ops::PutObject::new(&name, &json!(predecessor(backup))).expecting(expected);
-    let hint =
-        "The configuration is restored. Run the restore again with --yes to raise the version.";
-    asking
-        .call(put)
-        .await
-        .map(drop)
-        .map_err(|why| why.hint(hint))
+    asking.call(put).await.map(drop)
 }
 
 fn report(
