@@ -146,7 +146,9 @@ async fn change(
         "voter" => "is now a voter",
         "leader" => "is now the leader",
         "learner" => "is now a learner",
-        _ => "was removed and will shut down; delete its data directory before it rejoins",
+        _ => {
+            "was removed and will shut down; delete its data directory before it rejoins. With autopilot it rejoins by itself unless you stop it"
+        }
     };
     asking.print(&changed, format!("{} {became}", shown(&changed.name)))
 }

@@ -170,7 +170,7 @@ impl RecoverCommand {
                 "Old members stop when they meet the new cluster; keep its operator token and CA the same. Next:"
             }
             None => {
-                "Nothing is fenced without --replace. Make sure that no node of the old cluster starts again. Then"
+                "Nothing is fenced without --replace. Unless this is a drill, make sure that no node of the old cluster starts again. Then"
             }
         };
         terminal.line(format!(
@@ -178,7 +178,8 @@ impl RecoverCommand {
 {old_nodes}
   pennon serve --name {} --data {} …                   at an address that clients use
   pennon serve --learner --join PEER --data NEW --name …   each additional node, with an empty directory
-  pennon cluster add NAME                                  promote it once it has caught up",
+  pennon cluster add NAME                                  promote it once it has caught up
+With autopilot, start each additional node with its usual command line instead.",
             self.name,
             self.data.display()
         ))

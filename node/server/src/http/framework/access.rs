@@ -144,7 +144,7 @@ async fn identify(call: &Call) -> Result<Caller, Problem> {
         Some(view) => view,
         None => {
             let proved = core.proved(CONFIRM_MAX).await;
-            proved.map_err(|_| Problem::unproved())?;
+            proved.map_err(|_| Problem::unproved(core.cluster()))?;
             core.view()
         }
     };

@@ -612,8 +612,11 @@ impl Problem {
             .retry()
     }
 
-    pub(crate) fn unproved() -> Self {
-        let detail = "this node has not synchronized with a leader since it started; use another node, or wait with ?wait=";
+    pub(crate) fn unproved(cluster: impl std::fmt::Display) -> Self {
+        let detail = format!(
+            "this node, of cluster {cluster}, has not synchronized with a leader since it started; nothing was changed. \
+             Try the other nodes. If none has a quorum, follow docs/runbook.md#recover-from-a-lost-majority"
+        );
         Self::new(Slug::NotFreshEnough, detail).retry()
     }
 

@@ -215,7 +215,9 @@ async fn fetch(
                 core.catch_up_briefly(left()).await;
             }
             if how == Consistency::Bounded && core.fresh_at().is_none() {
-                core.proved(left()).await.map_err(|_| Problem::unproved())?;
+                core.proved(left())
+                    .await
+                    .map_err(|_| Problem::unproved(core.cluster()))?;
             }
             core.at_least(min_version, left()).await.map_err(failed)?;
             // The proof before the view, so that it covers it. (I5)
