@@ -49,14 +49,14 @@ public abstract class Flags {
 
   /** The value of a boolean flag. */
   public boolean getBoolean(String flag, Subject subject, boolean defaultValue) {
-    return value(flag, subject, Boolean.class::isInstance) instanceof Boolean value
+    return value(flag, subject, found -> found instanceof Boolean) instanceof Boolean value
         ? value
         : defaultValue;
   }
 
   /** The value of a string flag. */
   public String getString(String flag, Subject subject, String defaultValue) {
-    return value(flag, subject, String.class::isInstance) instanceof String value
+    return value(flag, subject, found -> found instanceof String) instanceof String value
         ? value
         : defaultValue;
   }
@@ -86,7 +86,7 @@ public abstract class Flags {
 
   /** The value of a number flag. */
   public double getDouble(String flag, Subject subject, double defaultValue) {
-    return value(flag, subject, Number.class::isInstance) instanceof Number value
+    return value(flag, subject, found -> found instanceof Number) instanceof Number value
         ? value.doubleValue()
         : defaultValue;
   }

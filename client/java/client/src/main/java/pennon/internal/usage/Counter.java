@@ -28,6 +28,10 @@ public final class Counter {
 
   /** The counter for this result and problem, which can be null. */
   public Counter with(Result result, Problem wanted) {
+    return wanted == problem && result == key.result() ? this : findSibling(result, wanted);
+  }
+
+  private Counter findSibling(Result result, Problem wanted) {
     Counter last = this;
     for (Counter next = this; next != null; next = next.sibling) {
       if (next.key.result() == result && Objects.equals(next.problem, wanted)) {
