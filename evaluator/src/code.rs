@@ -69,6 +69,7 @@ codes! {
     // Narrower causes within a problem type.
     AmbiguousColumn = "ambiguous-column",
     EditConflict = "edit-conflict",
+    FlagInUse = "flag-in-use",
     KillSwitch = "kill-switch",
     NoProject = "no-project",
     NotSignedIn = "not-signed-in",

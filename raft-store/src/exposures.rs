@@ -42,6 +42,7 @@ mod retention;
 mod salvage;
 mod shelf;
 mod side_records;
+mod usage_parts;
 
 pub use book::{Budget, Counted, PERIODS, Stored};
 pub use event::{Body, Context, Event, parse_time};
@@ -51,6 +52,7 @@ pub use losses::{Loss, LossCause};
 pub use reading::{Cursor, EventPage, Select, Usage};
 pub use salvage::Verified;
 pub use side_records::Checkpoint;
+pub use usage_parts::UsagePart;
 
 use book::Book;
 use records::{Chunk, Meta};

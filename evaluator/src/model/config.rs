@@ -237,13 +237,14 @@ pub struct Environment {
 }
 
 impl Environment {
-    const FIELDS: [&'static str; 7] = [
+    const FIELDS: [&'static str; 8] = [
         "key",
         "name",
         "description",
         "protected",
         "require_approval",
         "hold_disables",
+        "protect_read_flags",
         "staleness_bound_ms",
     ];
     /// The staleness bound of an environment that does not name one.
@@ -279,6 +280,7 @@ impl Environment {
         // Only the store reads these.
         fields.boolean_or("require_approval", false, faults);
         fields.boolean_or("hold_disables", false, faults);
+        fields.boolean_or("protect_read_flags", false, faults);
         Some(Environment {
             name: fields.string("name", faults),
             description: fields.string("description", faults).unwrap_or_default(),

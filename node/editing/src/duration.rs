@@ -41,7 +41,7 @@ impl FromStr for Delay {
         let seconds = text.parse().map(Duration::from_secs);
         match seconds.or_else(|_| parse(text))? {
             delay if delay <= Duration::from_hours(24) => Ok(Self(delay)),
-            _ => Err("the delay must be at most 24h".into()),
+            _ => Err("the duration must be at most 24h".into()),
         }
     }
 }

@@ -4,6 +4,7 @@
 //! "c" name                a side record: a consumer's checkpoint, a number or a loss
 //! "e" first u64 BE        a chunk: events in the order in which they came, all of one period
 //! "m"                     what goes with every batch: newest period, next number, time open, starts
+//! "n" key                 a part of the evaluation counts or of the roster of clients; from feature level 12
 //! "p" environment         the head of a partition; only in an isolated store
 //! "r" node u64 BE         how far the store of that node was read
 //! "u" environment         when each flag was last used; only in an isolated store
@@ -29,6 +30,7 @@ const FORMAT: u8 = 1;
 const EVENT_FORMAT: u8 = 2;
 const CHECKPOINT: u8 = b'c';
 const USED: u8 = b'u';
+pub(super) const USAGE_PART: u8 = b'n';
 const HEAD: u8 = b'p';
 const OLD: u8 = b'b';
 const CHUNK: u8 = b'e';
@@ -319,7 +321,9 @@ fn decode<T: serde::de::DeserializeOwned>(value: &[u8]) -> io::Result<T> {
     codec::decode(FORMAT, value).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
-fn decode_with_tail<T: serde::de::DeserializeOwned>(value: &[u8]) -> io::Result<(T, Tail)> {
+pub(super) fn decode_with_tail<T: serde::de::DeserializeOwned>(
+    value: &[u8],
+) -> io::Result<(T, Tail)> {
     codec::decode_with_tail(FORMAT, value).map_err(|why| damaged(&why.to_string()))
 }
 

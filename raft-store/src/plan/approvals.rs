@@ -53,6 +53,7 @@ fn check_settings(before: &Machine, decided: &Decided) -> Result<(), Refusal> {
         let settings = parsed(write.value.as_deref());
         for (field, needs) in [
             ("hold_disables", KILL_SWITCHES),
+            ("protect_read_flags", crate::model::level::USAGE_COUNTS),
             ("require_approval", RELEASES),
         ] {
             if level < needs && settings.get(field).is_some() {

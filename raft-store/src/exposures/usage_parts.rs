@@ -1,0 +1,66 @@
+//! Evaluation counts and the roster of clients, as values under ordered keys. The node defines their layout.
+
+use std::io;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::shelf::Change;
+use super::{Exposures, lock, records};
+
+/// A new value for a key, or its removal.
+pub struct UsagePart(Change);
+
+impl UsagePart {
+    /// # Errors
+    /// The value is too large.
+    pub fn put(key: Vec<u8>, value: &impl Serialize) -> io::Result<Self> {
+        Ok(Self((stored_key(&key), Some(records::encode(value)?))))
+    }
+
+    /// Removes a key.
+    pub fn removal(key: Vec<u8>) -> Self {
+        Self((stored_key(&key), None))
+    }
+}
+
+fn stored_key(key: &[u8]) -> Vec<u8> {
+    [&[records::USAGE_PART], key].concat()
+}
+
+impl Exposures {
+    /// Visits the values of these keys, in order.
+    ///
+    /// # Errors
+    /// The files are damaged or unreadable.
+    pub fn usage_parts<T: DeserializeOwned>(
+        &self,
+        keys: RangeInclusive<Vec<u8>>,
+        mut visit: impl FnMut(&[u8], T),
+    ) -> io::Result<()> {
+        let mut end = stored_key(keys.end());
+        end.push(0);
+        self.shelf
+            .scan(stored_key(keys.start()), end, &mut |key, value| {
+                visit(&key[1..], records::decode_with_tail(value)?.0);
+                Ok(true)
+            })
+    }
+
+    /// Stores all of these or none.
+    ///
+    /// # Errors
+    /// As [`Exposures::store`].
+    pub fn save_usage_parts(&self, parts: Vec<UsagePart>, now: Duration) -> io::Result<()> {
+        if parts.is_empty() {
+            return Ok(());
+        }
+        let mut writing = lock(&self.writing);
+        writing.check()?;
+        self.check_space()?;
+        let changes = parts.into_iter().map(|part| part.0).collect();
+        self.finish(&mut writing, lock(&self.book), changes, now)
+    }
+}
