@@ -87,6 +87,8 @@ api_types! {
         nodes: Vec<NodePart>,
         /// The time until every client is up to date or reports STALE.
         settled_in_ms?: u64,
+        /// Clients that are gone and may lack the version. Nothing waits for them. Omitted if there are none.
+        absent?: super::AbsentClients,
     }
 
     /// The result of waiting for `ack`.

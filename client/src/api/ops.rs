@@ -128,6 +128,9 @@ operations! {
     /// Finds unused flags, and flags that serve one variant.
     ListUsage "listUsage": Read Get "/v1/environments/{environment}/usage"
         new(environment: &str) -> UsageList { period: Duration };
+    /// Gets the evaluation counts of a flag over time, and the services that read it.
+    GetFlagTraffic "getFlagTraffic": Read Get "/v1/environments/{environment}/flags/{flag}/usage"
+        new(environment: &str, flag: &str) -> FlagTraffic { period: Duration };
     /// Finds the flags that are overdue, unused or fully rolled out, across all environments.
     ListCleanup "listCleanup": Read Get "/v1/cleanup"
         new() -> CleanupList { period: Duration, project: &'a str, owner: &'a str };

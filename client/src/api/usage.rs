@@ -5,12 +5,98 @@ api_types! {
     struct UsageReport {
         /// Flag keys. Unknown ones are ignored.
         flags: Vec<String>,
+        /// In place of `flags`, if the stream or poll had `Pennon-Usage: 2`.
+        counts?: Vec<UsageCount>,
+        /// How many reads may be missing from this report and earlier ones.
+        lost?: u64,
+        /// The client's id.
+        client?: String,
+        /// Whether this is its last report.
+        closing?: bool,
+    }
+
+    /// How often a flag had one result.
+    struct UsageCount {
+        /// Empty for a bulk read.
+        flag: String,
+        /// `variant`, `default`, `not_found`, `wrong_type`, `missing_attribute`, `wrong_attribute_type` or `bulk`.
+        result: String,
+        /// The variant or the attribute.
+        name?: String,
+        /// The number of reads.
+        count: u64,
+    }
+
+    /// The evaluations of one flag in one environment.
+    struct FlagTraffic {
+        /// The flag.
+        flag: String,
+        /// The environment.
+        environment: String,
+        /// When the first bucket begins.
+        start: String,
+        /// The length of a bucket: a minute for a period of up to three hours, otherwise an hour.
+        step_seconds: u64,
+        /// One for each result that occurred.
+        series: Vec<ResultSeries>,
+        /// The services that read it in the period, or read all flags.
+        readers: Vec<ServiceReads>,
+        /// The changes of the flag and its policy in the period, oldest first; at most 100 of each.
+        changes: Vec<super::LastChange>,
+        /// Why the counts may be too low.
+        gaps: Vec<String>,
+    }
+
+    /// How often a flag had one result, over time.
+    struct ResultSeries {
+        /// As in a usage report. The two about attributes are counted beside another result.
+        result: String,
+        /// The variant or the attribute.
+        name?: String,
+        /// The sum of `counts`.
+        total: u64,
+        /// When the first bucket with a read begins.
+        first_at: String,
+        /// By bucket, at the time when a node received the report.
+        counts: Vec<u64>,
+    }
+
+    /// How often one service got one result.
+    struct ServiceReads {
+        /// The service, or the token of a caller that names none.
+        service: String,
+        /// As in a usage report.
+        result: String,
+        /// The variant or the attribute.
+        name?: String,
+        /// A running total, which can include reads before the period.
+        count: u64,
+        /// When a node last received such a count.
+        last_at: String,
+    }
+
+    /// A flag that a service does not find or reads with the wrong type, or a rule whose attribute it does not supply.
+    struct Mistake {
+        /// The key that it asked for.
+        flag: String,
+        /// Whether there is such a flag.
+        exists: bool,
+        /// The most similar key, if there is no such flag.
+        nearest?: String,
+        /// Who made it, and how often.
+        reads: ServiceReads,
     }
 
     /// The usage of the flags that are not archived, over a period.
     struct UsageList {
         /// Ordered by key.
         items: Vec<FlagUsage>,
+        /// The 100 most frequent mistakes of the last hour.
+        #[serde(default)]
+        mistakes: Vec<Mistake>,
+        /// The number of mistakes.
+        #[serde(default)]
+        mistakes_total: usize,
         /// Why a flag without reported use may still be in use.
         unknown_because: Vec<String>,
     }
@@ -25,6 +111,8 @@ api_types! {
         last_used_at?: String,
         /// The variant that its policy has served to everyone for the whole period.
         single_variant?: String,
+        /// The services that read it in the period, as far as counts show.
+        services?: Vec<String>,
     }
 
     /// The flags that are overdue, unused or fully rolled out, judged across all environments.
@@ -59,29 +147,69 @@ api_types! {
         variant?: String,
         /// Whether it is unused, and no other flag or pending change needs it. Offer to archive only such a flag.
         can_archive: bool,
+        /// The services that read it in any environment, whose code must change.
+        services?: Vec<String>,
     }
 
     /// The clients of an environment.
     struct ClientList {
-        /// At most 10,000, those furthest behind first.
+        /// Those that stream, poll or disconnected within the staleness bound. At most 10,000, those furthest behind first.
         items: Vec<ClientStatus>,
         /// The number of clients.
         total: usize,
         /// The version of the environment's last change.
         changed_at: u64,
+        /// At most 10,000 clients that are `rejected`, `out-of-contact` or `probably-exited`, and `remote` callers that have a node evaluate.
+        #[serde(default)]
+        others: Vec<ClientStatus>,
+        /// The number of those.
+        #[serde(default)]
+        others_total: usize,
     }
 
-    /// A client that streams, polls or disconnected within the staleness bound.
+    /// Clients that are gone, and may serve an older version if they still run.
+    struct AbsentClients {
+        /// How many fell silent.
+        out_of_contact: u64,
+        /// How many have a token that expired or was revoked. One that can still be fresh is also a laggard.
+        rejected: u64,
+        /// How many closed their connection within ten minutes.
+        probably_exited: u64,
+        /// Up to 1,000 of those that are out of contact or rejected.
+        clients: Vec<ClientStatus>,
+    }
+
+    /// A client.
     struct ClientStatus {
         /// Its name.
         id: String,
         /// The node that serves it.
         node: String,
-        /// As for a laggard.
+        /// As for a laggard, or as in `others`.
         state: String,
         /// The version that it acknowledged.
         version: u64,
         /// How many versions it is behind the last change.
         lag: u64,
+        /// Its environment.
+        environment?: String,
+        /// When it was last heard from, unless it streams.
+        last_seen_at?: String,
+        /// The service that it belongs to.
+        service?: String,
+        /// Its host, while it is in contact.
+        host?: String,
+        /// The language of its library.
+        language?: String,
+        /// The release of its library.
+        library_version?: String,
+        /// Whether its evaluations are counted.
+        reports_counts?: bool,
+        /// The id of its token.
+        token?: String,
+        /// The name of its token.
+        token_name?: String,
+        /// When its token expires.
+        token_expires_at?: String,
     }
 }

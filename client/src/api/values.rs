@@ -58,6 +58,8 @@ api_types! {
         require_approval?: bool,
         /// Whether every disable is a hold, which only an explicit enable lifts.
         hold_disables?: bool,
+        /// Whether to refuse the archive, deletion or change of type of a flag that was read here within 24 hours.
+        protect_read_flags?: bool,
         /// The maximum lag at which clients report FRESH. Default: 10000.
         staleness_bound_ms?: u32 [range(min = 1_000, max = 600_000)],
     }

@@ -1,6 +1,6 @@
 //! Finds the flags that are overdue, unused or fully rolled out, across all environments. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api::{CleanupItem, FlagUsage};
 use pennon_evaluator::document::{Flag, Policy};
@@ -65,6 +65,8 @@ impl Survey<'_> {
         let usage = STATUSES.into_iter().find(is_reported).unwrap_or("unknown");
         let times = reports.iter().flatten();
         let times = times.filter_map(|one| one.last_used_at.clone());
+        let services = reports.iter().flatten();
+        let services = BTreeSet::from_iter(services.flat_map(|one| one.services.iter().flatten()));
         let variant = self.rolled_out_variant(key, &flag);
         let mut reasons = Vec::new();
         if flag
@@ -89,7 +91,8 @@ impl Survey<'_> {
             usage: usage.into(),
             last_used_at: times.max_by_key(|time| time.parse::<jiff::Timestamp>().ok()),
             variant,
-            can_archive: usage == "unused" && !self.is_needed(key)
+            can_archive: usage == "unused" && !self.is_needed(key),
+            services: (!services.is_empty()).then(|| services.into_iter().cloned().collect())
         })
     }
 
