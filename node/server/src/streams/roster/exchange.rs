@@ -1,0 +1,145 @@
+//! Copies the roster from other members, and keeps it on disk for a restart of the whole cluster.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use pennon_raft_store::exposures::UsagePart;
+use pennon_raft_store::level::USAGE_COUNTS;
+use pennon_raft_store::raft::MemberStatus;
+use tokio::time::{sleep, timeout};
+
+use super::{Changes, Roster};
+use crate::clock::Clock;
+use crate::peer::calls::RosterCall;
+
+const ROUND: Duration = Duration::from_secs(2);
+/// A receipt waits no longer for the members' rosters. What has arrived by then is kept.
+const REFRESH_MAX: Duration = Duration::from_secs(1);
+/// Each round pays for saving this many sessions, so a large roster is saved less often.
+const SAVED_PER_ROUND: usize = 2_000;
+/// Also an unchanged roster is saved once in so many rounds, since it tells when its streams were last seen.
+const ROUNDS_PER_SWEEP: usize = 30;
+const STORED_KEY: &[u8] = b"r";
+
+impl Roster {
+    /// Whether every member keeps a roster. Until then, a client that moved to an older node would look lost.
+    pub(super) fn is_kept(&self) -> bool {
+        self.sharing.raft.view().level() >= USAGE_COUNTS
+    }
+
+    /// This run, and what the caller has not copied of its table.
+    pub(crate) fn serve(&self, call: &RosterCall) -> (u64, Changes) {
+        let revision = if call.run == self.run {
+            call.revision
+        } else {
+            0
+        };
+        (self.run, self.current_table().changes_after(revision))
+    }
+
+    /// Catches up with these members.
+    pub(crate) async fn refresh(&self, names: &BTreeSet<&str>) {
+        let is_named = |one: &MemberStatus| names.contains(one.member.name.as_str());
+        let _ = timeout(REFRESH_MAX, self.copy_from_members(is_named)).await;
+    }
+
+    async fn copy_from_members(&self, is_wanted: impl Fn(&MemberStatus) -> bool) {
+        let members = self.sharing.raft.status().members;
+        let others = members.iter().filter(|one| one.id != self.sharing.node);
+        let others = others.filter(|one| self.is_kept() && is_wanted(one));
+        join_all(others.map(|one| self.copy_from(one))).await;
+    }
+
+    async fn copy_from(&self, member: &MemberStatus) -> Option<()> {
+        let copied = || self.copied.lock().unwrap_or_else(PoisonError::into_inner);
+        loop {
+            let (run, revision) = copied().get(&member.id).copied().unwrap_or_default();
+            let call = RosterCall { run, revision };
+            let (run, changes) = self.sharing.ask_exposures(&member.member, call).await?;
+            let (revision, has_more) = (changes.revision, changes.has_more);
+            self.table().merge(changes);
+            copied().insert(member.id, (run, revision));
+            if !has_more {
+                return Some(());
+            }
+        }
+    }
+
+    /// Reads the stored roster, once. `None` while the store is unusable.
+    async fn load(&self) -> Option<u64> {
+        let mut saved = self.saved.lock().await;
+        if saved.is_none() {
+            let stored = self.sharing.with_store(|store| {
+                let mut found = Changes::default();
+                let keys = STORED_KEY.to_vec()..=STORED_KEY.to_vec();
+                store.usage_parts(keys, |_, all| found = all).ok()?;
+                Some(found)
+            });
+            let stored = stored.await?;
+            self.table().merge(stored);
+            *saved = Some(0);
+        }
+        *saved
+    }
+
+    pub(crate) async fn save(&self) -> Option<()> {
+        let was_empty = self.load().await? == 0;
+        let mut saved = self.saved.lock().await;
+        let (all, revision) = {
+            let table = self.current_table();
+            (table.everything(), table.revision)
+        };
+        if !self.is_kept() || (was_empty && all.sessions.is_empty()) {
+            return None;
+        }
+        let now = self.sharing.clock.monotonic();
+        let stored = self.sharing.with_store(move |store| {
+            let part = UsagePart::put(STORED_KEY.to_vec(), &all).ok()?;
+            store.save_usage_parts(vec![part], now).ok()
+        });
+        stored.await?;
+        *saved = Some(revision);
+        Some(())
+    }
+
+    fn sweep(&self) {
+        let before_ms = self
+            .sharing
+            .time_ms()
+            .saturating_sub(self.retention_ms.max(super::BRIEFLY_MS));
+        let forgotten = self.current_table().forget(before_ms);
+        if forgotten > 0 {
+            tracing::warn!(
+                forgotten,
+                "too many clients are out of contact; the oldest are no longer listed"
+            );
+        }
+    }
+
+    /// Voters keep their rosters current. A learner catches up when it is asked for a receipt.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut credit = 0;
+        for round in 1_usize.. {
+            let saved = self.load().await;
+            if self.sharing.voters().contains(&self.sharing.node) {
+                self.copy_from_members(|_| true).await;
+            }
+            let sweeps = round.is_multiple_of(ROUNDS_PER_SWEEP);
+            if sweeps {
+                self.sweep();
+            }
+            credit += SAVED_PER_ROUND;
+            let (revision, len) = {
+                let table = self.table();
+                (table.revision, table.len())
+            };
+            if sweeps || (saved != Some(revision) && credit >= len) {
+                credit = 0;
+                self.save().await;
+            }
+            sleep(ROUND).await;
+        }
+    }
+}
