@@ -1,0 +1,114 @@
+//! What the members together know about an environment's usage, and in words what they may have missed.
+
+use std::collections::BTreeMap;
+
+use pennon_raft_store::exposures::LastUsed;
+
+use super::Summary;
+use super::ledger::{ReadResult, Series, Total};
+
+/// Services named in one message.
+const NAMED_MAX: usize = 5;
+
+#[derive(Debug, Default)]
+pub(crate) struct Gathered {
+    from_ms: u64,
+    pub(crate) used: LastUsed,
+    pub(crate) summary: Summary,
+    /// The members that gave nothing.
+    pub(super) missing: Vec<String>,
+}
+
+impl Gathered {
+    pub(super) fn since(from_ms: u64) -> Self {
+        Self {
+            from_ms,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn unreachable(&self) -> impl Iterator<Item = String> {
+        let names = self.missing.iter();
+        names.map(|name| format!("node {name} is unreachable or records no usage"))
+    }
+
+    fn unreported(&self) -> Option<String> {
+        let (at_ms, client) = self.summary.unreported.as_ref()?;
+        Some(format!(
+            "{client} does not report counts, and was active at {}",
+            minute(*at_ms)
+        ))
+    }
+
+    /// Who may have read any flag without a count for it.
+    pub(crate) fn blind_spots(&self) -> Vec<String> {
+        let bulk = self.summary.readers("");
+        let mut all = Vec::from_iter(self.unreported());
+        if !bulk.is_empty() {
+            all.push(format!(
+                "all flags were read in bulk by {}",
+                describe_readers(&bulk)
+            ));
+        }
+        if all.is_empty() && self.used.unreported_ms >= self.from_ms {
+            all.push(format!(
+                "a client that does not report usage, or evaluates in bulk, was active at {}",
+                minute(self.used.unreported_ms)
+            ));
+        }
+        all
+    }
+
+    /// Why the counts of a flag may be too low. The summary must have buckets.
+    pub(crate) fn gaps(&self) -> impl Iterator<Item = String> {
+        let lost = Series::without_flag(ReadResult::Lost);
+        let buckets = self.summary.buckets.get(&lost);
+        let lost = buckets
+            .zip(self.summary.totals.get(&lost))
+            .map(|(buckets, services)| {
+                let count = buckets
+                    .values()
+                    .fold(0, |sum, count| count.saturating_add(sum));
+                let services = services.iter().map(|(name, total)| (name.as_str(), *total));
+                format!(
+                    "up to {count} evaluations of any flag are not counted, from {}",
+                    describe_readers(&services.collect())
+                )
+            });
+        let unclosed = self.summary.unclosed.iter().map(|head| {
+            format!(
+                "counts that node {} received after {} and before it stopped or lost contact are missing",
+                head.node,
+                minute(head.until_ms)
+            )
+        });
+        self.unreachable()
+            .chain(unclosed)
+            .chain(lost)
+            .chain(self.unreported())
+    }
+}
+
+/// The latest readers, each with its last read.
+pub(crate) fn describe_readers(readers: &BTreeMap<&str, Total>) -> String {
+    let mut latest = Vec::from_iter(readers);
+    latest.sort_by_key(|(_, total)| std::cmp::Reverse(total.last_ms));
+    let named = latest.iter().take(NAMED_MAX);
+    let named =
+        named.map(|(service, total)| format!("{service} (last at {})", minute(total.last_ms)));
+    let named = Vec::from_iter(named).join(", ");
+    match readers.len().saturating_sub(NAMED_MAX) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}
+
+/// Reports come once a minute, so seconds would be misleading.
+pub(crate) fn minute(time_ms: u64) -> String {
+    let time = i64::try_from(time_ms).ok();
+    let time = time.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    time.map_or_else(
+        || time_ms.to_string(),
+        |time| time.strftime("%F %R UTC").to_string(),
+    )
+}
