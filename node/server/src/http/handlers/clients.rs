@@ -1,0 +1,274 @@
+//! Clients: what their requests say about them, and the lists of those that are connected or gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use http::header::USER_AGENT;
+use pennon_client::api;
+use pennon_editing::stored;
+use pennon_evaluator::wire::HEADER_USAGE;
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::machine::Machine;
+use percent_encoding::percent_decode;
+
+use super::objects::time;
+use super::receipts::{LOOK_TIME, NAMED_MAX};
+use crate::auth::Caller;
+use crate::core::Core;
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::{Call, LIMIT_MAX};
+use crate::http::framework::json;
+use crate::http::framework::problem::Problem;
+use crate::http::framework::read::{self, Consistency};
+use crate::peer::compat::ClientKey;
+use crate::streams::delivery::{Delivery, Lag};
+use crate::streams::roster::{Contact, Credential, Listed, Profile};
+use crate::usage::shortened;
+
+pub(crate) const SERVICE: &str = "Pennon-Service";
+pub(crate) const HOST: &str = "Pennon-Host";
+
+/// What a client reports about its evaluations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reports {
+    Nothing,
+    /// It is a tool that evaluates no flag, and no application.
+    NoEvaluations,
+    Keys,
+    Counts,
+}
+
+impl Reports {
+    /// The most that both the client and the cluster can do.
+    pub(super) fn agreed(call: &Call) -> Result<Self, Problem> {
+        Ok(match call.header(HEADER_USAGE)?.map(str::parse::<u8>) {
+            None => Self::Nothing,
+            Some(Ok(0)) => Self::NoEvaluations,
+            Some(Ok(2..)) if call.core()?.usage.counts.are_kept() => Self::Counts,
+            Some(_) => Self::Keys,
+        })
+    }
+
+    /// The value of the response header.
+    pub(super) fn number(self) -> u8 {
+        if self == Self::Counts { 2 } else { 1 }
+    }
+
+    /// A client that reports keys leaves out its bulk reads.
+    pub(super) fn may_hide_reads(self) -> bool {
+        matches!(self, Self::Nothing | Self::Keys)
+    }
+}
+
+/// Headers that only describe a client never fail its request.
+fn text(call: &Call, header: &str) -> Option<String> {
+    let value = call
+        .headers()
+        .get(header)
+        .filter(|value| !value.is_empty())?;
+    Some(shortened(
+        percent_decode(value.as_bytes())
+            .decode_utf8_lossy()
+            .into_owned(),
+    ))
+}
+
+pub(super) fn profile(call: &Call, reports: Reports) -> Profile {
+    // A browser's text is anybody's.
+    let told = |header| text(call, header).filter(|_| call.caller.may_see_rules());
+    let credential = match &call.caller {
+        Caller::Anybody => Credential::None,
+        Caller::Operator => Credential::Operator,
+        Caller::Holder(token) => Credential::Token {
+            id: token.id.to_string(),
+            name: token.name().map(Into::into),
+        },
+    };
+    Profile {
+        credential,
+        agent: told(USER_AGENT.as_str()),
+        service: told(SERVICE),
+        host: told(HOST),
+        reports_counts: reports == Reports::Counts,
+    }
+}
+
+/// The name that a caller's reads are counted under.
+pub(super) fn service(profile: &Profile) -> String {
+    match (&profile.service, &profile.credential) {
+        (Some(service), _) => service.clone(),
+        (None, Credential::Token { id, name }) => format!("token {}", name.as_ref().unwrap_or(id)),
+        (None, Credential::Operator) => "operator token".into(),
+        (None, Credential::None) => "unnamed caller".into(),
+    }
+}
+
+/// Names a client in a message.
+pub(super) fn described(client: Option<&ClientKey>, profile: &Profile) -> String {
+    let id = client.map_or("without an id", ClientKey::id);
+    format!("client {id} ({})", service(profile))
+}
+
+/// The nodes that answered, after this one has copied their rosters.
+async fn refreshed<'a>(core: &Core, delivery: &'a Delivery) -> BTreeSet<&'a str> {
+    let answering = delivery.nodes.iter().filter(|node| node.answers);
+    let answering = answering.map(|node| node.name.as_str()).collect();
+    core.roster.refresh(&answering).await;
+    answering
+}
+
+/// Adds the clients that are gone and lack the version to a receipt, and takes out those that said goodbye.
+pub(super) async fn add_absent(
+    core: &Core,
+    environments: &[EnvironmentKey],
+    delivery: &mut Delivery,
+    version: Version,
+) -> api::AbsentClients {
+    let answering = refreshed(core, delivery).await;
+    let lagging = delivery.laggards.iter();
+    let lagging = BTreeSet::from_iter(lagging.map(|one| (&one.environment, one.id.as_str())));
+    let view = core.view();
+    let mut absent = api::AbsentClients::default();
+    let mut goodbyes = Goodbyes::default();
+    core.roster.list(&answering, |client| {
+        if !environments.contains(client.environment) {
+            return;
+        }
+        let is_named = lagging.contains(&(client.environment, client.id));
+        if is_named {
+            goodbyes.note(&client);
+        }
+        let count = match client.contact {
+            _ if client.version >= version => return,
+            Contact::Rejected => &mut absent.rejected,
+            _ if is_named => return,
+            // A poller that is no laggard has been silent for the staleness bound.
+            Contact::OutOfContact | Contact::Polling => &mut absent.out_of_contact,
+            Contact::ProbablyExited => &mut absent.probably_exited,
+            Contact::Remote | Contact::Streaming | Contact::Left => return,
+        };
+        *count += 1;
+        if client.contact != Contact::ProbablyExited && absent.clients.len() < NAMED_MAX {
+            let contact = client.contact.min(Contact::OutOfContact);
+            let client = Listed { contact, ..client };
+            absent.clients.push(shown(&view, &client, version));
+        }
+    });
+    goodbyes.remove_from(delivery);
+    absent
+}
+
+/// By environment and client id: whether every process that is not connected said goodbye.
+#[derive(Default)]
+struct Goodbyes(BTreeMap<(EnvironmentKey, String), bool>);
+
+impl Goodbyes {
+    fn note(&mut self, client: &Listed<'_>) {
+        if client.contact != Contact::Streaming {
+            let key = (client.environment.clone(), client.id.into());
+            *self.0.entry(key).or_insert(true) &= client.contact == Contact::Left;
+        }
+    }
+
+    fn remove_from(&self, delivery: &mut Delivery) {
+        delivery.laggards.retain(|one| {
+            let key = (one.environment.clone(), one.id.clone());
+            one.lag != Lag::Disconnected || self.0.get(&key) != Some(&true)
+        });
+    }
+}
+
+fn shown(view: &Machine, client: &Listed<'_>, changed_at: Version) -> api::ClientStatus {
+    let Profile {
+        credential,
+        agent,
+        service,
+        host,
+        reports_counts,
+    } = client.profile;
+    let (token, token_name) = match credential {
+        Credential::Token { id, name } => (Some(id.clone()), name.clone()),
+        Credential::Operator => (None, Some("operator".into())),
+        Credential::None => (None, None),
+    };
+    let stored = token
+        .as_deref()
+        .filter(|id| view.token(id).is_some_and(|token| token.expires()));
+    let stored = stored.map(|id| stored::value(view, &ObjectId::token(id)));
+    let library = agent
+        .as_deref()
+        .and_then(|agent| agent.strip_prefix("pennon-")?.split_once('/'));
+    build!(api::ClientStatus {
+        id: client.id.into(),
+        node: client.node.into(),
+        state: client.contact.as_str().into(),
+        version: client.version.get(),
+        lag: changed_at.get().saturating_sub(client.version.get()),
+        environment: Some(client.environment.to_string()),
+        last_seen_at: (client.contact != Contact::Streaming).then(|| time(client.seen_ms)),
+        service: service.clone(),
+        host: host.clone().filter(|_| client.contact.is_live()),
+        language: library.map(|(language, _)| language.into()),
+        library_version: library.map(|(_, version)| version.into()),
+        reports_counts: Some(*reports_counts),
+        token,
+        token_name,
+        token_expires_at: stored.and_then(|token| Some(token["expires_at"].as_str()?.into()))
+    })
+}
+
+pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
+    let core = call.core()?;
+    let read = read::environment(&call, Consistency::Stale, None).await?;
+    let scope = std::slice::from_ref(&read.key);
+    let compiled = read.view.compiled(&read.key);
+    let changed_at = compiled.map_or(Version::ZERO, |here| here.changed_at());
+    // The first call asks for current receipts. The second names every client, since all lag behind that version.
+    core.delivery(scope, changed_at, LOOK_TIME).await;
+    let mut delivery = core.delivery(scope, Version::MAX, Duration::ZERO).await;
+    let answering = refreshed(core, &delivery).await;
+    let present = BTreeSet::from_iter(delivery.laggards.iter().map(|one| one.id.as_str()));
+    let mut details = BTreeMap::new();
+    let mut others = Vec::new();
+    let mut goodbyes = Goodbyes::default();
+    core.roster.list(&answering, |client| {
+        if *client.environment != read.key {
+            return;
+        }
+        goodbyes.note(&client);
+        let status = || shown(&read.view, &client, changed_at);
+        let is_present = present.contains(client.id);
+        match client.contact {
+            Contact::Left => {}
+            Contact::Rejected | Contact::Remote => others.push((client.contact, status())),
+            Contact::Streaming | Contact::Polling => {
+                drop(details.insert(client.id.to_owned(), status()))
+            }
+            _ if is_present => drop(details.entry(client.id.to_owned()).or_insert_with(status)),
+            contact => others.push((contact, status())),
+        }
+    });
+    goodbyes.remove_from(&mut delivery);
+    let mut all = delivery.laggards;
+    all.sort_by_key(|one| one.version.min(changed_at));
+    others.sort_by_key(|(contact, _)| *contact);
+    let total = all.len();
+    let items = all.into_iter().take(LIMIT_MAX).map(|one| {
+        let mut status = details.get(&one.id).cloned().unwrap_or_default();
+        status.id = one.id;
+        status.node = one.node;
+        status.state = one.lag.as_str().into();
+        status.version = one.version.get();
+        status.lag = changed_at.get().saturating_sub(status.version);
+        status
+    });
+    let body = build!(api::ClientList {
+        items: items.collect(),
+        total,
+        changed_at: changed_at.get(),
+        others_total: others.len(),
+        others: Vec::from_iter(others.into_iter().take(LIMIT_MAX).map(|(_, one)| one))
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
+}

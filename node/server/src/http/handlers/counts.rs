@@ -1,0 +1,281 @@
+//! Evaluation counts: the reports of clients, the traffic of one flag, the mistakes of applications, and Prometheus.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::time::Duration;
+
+use http::StatusCode;
+use pennon_client::api;
+use pennon_evaluator::EnvironmentKey;
+use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::Machine;
+
+use super::clients::{self, Reports};
+use super::objects::time;
+use super::preview::invalid;
+use super::stream;
+use super::usage::GATHER_MAX;
+use crate::core::Core;
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::Problem;
+use crate::http::framework::read::{self, Consistency};
+use crate::usage::ledger::{HOUR_MS, ReadResult, Series, Step, Total};
+use crate::usage::{Selection, Summary, shortened};
+
+pub(crate) const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
+const PERIOD_DEFAULT: Duration = Duration::from_millis(Step::Minute.retention_ms());
+pub(crate) const PERIOD_MAX: Duration = Duration::from_millis(Step::Hour.retention_ms());
+const CHANGES_MAX: usize = 100;
+const MISTAKES_MAX: usize = 100;
+/// A mistake that has not recurred for so long counts as fixed.
+const MISTAKE_AGE_MAX_MS: u64 = HOUR_MS;
+
+pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
+    let report: api::UsageReport = serde_json::from_slice(&call.body).or_else(|_| {
+        // The slower parser locates the error, and accepts a byte order mark.
+        serde_json::from_value(json::parse(&call.body)?).map_err(invalid)
+    })?;
+    let read = read::environment(&call, Consistency::Stale, None).await?;
+    let core = call.core()?;
+    if let Some(id) = report.client.filter(|_| report.closing == Some(true)) {
+        let client = stream::evaluator(&call, &shortened_id(id))?;
+        core.roster.leaves(&(read.key.clone(), client));
+    }
+    core.usage
+        .note(&read.key, report.flags.iter().map(String::as_str));
+    let lost = report.lost.filter(|count| *count > 0);
+    let lost = lost.map(|count| (Series::without_flag(ReadResult::Lost), count));
+    let counts = report.counts.into_iter().flatten().map(|entry| {
+        // A later client may know more results.
+        let series = match ReadResult::from_report(&entry.result) {
+            Some(ReadResult::Bulk) => Series::without_flag(ReadResult::Bulk),
+            Some(result) if !entry.flag.is_empty() => Series {
+                flag: shortened(entry.flag),
+                result,
+                name: shortened(entry.name.unwrap_or_default()),
+            },
+            _ => Series::without_flag(ReadResult::Lost),
+        };
+        (series, entry.count)
+    });
+    let service = clients::service(&clients::profile(&call, Reports::Counts));
+    core.usage
+        .count(&read.key, &service, counts.chain(lost).collect());
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}
+
+/// No stream or poll has a longer id.
+fn shortened_id(mut id: String) -> String {
+    id.truncate(id.floor_char_boundary(stream::CLIENT_LEN_MAX));
+    id
+}
+
+fn reader(service: &str, series: &Series, total: &Total) -> api::ServiceReads {
+    build!(api::ServiceReads {
+        service: service.into(),
+        result: series.result.as_str().into(),
+        name: Some(series.name.clone()).filter(|name| !name.is_empty()),
+        count: total.count,
+        last_at: time(total.last_ms)
+    })
+}
+
+/// Who gets which result of a flag, over time. The flag need not exist, since applications may still ask for it.
+pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
+    let core = call.core()?;
+    let flag = call.flag()?;
+    let period = call.duration("period", PERIOD_DEFAULT, PERIOD_MAX)?;
+    let step = if period <= PERIOD_DEFAULT {
+        Step::Minute
+    } else {
+        Step::Hour
+    };
+    let read = read::environment(&call, Consistency::Stale, None).await?;
+    let end_ms = step.end_after(core.sharing.time_ms());
+    let len = (period.as_millis() as u64).div_ceil(step.ms()).max(1);
+    let from_ms = end_ms.saturating_sub(len * step.ms());
+    let selection = Selection {
+        from_ms,
+        flag: Some(flag.to_string()),
+        step: Some(step),
+    };
+    let gathered = core.usage.gather(&read.key, selection, GATHER_MAX).await;
+    let Summary {
+        totals, buckets, ..
+    } = &gathered.summary;
+    let is_own = |series: &Series| series.flag == flag.as_str();
+    let object = ObjectId::flag(flag.shared());
+    if read.view.object(&object).is_none() && !totals.keys().any(is_own) {
+        return Err(Problem::missing(&object).decided(read.decided));
+    }
+    let series = buckets.iter().filter(|(series, _)| is_own(series));
+    let series = series.map(|(series, by_end)| {
+        let mut counts = vec![0_u64; len as usize];
+        for (bucket_end_ms, count) in by_end {
+            // A node whose clock is ahead adds to the last bucket.
+            let index = ((bucket_end_ms - from_ms) / step.ms()).clamp(1, len) - 1;
+            counts[index as usize] = counts[index as usize].saturating_add(*count);
+        }
+        build!(api::ResultSeries {
+            result: series.result.as_str().into(),
+            name: Some(series.name.clone()).filter(|name| !name.is_empty()),
+            total: counts
+                .iter()
+                .fold(0, |sum, count| count.saturating_add(sum)),
+            first_at: time(
+                by_end
+                    .keys()
+                    .next()
+                    .map_or(from_ms, |end_ms| end_ms - step.ms())
+            ),
+            counts
+        })
+    });
+    let readers = totals
+        .iter()
+        .filter(|(series, _)| is_own(series) || series.result == ReadResult::Bulk);
+    let readers = readers.flat_map(|(series, services)| {
+        services
+            .iter()
+            .map(|(service, total)| reader(service, series, total))
+    });
+    let policy = ObjectId::policy(read.key.clone(), flag.shared());
+    let gaps = gathered
+        .gaps()
+        .chain(super::usage::missed_clients(core, &read.key));
+    let body = build!(api::FlagTraffic {
+        flag: flag.to_string(),
+        environment: read.key.to_string(),
+        start: time(from_ms),
+        step_seconds: step.ms() / 1_000,
+        series: series.collect(),
+        readers: readers.collect(),
+        gaps: gaps.collect(),
+        changes: changes_since(core, [object, policy], from_ms).await?
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
+}
+
+async fn changes_since(
+    core: &Core,
+    objects: [ObjectId; 2],
+    from_ms: u64,
+) -> Result<Vec<api::LastChange>, Problem> {
+    let mut by_version = BTreeMap::new();
+    for object in objects {
+        let found = core.history(&object, None, CHANGES_MAX).await;
+        let found = found.map_err(|why| Problem::unread(&why))?;
+        let recent = found.into_iter().filter(|change| change.time_ms >= from_ms);
+        by_version.extend(recent.map(|change| (change.version, change)));
+    }
+    Ok(by_version
+        .values()
+        .map(super::receipts::shown_change)
+        .collect())
+}
+
+/// The mistakes of the last hour that no edit of the flag can have fixed, the most frequent first, and how many there are.
+pub(super) fn mistakes(
+    view: &Machine,
+    environment: &EnvironmentKey,
+    summary: &Summary,
+    now_ms: u64,
+) -> (Vec<api::Mistake>, usize) {
+    let mut found = Vec::new();
+    for (series, services) in summary
+        .totals
+        .iter()
+        .filter(|(one, _)| one.result.is_mistake())
+    {
+        let flag = series.flag.as_str();
+        let objects = [
+            ObjectId::flag(flag),
+            ObjectId::policy(environment.clone(), flag),
+        ];
+        let edits = objects
+            .iter()
+            .filter_map(|id| Some(view.object(id)?.updated_ms));
+        let from_ms = edits.fold(now_ms.saturating_sub(MISTAKE_AGE_MAX_MS), u64::max);
+        let recent = services
+            .iter()
+            .filter(|(_, total)| total.last_ms >= from_ms);
+        found.extend(recent.map(|(service, total)| (series, service, total)));
+    }
+    found.sort_by_key(|(.., total)| std::cmp::Reverse(total.count));
+    let listed = found
+        .iter()
+        .take(MISTAKES_MAX)
+        .map(|(series, service, total)| {
+            let exists = view.object(&ObjectId::flag(series.flag.as_str())).is_some();
+            build!(api::Mistake {
+                flag: series.flag.clone(),
+                exists,
+                nearest: if exists {
+                    None
+                } else {
+                    nearest(view, &series.flag)
+                },
+                reads: reader(service, series, total)
+            })
+        });
+    (listed.collect(), found.len())
+}
+
+/// The key that differs least, if that is about one letter in four or less.
+fn nearest(view: &Machine, typed: &str) -> Option<String> {
+    let typed = typed.to_lowercase();
+    let most = (typed.len() / 4).max(1);
+    let keys = view
+        .objects_of(Kind::Flag, None, None)
+        .map(|(id, _)| id.key());
+    let similar = keys.filter(|key| key.len().abs_diff(typed.len()) <= most);
+    let distances = similar.map(|key| (strsim::osa_distance(&typed, &key.to_lowercase()), key));
+    let (distance, key) = distances.min()?;
+    (distance <= most).then(|| key.into())
+}
+
+/// This node's own counts, so that Prometheus can sum the nodes and detect their restarts.
+pub(crate) async fn prometheus(call: Call) -> Result<Answer, Problem> {
+    const NAME: &str = "pennon_flag_evaluations_total";
+    let core = call.core()?;
+    let ledgers = core
+        .usage
+        .counts
+        .counters()
+        .iter()
+        .filter(|(environment, _)| {
+            call.caller
+                .may_see(&ObjectId::environment_object(environment.as_str()))
+        }) // I12
+        .map(|(environment, counter)| (environment.clone(), counter.ledger.clone()))
+        .collect::<Vec<_>>();
+    let text = core.compute(move || {
+        let mut text = format!("# HELP {NAME} Evaluations that were reported to this node or made by it.\n# TYPE {NAME} counter\n");
+        for (environment, ledger) in ledgers {
+            for (service, totals) in &ledger.totals {
+                for (position, total) in totals {
+                    let series = &ledger.series[*position as usize];
+                    let [service, flag, name] = [service, &series.flag, &series.name].map(|text| label(text));
+                    let result = series.result.as_str();
+                    // Writing to a string cannot fail.
+                    let _ = writeln!(
+                        text,
+                        r#"{NAME}{{environment="{environment}",flag="{flag}",result="{result}",name="{name}",service_name="{service}"}} {}"#,
+                        total.count
+                    );
+                }
+            }
+        }
+        text
+    });
+    let text = text.await.map_err(|why| Problem::internal(&why))?;
+    Ok(Answer::text(StatusCode::OK, PROMETHEUS_TEXT, text))
+}
+
+fn label(text: &str) -> String {
+    text.replace('\\', r"\\")
+        .replace('"', "\\\"")
+        .replace('\n', r"\n")
+}
