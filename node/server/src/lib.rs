@@ -33,6 +33,7 @@ pub mod settings;
 pub mod sinks;
 mod store;
 mod streams;
+mod usage;
 mod webhook_queues;
 
 pub use cluster::{bootstrap as formation, membership, status as overview};

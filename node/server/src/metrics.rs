@@ -71,6 +71,7 @@ pub(crate) struct MemberSample {
     pub(crate) failure_tolerance: i64,
     pub(crate) voter_target: Option<u32>,
     pub(crate) streams: u64,
+    pub(crate) expiring_tokens: u64,
     pub(crate) has_health_error: bool,
     /// By environment.
     pub(crate) events: Vec<(String, EventStatus)>,
@@ -504,6 +505,11 @@ impl Page {
                 whole(member.stalls.refused.as_ref().map_or(0, |(ms, _)| *ms)) / 1e3,
             ),
             ("pennon_streams", "Open streams", whole(member.streams)),
+            (
+                "pennon_tokens_expiring",
+                "Tokens that clients use and that expire within 7 days",
+                whole(member.expiring_tokens),
+            ),
             (
                 "pennon_disk_free_bytes",
                 "Free space on the disk that holds the log",

@@ -239,6 +239,10 @@ pub struct Additional {
     #[arg(long, env = "PENNON_SHUTDOWN_DELAY", value_name = "DURATION")]
     pub shutdown_delay: Option<Delay>,
 
+    /// How long a client that is out of contact or rejected stays listed [default: 24h, the maximum]
+    #[arg(long, env = "PENNON_CLIENT_RETENTION", value_name = "DURATION")]
+    pub client_retention: Option<Delay>,
+
     /// Log format [default: text]
     #[arg(long, env = "PENNON_LOG_FORMAT", value_name = "FORMAT")]
     pub log_format: Option<LogFormat>,
@@ -325,6 +329,7 @@ impl Additional {
             outbound_ca_file: self.outbound_ca_file.or(below.outbound_ca_file),
             ofrep_disabled_reason: self.ofrep_disabled_reason.or(below.ofrep_disabled_reason),
             shutdown_delay: self.shutdown_delay.or(below.shutdown_delay),
+            client_retention: self.client_retention.or(below.client_retention),
             log_format: self.log_format.or(below.log_format),
         }
     }

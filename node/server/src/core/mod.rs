@@ -25,7 +25,6 @@ use crate::cluster::membership::{Membership, MembershipError};
 use crate::cluster::status::{ClusterView, cluster_view};
 use crate::exposures::recorder::Recorder;
 use crate::exposures::sharing::Sharing;
-use crate::exposures::usage::Usage;
 use crate::exposures::{Collector, ExposureError, retention};
 use crate::peer::compat::ClientKey;
 use crate::peer::{PeerClient, Transfers};
@@ -36,6 +35,8 @@ use crate::store::space::{Shortage, SpaceWatch};
 use crate::store::writer::{WriteError, Writer, write_through_leader};
 use crate::streams::delivery::{Delivery, NodePart, Tracker};
 use crate::streams::hub::{Hub, Streaming, Subscription};
+use crate::streams::roster::Roster;
+use crate::usage::Usage;
 use crate::webhook_queues::WebhookQueues;
 
 mod peer_handler;
@@ -66,6 +67,7 @@ pub struct Core {
     pub sharing: Arc<Sharing>,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) usage: Arc<Usage>,
+    pub(crate) roster: Arc<Roster>,
     pub(crate) sinks: Arc<Sinks>,
     pub(crate) webhook_queues: Arc<WebhookQueues>,
     pub(crate) indexes: Arc<tokio::sync::Mutex<Indexes>>,

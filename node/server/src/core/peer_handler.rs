@@ -53,6 +53,8 @@ impl Handler for Core {
             OfferCall => offer,
             EvictedCall => evicted,
             UsageCall => usage,
+            UsageCountsCall => usage_counts,
+            RosterCall => roster,
             WebhookQueueCall => webhook_queue,
             HoldCall => hold,
             MissedCall => missed,
@@ -238,6 +240,14 @@ async fn evicted(core: &Core, call: EvictedCall) -> Served<EvictedCall> {
 
 async fn usage(core: &Core, call: UsageCall) -> Served<UsageCall> {
     Ok(core.usage.local(&call.environment).await)
+}
+
+async fn usage_counts(core: &Core, call: UsageCountsCall) -> Served<UsageCountsCall> {
+    Ok(core.usage.counts.serve(call).await)
+}
+
+async fn roster(core: &Core, call: RosterCall) -> Served<RosterCall> {
+    Ok(Some(core.roster.serve(&call)))
 }
 
 async fn webhook_queue(core: &Core, call: WebhookQueueCall) -> Served<WebhookQueueCall> {

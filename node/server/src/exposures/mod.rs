@@ -35,7 +35,6 @@ pub(crate) mod retention;
 pub(crate) mod reuse;
 mod scrub;
 pub(crate) mod sharing;
-pub(crate) mod usage;
 
 use rate::Rate;
 

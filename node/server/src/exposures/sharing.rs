@@ -354,7 +354,7 @@ impl Sharing {
     }
 
     /// Asks a member about exposures; `None` without an answer, and when it cannot tell.
-    pub(super) async fn ask_exposures<A>(
+    pub(crate) async fn ask_exposures<A>(
         &self,
         to: &Member,
         call: impl Call<Response = Option<A>>,

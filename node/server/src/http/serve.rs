@@ -184,7 +184,9 @@ async fn serve_requests(
     let (switch, upgrade) = (Switch::default(), Upgrade::default());
     let (to, asked) = (switch.clone(), upgrade.clone());
     let is_regular = reserved.is_none();
+    let breakage = io.breakage.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(breakage.clone());
         if reserved.is_some() {
             request.extensions_mut().insert(AtConnectionLimit);
         } else if bare::is_asked_for(&request) {

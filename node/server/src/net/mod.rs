@@ -11,6 +11,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -414,11 +415,35 @@ impl AsyncWrite for Cuttable {
     }
 }
 
+/// Tells whether a connection has failed without a word from the other side.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Breakage(Arc<AtomicBool>);
+
+impl Breakage {
+    pub(crate) fn is_broken(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    fn watch<R>(&self, poll: Poll<io::Result<R>>) -> Poll<io::Result<R>> {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, NotConnected, UnexpectedEof};
+        if let Poll::Ready(Err(why)) = &poll
+            && !matches!(
+                why.kind(),
+                BrokenPipe | ConnectionReset | NotConnected | UnexpectedEof
+            )
+        {
+            self.0.store(true, Ordering::Relaxed);
+        }
+        poll
+    }
+}
+
 /// Ends a connection whose other side takes nothing for `max` while there is something to send.
 pub struct Stalling<T> {
     inner: T,
     max: Duration,
     waiting: Option<Pin<Box<Sleep>>>,
+    pub(crate) breakage: Breakage,
 }
 
 impl<T> Stalling<T> {
@@ -428,6 +453,7 @@ impl<T> Stalling<T> {
             inner,
             max,
             waiting: None,
+            breakage: Breakage::default(),
         }
     }
 
@@ -438,17 +464,17 @@ impl<T> Stalling<T> {
     ) -> Poll<io::Result<R>> {
         if poll.is_ready() {
             self.waiting = None;
-            return poll;
+            return self.breakage.watch(poll);
         }
         let max = self.max;
         let waiting = self
             .waiting
             .get_or_insert_with(|| Box::pin(tokio::time::sleep(max)));
         ready!(waiting.as_mut().poll(context));
-        Poll::Ready(Err(io::Error::new(
+        self.breakage.watch(Poll::Ready(Err(io::Error::new(
             io::ErrorKind::TimedOut,
             "the remote end stopped reading",
-        )))
+        ))))
     }
 }
 
@@ -458,7 +484,8 @@ impl<T: AsyncRead + Unpin> AsyncRead for Stalling<T> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_read(context, buffer)
+        let poll = Pin::new(&mut self.inner).poll_read(context, buffer);
+        self.breakage.watch(poll)
     }
 }
 

@@ -20,6 +20,8 @@ use super::messages::{
     PieceReply, Reign, Roll, Said, SpaceReport, Stalls, Succession, Tally, TallyQuery, Vitals,
     WriteReply,
 };
+use crate::streams::roster::Changes;
+use crate::usage::{Known, LedgerNews, Update};
 
 /// How a call travels.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -138,6 +140,8 @@ calls! {
     "receipts", Http: ReceiptsCall { environment: EnvironmentKey, version: Version, within_ms: u64 } -> Said;
     "tally", Http: TallyCall { receipts: ReceiptsCall, node: u64, query: TallyQuery } -> Tally;
     "roll", Http: RollCall { known: Option<u64> } -> Option<Roll>;
+    /// What changed in the roster after a revision of one of the peer's runs. The response names its present run.
+    "roster", Bulk: RosterCall { run: u64, revision: u64 } -> Option<(u64, Changes)>;
 }
 
 // Events and side records. A response of `None` means that the peer's store is unavailable.
@@ -151,6 +155,8 @@ calls! {
     };
     "events-evicted", Bulk: EvictedCall { environment: String } -> Option<Evicted>;
     "usage", Bulk: UsageCall { environment: EnvironmentKey } -> Option<LastUsed>;
+    "usage-counts", Bulk: UsageCountsCall { environment: EnvironmentKey, known: Known, offered: Vec<Update> }
+        -> Option<LedgerNews>;
     "webhook-queue", Bulk: WebhookQueueCall { json: String } -> String;
     /// Below feature level 4, in place of [`HoldEventsCall`].
     "exposures-hold", Bulk: HoldCall { events: Vec<Dated> } -> Held;

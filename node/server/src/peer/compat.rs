@@ -19,7 +19,7 @@ const FORMAT_2: char = '\u{1e}';
 const SECOND_ENTRY: u64 = u64::MAX;
 
 /// What a client's receipts are kept under.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ClientKey {
     id: Arc<str>,
     instance: Option<Arc<str>>,

@@ -158,6 +158,64 @@ fn pieces_stalls_and_successions_are_frozen() {
     frozen("succession", &((), SuccessionCall { caller }));
 }
 
+/// Their parts are also stored.
+#[test]
+fn counts_and_rosters_are_frozen() {
+    use crate::streams::roster::{Changes, Credential, Presence, Profile, Run, Session};
+    use crate::usage::LedgerNews;
+    use crate::usage::ledger::{Counter, ReadResult, Series, Total};
+
+    let environment: EnvironmentKey = "prod".parse().unwrap();
+    let mut counter = Counter::new(7, "n1".into(), 60_000);
+    for (result, count) in [(ReadResult::Variant, 300), (ReadResult::Lost, 2)] {
+        let (flag, name) = ("f".into(), "on".into());
+        let last_ms = 61_000;
+        counter.add("shop", Series { flag, result, name }, true, Total { count, last_ms });
+    }
+    counter.ledger.unreported = Some((62_000, "old".into()));
+    let call = UsageCountsCall {
+        environment: environment.clone(),
+        known: [(7, 5)].into(),
+        offered: vec![counter.update(63_000)],
+    };
+    frozen("usage-counts", &(cluster(), call.clone()));
+    let news = LedgerNews {
+        updates: call.offered,
+        has_more: true,
+        known: call.known,
+        open: Some(7),
+    };
+    frozen("usage-counts-reply", &Some(news));
+
+    frozen("roster", &(cluster(), RosterCall { run: 1, revision: 2 }));
+    let credential = Credential::Token {
+        id: "k3v9".into(),
+        name: Some("shop".into()),
+    };
+    let session = Session {
+        run: 1,
+        began_ms: 3,
+        seen_ms: 4,
+        presence: Presence::Closed,
+        version: Version::new(5).unwrap(),
+        profile: Profile {
+            credential,
+            agent: Some("pennon-go/0.4.0".into()),
+            service: Some("shop".into()),
+            host: None,
+            reports_counts: true,
+        },
+    };
+    let (node, alive_ms) = ("n1".into(), 6);
+    let changes = Changes {
+        sessions: vec![((environment, ClientKey::new("web", Some("i"), 2)), session)],
+        runs: [(1, Run { node, alive_ms })].into(),
+        revision: 9,
+        has_more: false,
+    };
+    frozen("roster-reply", &Some((1_u64, changes)));
+}
+
 #[test]
 fn calls_before_there_is_a_cluster_are_frozen() {
     frozen("hello", &());

@@ -17,8 +17,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Integrations;
 use super::watcher::{is_watched, watch};
+use crate::auth::Caller;
 use crate::core::Core;
 use crate::store::writer::Written;
+use crate::usage::retirement::Retirements;
 
 pub(super) const TICK: Duration = Duration::from_millis(200);
 const WRITE_MAX: Duration = Duration::from_secs(5);
@@ -57,10 +59,10 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
             }
         }
         due.sort_by_key(|entry| (entry.change.due_ms, entry.change.created()));
+        let cleans = cleaned.elapsed() >= CLEAN_INTERVAL;
         for entry in due {
-            let action = match entry.change.is_missed(entry.change.due_ms, now_ms) {
-                true => PendingAction::Miss,
-                false => PendingAction::Apply(None),
+            let Some(action) = action_for(&core, &entry.change, now_ms, cleans).await else {
+                continue;
             };
             // A later change must not overtake one whose outcome is unknown.
             if !entry.act(&core, action).await {
@@ -68,10 +70,36 @@ pub(crate) async fn run(core: Arc<Core>, integrations: Arc<Integrations>) {
             }
         }
         log_obstacles(&view, now_ms, &mut logged);
-        if cleaned.elapsed() >= CLEAN_INTERVAL {
+        if cleans {
             cleaned = Instant::now();
             clean(&core, now_ms).await;
         }
+    }
+}
+
+/// What to do with a change that is due. One that retires a protected flag in use is held, and checked again if `rechecks`.
+async fn action_for(
+    core: &Core,
+    change: &PendingChange,
+    now_ms: u64,
+    rechecks: bool,
+) -> Option<PendingAction> {
+    if change.is_missed(change.due_ms, now_ms) {
+        return Some(PendingAction::Miss);
+    }
+    let view = core.view();
+    let retired = Retirements::of_pending(&view, change).protected(&view);
+    let is_held = change.held.is_some() && !retired.is_empty();
+    if is_held && !rechecks {
+        return None;
+    }
+    match retired.check(&core.usage, &view, &Caller::Operator).await.refusal {
+        None => Some(PendingAction::Apply(None)),
+        Some(_) if is_held => None,
+        // Not the refusal itself, which names services that a reader of this change may not see.
+        Some(_) => Some(PendingAction::Hold(
+            "it retires a flag that was read within 24 hours, which the setting protect_read_flags forbids".into(),
+        )),
     }
 }
 

@@ -251,16 +251,27 @@ async fn receipt(core: &Core, change: &PendingChange) -> RollbackReceipt {
     let delivery = core
         .delivery_of(&Vec::from_iter(change.objects()), version, RECEIPT_WAIT)
         .await;
+    let mut laggards = Vec::from_iter(delivery.laggards.iter().map(|one| one.id.clone()));
+    core.roster.list_unchecked(|client| {
+        let is_affected = change
+            .environments
+            .iter()
+            .any(|name| name == client.environment.as_str());
+        let lacks = client.contact.is_missed() && client.version < version;
+        if is_affected
+            && lacks
+            && laggards.len() < LAGGARDS_MAX
+            && !laggards.iter().any(|id| id == client.id)
+        {
+            laggards.push(client.id.into());
+        }
+    });
+    laggards.truncate(LAGGARDS_MAX);
     build!(RollbackReceipt {
         complete: delivery.is_delivered() && delivery.is_applied(),
         connected: delivery.connected,
         acknowledged: delivery.acknowledged,
-        laggards: delivery
-            .laggards
-            .iter()
-            .take(LAGGARDS_MAX)
-            .map(|one| one.id.clone())
-            .collect(),
+        laggards,
         unreachable_nodes: delivery
             .nodes
             .iter()

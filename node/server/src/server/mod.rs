@@ -32,7 +32,6 @@ use crate::core::Core;
 use crate::exposures::recorder::Recorder;
 use crate::exposures::retention::{DAY, DAYS_DEFAULT};
 use crate::exposures::sharing::{self, Sharing};
-use crate::exposures::usage::Usage;
 use crate::exposures::{Collector, names};
 use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::net::Connect;
@@ -46,6 +45,8 @@ use crate::store::verify;
 use crate::store::writer::Writer;
 use crate::streams::delivery::{Rolls, Tracker, call_rolls};
 use crate::streams::hub::Hub;
+use crate::streams::roster::{self, Roster};
+use crate::usage::Usage;
 use crate::webhook_queues::WebhookQueues;
 
 mod divergence;
@@ -148,6 +149,7 @@ impl Node {
             disabled_reason,
             integrations,
             shutdown_delay,
+            client_retention,
         } = extensions;
         let Surroundings {
             storage,
@@ -187,6 +189,7 @@ impl Node {
             core_ready: watch::channel(false).0,
             drain: options.drain,
             shutdown_delay,
+            client_retention: client_retention.unwrap_or(roster::RETENTION_DEFAULT),
             sinks: sinks.into(),
             autopilot,
             survivors: Default::default(),
@@ -279,13 +282,17 @@ impl Node {
         }
         if let Some(core) = shared.app.core()
             && tokio::time::timeout(HAND_OVER_MAX, async {
-                tokio::join!(core.recorder.flush(), core.usage.save(0))
+                tokio::join!(
+                    core.recorder.flush(),
+                    core.usage.close(),
+                    core.roster.save()
+                )
             })
             .await
             .is_err()
         {
             tracing::warn!(
-                "some exposures of evaluations on this node could not be replicated before it stopped"
+                "some exposures or evaluation counts of this node could not be replicated before it stopped"
             );
         }
         shared.stop.cancel();
@@ -321,6 +328,7 @@ struct Shared {
     seed: u64,
     drain: Duration,
     shutdown_delay: Duration,
+    client_retention: Duration,
     stop: CancellationToken,
     stop_serving: CancellationToken,
     failed: watch::Sender<Option<String>>,
@@ -561,6 +569,11 @@ impl Shared {
         tokio::spawn(
             self.stop
                 .clone()
+                .run_until_cancelled_owned(core.roster.clone().run()),
+        );
+        tokio::spawn(
+            self.stop
+                .clone()
                 .run_until_cancelled_owned(core.sinks.clone().run()),
         );
         tokio::spawn(
@@ -620,8 +633,11 @@ impl Shared {
             exposures,
             progress: watch::Sender::default(),
         });
+        let name = &self.options.name;
+        // A simulation may start a node with the same seed again.
+        let run = self.seed ^ agreed.unix_ms();
         Core {
-            name: self.options.name.clone(),
+            name: name.clone(),
             tracker: Arc::new(Tracker {
                 replica: replica.clone(),
                 peers: peers.clone(),
@@ -650,7 +666,13 @@ impl Shared {
                 sharing.clone(),
                 self.store.disk.clone(),
             )),
-            usage: Arc::new(Usage::new(sharing.clone())),
+            usage: Arc::new(Usage::new(sharing.clone(), name.clone(), run)),
+            roster: Arc::new(Roster::new(
+                sharing.clone(),
+                name.clone(),
+                run,
+                self.client_retention,
+            )),
             sharing,
             failover: Arc::new(failover),
             raft: raft.clone(),

@@ -111,6 +111,8 @@ pub struct Extensions {
     pub integrations: Integrations,
     /// How long a stopping node is not ready, and still serves.
     pub shutdown_delay: Duration,
+    /// How long a client that is out of contact or rejected stays listed; a day by default.
+    pub client_retention: Option<Duration>,
 }
 
 /// Where a node keeps its data.

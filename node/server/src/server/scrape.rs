@@ -43,6 +43,7 @@ impl Source for Arc<App> {
                 skew_ms: core.sharing.clock.skew_ms(),
                 voter_target: autopilot::config(&core.view()).voters,
                 streams: core.hub().streams(),
+                expiring_tokens: core.roster.expiring_tokens() as u64,
                 events: core.exposures().store().map_or(Vec::new(), |store| {
                     core.view()
                         .environments()

@@ -45,6 +45,7 @@ use crate::clock::Clock;
 use crate::peer::compat::ClientKey;
 use crate::store::read_index::Confirm;
 use crate::streams::json::JsonEncodings;
+use crate::streams::roster::{Attendance, Roster};
 
 /// What a draining node asks of its clients: within how long to connect again, each at a moment of
 /// its own. A millisecond for each stream, so that no other node gets more than it can take.
@@ -205,6 +206,7 @@ impl Hub {
             queued: VecDeque::new(),
             ended: false,
             unreported: None,
+            attendance: None,
             reads: Reads {
                 format: pennon_evaluator::STATE_FORMAT,
                 patch: false,
@@ -328,7 +330,8 @@ pub struct Streaming {
     /// Whether it has had all there was, so that a delta is news rather than a backlog.
     is_caught_up: bool,
     /// Held for a client that does not report its usage.
-    pub(crate) unreported: Option<Arc<()>>,
+    pub(crate) unreported: Option<Arc<str>>,
+    pub(crate) attendance: Option<Attendance>,
 }
 
 /// What a stream's client may say.
@@ -337,6 +340,7 @@ pub(crate) struct Receiving {
     hub: Arc<Hub>,
     environment: EnvironmentKey,
     client: Option<ClientKey>,
+    roster: Option<Arc<Roster>>,
 }
 
 impl Receiving {
@@ -349,6 +353,9 @@ impl Receiving {
         let version = version.min(self.hub.source.raft.view().version());
         let (receipts, now) = (&self.hub.receipts, self.hub.source.clock.monotonic());
         receipts.acknowledge_on(Some(self.stream), &self.environment, client, version, now);
+        if let Some(roster) = &self.roster {
+            roster.acknowledge(&self.environment, client, version);
+        }
     }
 }
 
@@ -368,6 +375,7 @@ impl Streaming {
             environment: self.subscription.scope.environment.clone(),
             client: self.open.seat.client(),
             stream: self.open.seat.number(),
+            roster: self.attendance.as_ref().map(Attendance::roster),
         }
     }
 
@@ -382,7 +390,7 @@ impl Streaming {
             }
             let shown = self.shown.borrow_and_update().clone();
             if self.draining.is_cancelled() {
-                self.ended = true;
+                self.end();
                 let hub = &self.open.hub;
                 let retry = hub.goodbye.get_or_init(|| goodbye_retry(hub.streams()));
                 let retry_ms = retry.as_millis() as u64;
@@ -392,7 +400,7 @@ impl Streaming {
             let caller = &self.subscription.caller;
             if !caller.stands(&shown.view) || is_expired(caller, &*self.open.hub.source.clock) {
                 // Nothing newer than the end of its token is sent, whenever this node hears of it. (I12)
-                self.ended = true;
+                self.end();
                 let reason = "the token was revoked or has expired, or the cluster now requires \
                               authentication"
                     .into();
@@ -404,6 +412,14 @@ impl Streaming {
                 Step::Wait(until) => self.wait(until.saturating_sub(now)).await?,
                 step => self.send(&shown, step).await?,
             }
+        }
+    }
+
+    /// Ends the stream after what is queued.
+    fn end(&mut self) {
+        self.ended = true;
+        if let Some(attendance) = &mut self.attendance {
+            attendance.is_dismissed = true;
         }
     }
 
@@ -443,7 +459,7 @@ impl Streaming {
                 self.say(shown, &StreamMessage::Acknowledge { version });
             }
             Step::Reset(reason) => {
-                self.ended = true;
+                self.end();
                 let reason = reason.into();
                 self.say(shown, &StreamMessage::Reset { reason });
             }

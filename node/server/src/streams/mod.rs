@@ -3,3 +3,4 @@
 pub mod delivery;
 pub mod hub;
 pub(crate) mod json;
+pub(crate) mod roster;

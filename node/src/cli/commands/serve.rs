@@ -187,6 +187,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         outbound_ca_file,
         ofrep_disabled_reason,
         shutdown_delay,
+        client_retention,
         log_format,
     } = additional;
     // First, because the senders below take their proxy and CAs from it.
@@ -213,6 +214,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         oidc: oidc.map_err(invalid("--oidc-file"))?,
         disabled_reason: ofrep_disabled_reason.unwrap_or_default(),
         shutdown_delay: shutdown_delay.unwrap_or_default().0,
+        client_retention: client_retention.map(|time| time.0),
         integrations: Integrations {
             prometheus,
             webhooks: webhooks.map_err(invalid("--webhook-allow"))?,

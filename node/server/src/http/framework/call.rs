@@ -48,6 +48,7 @@ pub(crate) struct Call {
     pub(crate) caller: Caller,
     /// How to make the connection a stream, if that was asked for.
     pub(crate) switch: Option<Switch>,
+    pub(crate) breakage: Option<crate::net::Breakage>,
     started: Duration,
 }
 
@@ -91,6 +92,7 @@ impl Call {
             size: Default::default(),
             caller: Caller::Anybody,
             switch: None,
+            breakage: None,
             started,
         })
     }

@@ -142,6 +142,7 @@ async fn answer(
 ) -> Result<Answer, Problem> {
     let (mut parts, body) = request.into_parts();
     let switch = parts.extensions.remove::<Switch>();
+    let breakage = parts.extensions.remove();
     let path = parts.uri.path();
     let (rows, segments) = rows_of(rows, path).ok_or_else(|| Problem::unknown_path(path))?;
     if parts.method == Method::OPTIONS {
@@ -176,6 +177,7 @@ async fn answer(
         .filter(|_| !matches!(route.gives, Gives::Page(_)))
         .unwrap_or_default();
     let mut call = Call::read(app.clone(), route, &segments, query, parts.headers)?;
+    call.breakage = breakage;
     call.switch = switch.filter(|_| parts.method == Method::GET);
     call.caller = match access::admit(&call).await {
         Ok(caller) => caller, // I12

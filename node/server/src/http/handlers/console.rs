@@ -50,7 +50,7 @@ static PARTS: &[Part] = parts![
     "ui/controls.js" "ui/description.js" "ui/draft.js" "ui/health.js" "ui/layout.js" "ui/plots.js" "ui/review.js"
     "builder/suggestions.js" "pages/cleanup.js" "pages/subject.js" "ui/bulk.js" "ui/filters.js" "ui/palette.js" "ui/picker.js"
     "ui/snippet.js" "ui/subject.js" "ui/switch.js"
-    "ui/followers.js" "ui/rights.js"
+    "ui/followers.js" "ui/rights.js" "pages/usage.js" "ui/chart.js"
 ];
 
 const KINDS_MODULE: &str = "kinds.js";

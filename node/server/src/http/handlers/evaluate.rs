@@ -15,8 +15,8 @@ use pennon_client::api;
 use pennon_editing::host_values::{Ignored, well_formed};
 use pennon_editing::present::explanation;
 use pennon_evaluator::{
-    Decision, Evaluation, Fault, FlagKey, Freshness, Limits, NOW, Reason, SUBJECT_KEY, Snapshot,
-    Subject, Version, json_kind, judge,
+    Decision, EnvironmentKey, Evaluation, Fault, FlagKey, Freshness, Limits, NOW, OnStale, Reason,
+    SUBJECT_KEY, Snapshot, Subject, TokenKind, Version, json_kind, judge,
 };
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::View;
@@ -25,8 +25,10 @@ use pennon_raft_store::values::{KillSwitch, StoredValue};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use super::clients::{self, Reports};
 use super::earlier::{self, Point};
 use crate::auth::Caller;
+use crate::core::Core;
 use crate::exposures::recorder::Recorder;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -34,6 +36,9 @@ use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 use crate::http::framework::route::Permission;
 use crate::http::framework::{json, parse};
+use crate::peer::compat::ClientKey;
+use crate::streams::roster::{Presence, Profile};
+use crate::usage::ledger::{ReadResult, Series};
 
 /// Set to `false`, it suppresses the exposure of an evaluation.
 pub(crate) const RECORD: &str = "Pennon-Record";
@@ -206,6 +211,40 @@ impl<'a> Asked<'a> {
         self.snapshot.answer(self.decide(flag))
     }
 
+    /// What the read of one flag, or of all, counts as.
+    fn reads(&self, caller: &Caller, flag: Option<String>) -> Vec<(Series, u64)> {
+        let Some(flag) = flag else {
+            return vec![(Series::without_flag(ReadResult::Bulk), 1)];
+        };
+        let is_known =
+            (self.is_visible)(&flag) && self.view.object(&ObjectId::flag(flag.as_str())).is_some();
+        // Anybody can have a browser token.
+        if !is_known && !caller.may_see_rules() {
+            return Vec::new();
+        }
+        let key = if is_known { flag.as_str() } else { "" };
+        // The subject has the time already.
+        let (decision, fault) = self.snapshot.decide_with_fault(key, self.subject, &|| None);
+        let found = self.snapshot.answer(decision);
+        let fault = fault.map(|fault| match fault.is_missing {
+            true => (ReadResult::MissingAttribute, fault.name),
+            false => (ReadResult::WrongAttributeType, fault.name),
+        });
+        let is_served = self.freshness == Freshness::Fresh || found.on_stale == OnStale::Serve;
+        let result = match (found.reason, found.variant) {
+            (Reason::FlagNotFound, _) => (ReadResult::NotFound, ""),
+            (_, Some(variant)) if is_served && found.value.is_some() => {
+                (ReadResult::Variant, variant)
+            }
+            _ => (ReadResult::Default, ""),
+        };
+        let results = [Some(result), fault].into_iter().flatten();
+        Vec::from_iter(results.map(|(result, name)| {
+            let (flag, name) = (flag.clone(), name.into());
+            (Series { flag, result, name }, 1)
+        }))
+    }
+
     /// Evaluates a flag and records the exposures that are due, if `is_served` says that the caller gets the result.
     pub(super) fn serve(
         &self,
@@ -271,13 +310,9 @@ pub(super) async fn decided<T: Send + 'static>(
         )));
     }
     let subject = subject.at(core.sharing.time_ms());
-    if !is_trial && call.route.permission == Permission::Evaluate {
-        match call.segment("flag") {
-            Some(flag) if !call.caller.visible_flags(&read.view)(flag) => {}
-            Some(flag) => core.usage.note(&read.key, [flag]),
-            None => drop(core.usage.note_unreported(&read.key)),
-        }
-    }
+    let is_counted = !is_trial && call.route.permission == Permission::Evaluate;
+    let service = is_counted.then(|| note_caller(call, &core, &read.key));
+    let flag = call.segment("flag").map(str::to_owned);
     let caller = call.caller.clone();
     let work = move || {
         let snapshot = core
@@ -291,7 +326,7 @@ pub(super) async fn decided<T: Send + 'static>(
             let is_visible = caller.visible_flags(view);
             move |flag: &str| is_visible(flag) && view.object(&ObjectId::flag(flag)).is_some()
         });
-        let told = decide(Asked {
+        let asked = Asked {
             snapshot: &snapshot,
             view: &read.view,
             subject: &subject,
@@ -300,12 +335,40 @@ pub(super) async fn decided<T: Send + 'static>(
                 was_visible(flag) && stays_visible.as_ref().is_none_or(|is| is(flag))
             },
             freshness,
-        });
-        Ok::<_, String>((told, snapshot.version()))
+        };
+        if let Some(service) = service {
+            let reads = asked.reads(&caller, flag);
+            core.usage.count(&read.key, &service, reads);
+        }
+        Ok::<_, String>((decide(asked), snapshot.version()))
     };
     let done = call.core()?.compute(work).await.flatten();
     let (told, version) = done.map_err(|why| Problem::internal(&why))?;
     Ok((Decided { version, ..decided }, told))
+}
+
+/// Lists an application that has this node evaluate among the clients. Returns its service.
+fn note_caller(call: &Call, core: &Core, environment: &EnvironmentKey) -> String {
+    let profile = clients::profile(call, Reports::Counts);
+    let service = clients::service(&profile);
+    let token = call.caller.token();
+    if let Some(token) =
+        token.filter(|one| matches!(one.kind, TokenKind::Server | TokenKind::Browser))
+    {
+        // One entry stands for all its processes.
+        let key = (
+            environment.clone(),
+            ClientKey::new(&service, Some(token.id.as_str()), 1),
+        );
+        let profile = Profile {
+            agent: None,
+            host: None,
+            ..profile
+        };
+        core.roster
+            .calls(key, Presence::Remote, Version::ZERO, profile);
+    }
+    service
 }
 
 fn page(

@@ -181,6 +181,7 @@ async fn review(call: &Call, plan: &Plan) -> Result<Vec<Warning>, Problem> {
         Code::OtherProject,
         Code::LeavesProject,
         Code::TurnsOn,
+        Code::FlagInUse,
     ];
     Ok(warnings
         .filter(|one| codes.iter().any(|code| one.is(*code)))
@@ -236,7 +237,7 @@ async fn switch_off(
     // The request id belongs to the other writes. A retry plans again, and finds these done.
     let origin = Origin::new(&write::origin(call)?.actor, Some(&reason));
     let request = Request::new(requested(call, &plan.switches)?, origin);
-    let (decided, results) = write::decide(call, request, false).await?;
+    let (decided, results, _) = write::decide(call, request, false).await?;
     let versions = BTreeMap::from_iter(
         results
             .into_iter()

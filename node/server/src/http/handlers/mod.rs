@@ -3,9 +3,11 @@
 pub(super) mod audit;
 pub(super) mod backup;
 pub(super) mod changes;
+pub(crate) mod clients;
 pub(super) mod cluster;
 mod compat;
 pub(super) mod console;
+pub(crate) mod counts;
 pub(crate) mod earlier;
 pub(super) mod evaluate;
 pub(crate) mod events;

@@ -30,6 +30,7 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
 use crate::releases::guard::{self, GuardVerdict};
+use crate::usage::retirement::Retirements;
 
 /// How far in the past a scheduled time may be, for clocks that differ.
 pub(super) const SKEW_MAX_MS: u64 = 60_000;
@@ -246,12 +247,13 @@ async fn commit(
     call: &Call,
     writes: Vec<RequestedWrite>,
     in_list: bool,
-    notes: Vec<Warning>,
+    mut notes: Vec<Warning>,
 ) -> Result<(Decided, api::PendingWritten), Problem> {
     let core = call.core()?;
     let before = core.view();
     let request = Request::new(writes, write::origin(call)?);
-    let (decided, results) = write::decide(call, request, in_list).await?;
+    let (decided, results, readers) = write::decide(call, request, in_list).await?;
+    notes.extend(readers);
     let object = results
         .into_iter()
         .map(|result| result.object)
@@ -428,6 +430,14 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
     let caller = call.caller.clone();
     let now_ms = call.core()?.replica.clock.unix_ms();
     let deleted = events_deleted_by(call.core()?, &change);
+    let retired = match change.state.is_open() {
+        true => Retirements::of_pending(&view, &change),
+        false => Retirements::default(),
+    };
+    let readers = retired
+        .check(&call.core()?.usage, &view, &caller)
+        .await
+        .warnings;
     let editor = super::preview::editor(&call, view.clone(), Vec::new())?;
     let text = call.core()?.compute(move || {
         let review = Review {
@@ -442,7 +452,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
             diffs: review.diffs(),
             differences: review.differences(),
             effects: editor.pending_effects(&review),
-            warnings: [review.warnings(), deleted].concat()
+            warnings: [review.warnings(), deleted, readers].concat()
         }))
     });
     Ok(Answer::json(

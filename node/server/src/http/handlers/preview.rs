@@ -11,8 +11,9 @@ use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject, Version};
 use pennon_raft_store::command::{Change, Expected, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::Request;
+use serde::Deserialize;
 
-use super::warnings::deleted_events;
+use super::warnings::{deleted_events, readers};
 use super::{changes, earlier, evaluate, history, objects};
 use crate::auth::Caller;
 use crate::core::Core;
@@ -21,6 +22,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::http::framework::{access, json};
+use crate::usage::retirement::Retirements;
 
 const SUBJECTS_MAX: usize = 100;
 const SAMPLE_SIZE: u32 = 10_000;
@@ -79,7 +81,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let deleted =
         Vec::from_iter(created.filter_map(|(change, _)| deleted_events(core, &change.object)));
     let editor = editor(&call, read.view, subjects)?;
-    let text = core.compute(move || {
+    let reviewed = core.compute(move || {
         let (draft, drafts) = (request.draft, request.drafts);
         let preview = match (
             draft,
@@ -105,10 +107,38 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         };
         let mut preview = preview.map_err(|why| problem(&editor, &why))?;
         preview.warnings.extend(deleted);
-        Ok(json::text(&preview))
+        let retired = retired_by(&editor.view, &preview);
+        Ok((preview, retired))
     });
-    let text = text.await.map_err(|why| Problem::internal(&why))??;
-    Ok(Answer::json(read.decided, text))
+    let (mut preview, retired) = reviewed.await.map_err(|why| Problem::internal(&why))??;
+    preview.warnings.extend(readers(&call, retired).await?);
+    let text = core.compute(move || json::text(&preview)).await;
+    Ok(Answer::json(
+        read.decided,
+        text.map_err(|why| Problem::internal(&why))?,
+    ))
+}
+
+fn retired_by(view: &View, preview: &api::Preview) -> Retirements {
+    let mut retired = Retirements::default();
+    // The editor wrote these, so each can be read.
+    for change in preview.changes.iter().flat_map(api::Change::deserialize) {
+        let api::ObjectName {
+            kind,
+            environment,
+            key,
+            ..
+        } = &change.object;
+        let environment = environment.as_deref().and_then(|name| name.parse().ok());
+        let object = kind
+            .parse()
+            .ok()
+            .and_then(|kind| ObjectId::of_kind(kind, environment, key).ok());
+        if let Some(object) = object {
+            retired.add(view, &object, change.value.as_ref());
+        }
+    }
+    retired
 }
 
 pub(super) fn editor(call: &Call, view: View, subjects: Vec<Subject>) -> Result<Editor, Problem> {
@@ -131,6 +161,7 @@ pub(super) async fn dry_run(
     notes: Vec<Warning>,
 ) -> Result<Answer, Problem> {
     let read = read::global(call, Consistency::Linearizable).await?;
+    let retired = Retirements::of_request(&read.view, &request);
     let (decided, editor) = (read.decided, editor(call, read.view, Vec::new())?);
     let naming = if in_list { Naming::Index } else { Naming::None };
     let reviewed = call
@@ -142,6 +173,7 @@ pub(super) async fn dry_run(
     let reviewed = reviewed.await.map_err(|why| Problem::internal(&why))?;
     let mut preview = reviewed.map_err(|problem| problem.decided(decided))?;
     preview.warnings.extend(notes);
+    preview.warnings.extend(readers(call, retired).await?);
     Ok(of_dry_run(decided, &preview))
 }
 
@@ -151,12 +183,15 @@ pub(super) async fn summary(
     view: View,
     request: Request,
 ) -> Result<api::Preview, Problem> {
+    let retired = Retirements::of_request(&view, &request);
     let editor = editor(call, view, Vec::new())?;
     let reviewed = call.core()?.compute(move || match editor.summary(request) {
         Err(EditError::Refused(refusal)) => Err(Problem::refusal(&refusal, true)),
         other => other.map_err(|why| problem(&editor, &why)),
     });
-    reviewed.await.map_err(|why| Problem::internal(&why))?
+    let mut preview = reviewed.await.map_err(|why| Problem::internal(&why))??;
+    preview.warnings.extend(readers(call, retired).await?);
+    Ok(preview)
 }
 
 /// Fails as the leader would for a limited role.

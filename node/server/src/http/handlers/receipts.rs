@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
-use pennon_evaluator::{Subject, Version, json_kind};
+use pennon_evaluator::{EnvironmentKey, Subject, Version, json_kind};
 use pennon_raft_store::command::{Change, ObjectId};
 use serde_json::Value;
 
-use super::exposures;
 use super::objects::time;
 use super::stream::{self, CLIENT_LEN_MAX};
+use super::{clients, exposures};
 use crate::core::Core;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
@@ -23,12 +23,12 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::http::framework::route::WAIT_MAX;
-use crate::streams::delivery::{Delivery, Laggard, NodePart};
+use crate::streams::delivery::{Delivery, Laggard, NodePart, environments_of};
 use crate::streams::hub::receipts::Known;
 use pennon_evaluator::Fault;
 
 /// Laggards named in one answer at most.
-const NAMED_MAX: usize = 1_000;
+pub(super) const NAMED_MAX: usize = 1_000;
 
 /// How long who looks waits for evaluators to say what they have. They tell of a change by themselves
 /// only within a heartbeat, so that they do not all do so at once.
@@ -83,10 +83,11 @@ pub(crate) async fn waited(
         }
         Ack::Delivered => {
             let delivery = core.delivery_of(written, version, within).await;
+            let environments = environments_of(&core.view(), written);
             Some(build!(api::WriteDelivery {
-                delivery: shown(&delivery, version),
                 r#for: "delivered".into(),
-                complete: delivery.is_delivered() && delivery.is_applied()
+                complete: delivery.is_delivered() && delivery.is_applied(),
+                delivery: shown(core, &environments, delivery, version).await
             }))
         }
     }
@@ -109,6 +110,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     core.hub()
         .receipts()
         .acknowledge_on(None, &environment, &client, version, core.now());
+    core.roster.acknowledge(&environment, &client, version);
     stream::note_needs_upgrade(&call, &client)?;
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
@@ -160,15 +162,14 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
     let compiled = read.view.compiled(&read.key);
     let newest = compiled.map_or(Version::ZERO, |compiled| compiled.changed_at());
     let version = asked.unwrap_or(newest);
-    let delivery = call
-        .core()?
-        .delivery(std::slice::from_ref(&read.key), version, wait);
-    let delivery = delivery.await;
+    let core = call.core()?;
+    let scope = std::slice::from_ref(&read.key);
+    let delivery = core.delivery(scope, version, wait).await;
     let body = build!(api::Receipts {
-        delivery: shown(&delivery, version),
         environment: read.key.to_string(),
         version,
-        complete: delivery.is_delivered() && delivery.is_applied()
+        complete: delivery.is_delivered() && delivery.is_applied(),
+        delivery: shown(core, scope, delivery, version).await
     });
     Ok(Answer::json(read.decided, json::text(&body)))
 }
@@ -179,8 +180,7 @@ pub(crate) async fn status(call: Call) -> Result<Answer, Problem> {
     let compiled = read.view.compiled(&read.key);
     let changed_at = compiled.map_or(Version::ZERO, |compiled| compiled.changed_at());
     let core = call.core()?;
-    let delivery = core.delivery(std::slice::from_ref(&read.key), changed_at, LOOK_TIME);
-    let delivery = shown(&delivery.await, changed_at);
+    let delivery = look(core, &read.key, changed_at).await;
     let digest = compiled.map(|compiled| compiled.digest());
     let here = core.hub().receipts().count(&read.key, core.now());
     let body = build!(api::EnvironmentStatus {
@@ -213,9 +213,9 @@ pub(crate) async fn flag_status(call: Call) -> Result<Answer, Problem> {
         return Err(Problem::missing(&policy).decided(read.decided));
     };
     let (enabled, version) = (found.enabled, found.config_version);
-    let delivery = core.delivery(std::slice::from_ref(&read.key), version, LOOK_TIME);
+    let delivery = look(core, &read.key, version).await;
     let body = build!(api::FlagStatus {
-        delivery: shown(&delivery.await, version),
+        delivery,
         flag: flag.to_string(),
         environment: read.key.to_string(),
         enabled,
@@ -241,13 +241,17 @@ async fn last_change(
             .chain(found)
             .max_by_key(|change| change.version);
     }
-    Ok(newest.map(|change| api::LastChange {
+    Ok(newest.as_ref().map(shown_change))
+}
+
+pub(super) fn shown_change(change: &Change) -> api::LastChange {
+    api::LastChange {
         kind: change.object.stored_kind().as_str().into(),
         version: change.version,
         updated_at: time(change.time_ms),
         updated_by: change.origin.actor.to_string(),
         reason: change.origin.stated_reason().map(Into::into),
-    }))
+    }
 }
 
 /// How many evaluators that are connected have which version, from newest.
@@ -267,8 +271,20 @@ fn by_version(evaluators: &[Known]) -> Vec<api::VersionCount> {
         .collect()
 }
 
+async fn look(core: &Core, environment: &EnvironmentKey, version: Version) -> api::Delivery {
+    let scope = std::slice::from_ref(environment);
+    let delivery = core.delivery(scope, version, LOOK_TIME).await;
+    shown(core, scope, delivery, version).await
+}
+
 /// A delivery as it is shown.
-fn shown(delivery: &Delivery, version: Version) -> api::Delivery {
+async fn shown(
+    core: &Core,
+    environments: &[EnvironmentKey],
+    mut delivery: Delivery,
+    version: Version,
+) -> api::Delivery {
+    let absent = clients::add_absent(core, environments, &mut delivery, version).await;
     let named = delivery.laggards.iter().take(NAMED_MAX);
     let mut nodes = shown_nodes(&delivery.nodes);
     for (shown, node) in nodes.iter_mut().zip(&delivery.nodes) {
@@ -281,7 +297,8 @@ fn shown(delivery: &Delivery, version: Version) -> api::Delivery {
         laggards: Some(named.map(|one| shown_laggard(one, version)).collect()),
         laggards_total: Some(delivery.laggards.len() as u64),
         nodes,
-        settled_in_ms: Some(delivery.settled_ms)
+        settled_in_ms: Some(delivery.settled_ms),
+        absent: Some(absent).filter(|absent| *absent != Default::default())
     })
 }
 

@@ -19,6 +19,7 @@ use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Since;
 use serde_json::{Value, json};
 
+use super::clients::{self, Reports};
 use super::stream;
 use crate::auth::Caller;
 use crate::http::framework::answer::{Answer, Decided};
@@ -28,6 +29,7 @@ use crate::http::framework::parse::Tags;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 use crate::streams::json::{Base, JsonEncodings};
+use crate::streams::roster::Presence;
 
 /// The newest snapshot; with `?since=V` what takes the caller from there to it.
 pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
@@ -60,15 +62,25 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     let format = stream::state_format(&call)?;
     let encodings = stream::json_encodings(&call)?;
     let bound = read.environment.staleness_bound().as_millis();
-    let reports = call.header(HEADER_USAGE)?.is_some();
-    if !reports && (client.is_some() || have.is_some()) {
-        core.usage.note_unreported(&read.key);
+    let reports = Reports::agreed(&call)?;
+    let profile = clients::profile(&call, reports);
+    if reports.may_hide_reads() && (client.is_some() || have.is_some()) {
+        let name = clients::described(client.as_ref(), &profile);
+        core.usage.note_unreported(&read.key, name);
+    }
+    if let Some(client) = client.filter(|_| reports != Reports::NoEvaluations) {
+        let key = (read.key.clone(), client);
+        core.roster.calls(
+            key,
+            Presence::Polling,
+            since.unwrap_or(Version::ZERO),
+            profile,
+        );
     }
     let finished = |answer: Answer| {
-        let answer = if reports {
-            answer.named(HEADER_USAGE, 1)
-        } else {
-            answer
+        let answer = match reports {
+            Reports::Nothing => answer,
+            _ => answer.named(HEADER_USAGE, reports.number()),
         };
         let answer = answer.etag(version).named(HEADER_CLUSTER, core.cluster());
         negotiated(answer.named(HEADER_STALENESS_BOUND_MS, bound), encodings)

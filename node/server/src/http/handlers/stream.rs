@@ -25,6 +25,7 @@ use pennon_evaluator::wire::{
 use pennon_evaluator::{STATE_FORMAT, STATE_FORMAT_MAX, Version};
 use tokio::time::Instant;
 
+use super::clients::{self, Reports};
 use crate::core::Core;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -83,10 +84,18 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         version: core.view().version(),
         fresh_at,
     };
-    let unreported = call
-        .header(HEADER_USAGE)?
-        .is_none()
-        .then(|| core.usage.note_unreported(&environment));
+    let reports = Reports::agreed(&call)?;
+    let profile = clients::profile(&call, reports);
+    let unreported = reports.may_hide_reads().then(|| {
+        let name = clients::described(client.as_ref(), &profile);
+        core.usage.note_unreported(&environment, name)
+    });
+    let attendance = client.clone().map(|client| {
+        let key = (environment.clone(), client);
+        let breakage = call.breakage.clone().unwrap_or_default();
+        core.roster
+            .streams(key, since.unwrap_or(Version::ZERO), profile, breakage)
+    });
     let subscription = Subscription {
         scope: Scope {
             environment,
@@ -111,11 +120,12 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     };
     streaming.propagation = Some(call.app.metrics().propagation.clone());
     streaming.unreported = unreported;
+    streaming.attendance = attendance;
     if let (Some(switch), Encoding::Frames) = (&call.switch, encoding) {
         switch.to(streaming);
         let switching = Answer::empty(StatusCode::SWITCHING_PROTOCOLS)
             .decided(decided)
-            .named(HEADER_USAGE, 1);
+            .named(HEADER_USAGE, reports.number());
         return Ok(switching
             .header(CONNECTION, HeaderValue::from_static("upgrade"))
             .header(UPGRADE, HeaderValue::from_static(PROTOCOL_FRAMES)));
@@ -128,7 +138,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     let answer = Answer::new(StatusCode::OK, content_type, Body::from_stream(messages));
     Ok(with_encodings(answer, json)
         .decided(decided)
-        .named(HEADER_USAGE, 1)
+        .named(HEADER_USAGE, reports.number())
         .header(CACHE_CONTROL, HeaderValue::from_static("no-store"))
         .header(
             HeaderName::from_static("x-accel-buffering"),

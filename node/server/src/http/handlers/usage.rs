@@ -1,39 +1,32 @@
-//! Which flags are in use, and by which clients. A flag is called unused only if nothing can have hidden its use.
+//! Which flags are in use. A flag is called unused only if nothing can have hidden its use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::cleanup::Survey;
 use pennon_editing::stored::document;
 use pennon_evaluator::document::{Flag, Policy};
-use pennon_evaluator::{EnvironmentKey, StateKey, Version};
+use pennon_evaluator::{EnvironmentKey, StateKey};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
+use super::counts;
 use super::objects::{creation, flag_filter, time};
-use super::{preview::invalid, receipts::LOOK_TIME};
 use crate::core::Core;
 use crate::http::framework::answer::Answer;
-use crate::http::framework::call::{Call, LIMIT_MAX};
+use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
+use crate::usage::{Gathered, Selection};
 
 const PERIOD_DEFAULT: Duration = Duration::from_hours(30 * 24);
 pub(crate) const PERIOD_MAX: Duration = Duration::from_hours(3_650 * 24);
 
-pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
-    let report: api::UsageReport =
-        serde_json::from_value(json::parse(&call.body)?).map_err(invalid)?;
-    let read = read::environment(&call, Consistency::Stale, None).await?;
-    call.core()?
-        .usage
-        .note(&read.key, report.flags.iter().map(String::as_str));
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
-}
+/// A new member may have to copy a month of counts first.
+pub(super) const GATHER_MAX: Duration = Duration::from_secs(4);
 
 pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let (core, period) = (
@@ -43,11 +36,16 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let read = read::environment(&call, Consistency::Linearizable, None).await?;
     let from = start_of(core, period);
     let (used, unknown_because) = gather(core, &read.key, from).await;
+    let now_ms = core.sharing.time_ms();
     let text = core.compute(move || {
         let is_certain = unknown_because.is_empty();
+        let (mistakes, mistakes_total) =
+            counts::mistakes(&read.view, &read.key, &used.summary, now_ms);
         let items = items(&read.view, &read.key, used, from, is_certain);
         json::text(&build!(api::UsageList {
             items,
+            mistakes,
+            mistakes_total,
             unknown_because
         }))
     });
@@ -106,37 +104,46 @@ fn start_of(core: &Core, period: Duration) -> u64 {
 }
 
 /// The last use of each flag, and why a flag without one may still have been used since `from`.
-async fn gather(
-    core: &Core,
-    environment: &EnvironmentKey,
-    from: u64,
-) -> (BTreeMap<String, u64>, Vec<String>) {
-    let (used, missing) = core.usage.gather(environment).await;
-    let mut unknown_because: Vec<_> = missing
-        .iter()
-        .map(|name| format!("node {name} is unreachable or records no usage"))
-        .collect();
-    unknown_because.extend(
-        used.since_ms
-            .filter(|since| *since > from)
-            .map(|since| format!("usage is recorded only since {}", time(since))),
-    );
-    if used.unreported_ms >= from {
-        unknown_because.push(format!(
-            "a client that does not report usage, or evaluates in bulk, was active at {}",
-            time(used.unreported_ms)
-        ));
-    }
-    (used.flags, unknown_because)
+async fn gather(core: &Core, environment: &EnvironmentKey, from: u64) -> (Gathered, Vec<String>) {
+    let gathered = core
+        .usage
+        .gather(environment, Selection::since(from), GATHER_MAX)
+        .await;
+    let mut unknown_because = Vec::from_iter(gathered.unreachable());
+    let since = gathered.used.since_ms.filter(|since| *since > from);
+    unknown_because
+        .extend(since.map(|since| format!("usage is recorded only since {}", time(since))));
+    unknown_because.extend(gathered.blind_spots());
+    unknown_because.extend(missed_clients(core, environment));
+    (gathered, unknown_because)
+}
+
+/// Names a client that may be reading flags and cannot report that.
+pub(super) fn missed_clients(core: &Core, environment: &EnvironmentKey) -> Option<String> {
+    let mut first = None;
+    let mut count = 0;
+    core.roster.list_unchecked(|client| {
+        if client.environment == environment && client.contact.is_missed() {
+            first.get_or_insert_with(|| client.id.to_owned());
+            count += 1;
+        }
+    });
+    first.map(|id| match count {
+        1 => format!("client {id} is out of contact or rejected, and cannot report"),
+        _ => format!(
+            "{count} clients, such as {id}, are out of contact or rejected, and cannot report"
+        ),
+    })
 }
 
 fn items(
     view: &Machine,
     environment: &EnvironmentKey,
-    mut used: BTreeMap<String, u64>,
+    gathered: Gathered,
     from: u64,
     is_certain: bool,
 ) -> Vec<api::FlagUsage> {
+    let mut used = gathered.used.flags;
     // A prerequisite is in use whenever a flag that needs it is.
     let mut pending = Vec::from_iter(used.clone());
     while let Some((flag, at)) = pending.pop() {
@@ -182,7 +189,10 @@ fn items(
                         .into(),
                 )
             });
+            let services = gathered.summary.readers(id.key()).into_keys();
+            let services = Vec::from_iter(services.map(Into::into));
             Some(build!(api::FlagUsage {
+                services: Some(services).filter(|all| !all.is_empty()),
                 key: id.key().into(),
                 status: status.into(),
                 last_used_at: last.map(time),
@@ -190,42 +200,4 @@ fn items(
             }))
         });
     items.collect()
-}
-
-pub(crate) async fn clients(call: Call) -> Result<Answer, Problem> {
-    let (core, read) = (
-        call.core()?,
-        read::environment(&call, Consistency::Stale, None).await?,
-    );
-    let (scope, changed_at) = (
-        std::slice::from_ref(&read.key),
-        read.view
-            .compiled(&read.key)
-            .map_or(Version::ZERO, |here| here.changed_at()),
-    );
-    // The first call asks for current receipts. The second names every client, since all lag behind that version.
-    core.delivery(scope, changed_at, LOOK_TIME).await;
-    let mut all = core
-        .delivery(scope, Version::MAX, Duration::ZERO)
-        .await
-        .laggards;
-    all.sort_by_key(|one| one.version.min(changed_at));
-    let (total, changed_at) = (all.len(), changed_at.get());
-    let items = all.into_iter().take(LIMIT_MAX).map(|one| {
-        build!(api::ClientStatus {
-            id: one.id,
-            node: one.node,
-            state: one.lag.as_str().into(),
-            version: one.version.get(),
-            lag: changed_at.saturating_sub(one.version.get())
-        })
-    });
-    Ok(Answer::json(
-        read.decided,
-        json::text(&build!(api::ClientList {
-            items: items.collect(),
-            total,
-            changed_at
-        })),
-    ))
 }

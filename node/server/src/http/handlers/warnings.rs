@@ -21,7 +21,8 @@ use pennon_raft_store::values::{EventRetention, PendingChange, PendingOp, Stored
 use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::framework::call::Call;
-use crate::http::framework::problem::Problem;
+use crate::http::framework::problem::{Problem, Slug};
+use crate::usage::retirement::Retirements;
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Larger writes are checked on a blocking thread.
@@ -55,6 +56,16 @@ pub(super) fn events_deleted_by(core: &Core, change: &PendingChange) -> Vec<Warn
         .iter()
         .filter(|one| one.op == PendingOp::Delete);
     Vec::from_iter(deletions.filter_map(|one| deleted_events(core, &one.object()?)))
+}
+
+/// Says who reads the flags that a change retires, or refuses the change if an environment protects them.
+pub(super) async fn readers(call: &Call, retired: Retirements) -> Result<Vec<Warning>, Problem> {
+    let core = call.core()?;
+    let findings = retired.check(&core.usage, &core.view(), &call.caller).await;
+    match findings.refusal {
+        Some(why) => Err(Problem::new(Slug::WrongState, why).with_code(Code::FlagInUse)),
+        None => Ok(findings.warnings),
+    }
 }
 
 /// Warns if this write lowers an environment's event limit below what it has stored.

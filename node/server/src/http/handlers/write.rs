@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::receipts;
-use super::warnings::{Review, deleted_events, evicted_events};
+use super::warnings::{Review, deleted_events, evicted_events, readers};
 use super::{kill_switch, objects, pending, preview, shape, webhooks};
 use crate::auth::Caller;
 use crate::core::Core;
@@ -31,6 +31,7 @@ use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
 use crate::store::writer::WriteError;
+use crate::usage::retirement::Retirements;
 
 /// A node that was fresh this recently reaches a quorum.
 const QUORUM_AGE_MAX: Duration = Duration::from_secs(2);
@@ -183,7 +184,7 @@ pub(crate) async fn submit_noting(
         return Ok(Submitted::Deferred(answer));
     }
     let review = Review::begin(call, &request, in_list)?;
-    let (decided, results) = decide(call, request, in_list).await?;
+    let (decided, results, readers) = decide(call, request, in_list).await?;
     if onto.is_some() {
         super::backup::note_missing_events(core, &results);
     }
@@ -191,7 +192,7 @@ pub(crate) async fn submit_noting(
     let delivery =
         receipts::waited(core, receipts::ack(call), &written, decided.version, left).await;
     let mut warnings = review.finish(decided.version, &results).await;
-    warnings.extend(notes);
+    warnings.extend(notes.into_iter().chain(readers));
     Ok(Submitted::Done(Box::new(Done {
         decided,
         results,
@@ -324,16 +325,17 @@ fn unconfirmed(core: &Core, why: &WriteError) -> Problem {
     }
 }
 
-/// Has the leader decide a change set in the caller's name.
+/// Has the leader decide a change set in the caller's name. The warnings name who reads the flags that it retires.
 pub(super) async fn decide(
     call: &Call,
     mut request: Request,
     in_list: bool,
-) -> Result<(Decided, Vec<WriteResult>), Problem> {
+) -> Result<(Decided, Vec<WriteResult>, Vec<Warning>), Problem> {
     if call.is_dry_run() {
         return Err(Problem::internal("this request has no dry run"));
     }
     let core = call.core()?;
+    let readers = readers(call, Retirements::of_request(&core.view(), &request)).await?;
     let relied = call.caller.relies_on(&core.view()); // I12
     request.writes.extend(relied.clone());
     let repeatable = request.origin.request.is_some();
@@ -348,7 +350,7 @@ pub(super) async fn decide(
         fresh_at: core.fresh_at(),
     };
     match outcome {
-        Outcome::Written { results, .. } => Ok((decided, results)),
+        Outcome::Written { results, .. } => Ok((decided, results, readers)),
         Outcome::Refused {
             refusal: Refusal::Conflict {
                 object, expected, ..

@@ -192,7 +192,8 @@ fn parameters(route: &Route) -> Vec<Value> {
         header(
             "Pennon-Usage",
             false,
-            "1 if the client reports which flags it evaluates.".into(),
+            "2 if the client reports counts, 1 if it reports flag keys, 0 if it evaluates nothing."
+                .into(),
         );
         header(
             "Pennon-State-Format",

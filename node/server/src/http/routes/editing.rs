@@ -1,9 +1,9 @@
 //! The routes of previews, imports, flag usage and connected clients.
 
 use super::params::{FLAG_FILTER, PREVIEW_ERRORS, READ, RESTORE_ERRORS, WRITE, WRITE_ERRORS};
-use super::rows::{MIB, derived, sdk_post, switch};
+use super::rows::{MIB, derived, sdk_post, switch, untyped_get};
 use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
-use crate::http::handlers::{changes, import, preview, usage};
+use crate::http::handlers::{changes, clients, counts, import, preview, usage};
 use pennon_client::api::{Operation, ops};
 
 const PERIOD: &[Param] = &[Param {
@@ -12,6 +12,14 @@ const PERIOD: &[Param] = &[Param {
         max: usage::PERIOD_MAX,
     },
     about: "How far to look back. Default: 30d.",
+}];
+
+const TRAFFIC_PERIOD: &[Param] = &[Param {
+    name: "period",
+    kind: ParamKind::Duration {
+        max: counts::PERIOD_MAX,
+    },
+    about: "How far to look back. Default: 3h.",
 }];
 
 pub(super) const ROUTES: &[Route] = &[
@@ -85,7 +93,7 @@ pub(super) const ROUTES: &[Route] = &[
                 "",
             ),
             "Report which flags a client evaluated.",
-            |call| Box::pin(usage::post(call)),
+            |call| Box::pin(counts::post(call)),
         )
     },
     Route {
@@ -107,11 +115,31 @@ pub(super) const ROUTES: &[Route] = &[
         )
     },
     Route {
+        query: &[READ, TRAFFIC_PERIOD],
+        conditions: Conditions::Nothing,
+        ..derived(
+            ops::GetFlagTraffic::SPEC,
+            "Get the evaluation counts of a flag over time, and the services that read it.",
+            |call| Box::pin(counts::of_flag(call)),
+        )
+    },
+    Route {
+        query: &[],
+        min_version: false,
+        conditions: Conditions::Nothing,
+        gives: Gives::Bytes(counts::PROMETHEUS_TEXT),
+        ..derived(
+            untyped_get("/v1/usage/metrics", "getUsageMetrics"),
+            "Get this node's evaluation counts for Prometheus.",
+            |call| Box::pin(counts::prometheus(call)),
+        )
+    },
+    Route {
         conditions: Conditions::Nothing,
         ..derived(
             ops::ListClients::SPEC,
             "List clients with their version and lag.",
-            |call| Box::pin(usage::clients(call)),
+            |call| Box::pin(clients::list(call)),
         )
     },
 ];
