@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use clap::Args;
 use pennon_client::api::{
-    Delivery, ExposureCount, FlagStatus, Laggard, LaggardState, NodePart, ObjectName,
-    WriteDelivery, ops,
+    AbsentClients, ClientStatus, Delivery, ExposureCount, FlagStatus, Laggard, LaggardState,
+    NodePart, ObjectName, WriteDelivery, ops,
 };
 use pennon_evaluator::Version;
 
+use super::objects::lists::moment;
 use crate::failure::{Exit, Failure};
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{Cell, Paint, SHOWN_MAX, counted, json_name, or_dash, shown};
@@ -141,6 +142,16 @@ fn people(asking: &Asking, delivery: &Delivery) -> Result<(), Failure> {
         terminal.line(terminal.table(&header, rows))?;
     }
     terminal.more(delivery.laggards_total.unwrap_or_default() as usize)?;
+    if let Some(absent) = delivery
+        .absent
+        .as_ref()
+        .filter(|all| !all.clients.is_empty())
+    {
+        let rows = absent.clients.iter().take(SHOWN_MAX).map(absent_row);
+        let header = ["CLIENT", "STATE", "SERVICE", "VERSION", "LAST SEEN"];
+        terminal.line(terminal.table(&header, rows))?;
+        terminal.more((absent.out_of_contact + absent.rejected) as usize)?;
+    }
     if let Some(doubt) = doubt(delivery) {
         terminal.line(doubt)?;
     }
@@ -168,10 +179,12 @@ fn summary(delivery: &Delivery) -> String {
     let is_whole = delivery.nodes.iter().all(|node| node.answers);
     let mut laggards = delivery.laggards.iter().flatten();
     let has_laggards = laggards.any(|one| one.fresh_for.is_some_and(|time| !time.is_zero()));
+    let missed = delivery.absent.as_ref().and_then(missed);
     let mut text = match (connected, delivery.acknowledged.unwrap_or(0)) {
         (0, _) if is_whole => "no application is connected".to_owned(),
         (0, _) => "no application is connected to the reachable nodes".to_owned(),
         (all, have) if have != all as u64 => format!("delivered to {have} of {who}"),
+        _ if is_whole && missed.is_some() && !has_laggards => format!("delivered to {who}"),
         _ if is_whole && has_laggards => {
             format!("delivered to {who}, but not to those that poll or are disconnected")
         }
@@ -181,7 +194,31 @@ fn summary(delivery: &Delivery) -> String {
     if let Some(unnamed @ 1..) = delivery.unnamed {
         text += &format!("; {unnamed} unnamed (status unknown)");
     }
+    text.extend(missed.map(|missed| format!("; {missed} may serve the old value")));
+    if let Some(exited @ 1..) = delivery.absent.as_ref().map(|all| all.probably_exited) {
+        text += &format!("; {exited} probably exited");
+    }
     format!("{text}; {}", nodes(delivery))
+}
+
+/// `2 out of contact and 1 rejected`.
+fn missed(absent: &AbsentClients) -> Option<String> {
+    match (absent.out_of_contact, absent.rejected) {
+        (0, 0) => None,
+        (silent, 0) => Some(format!("{silent} out of contact")),
+        (0, rejected) => Some(format!("{rejected} rejected")),
+        (silent, rejected) => Some(format!("{silent} out of contact and {rejected} rejected")),
+    }
+}
+
+fn absent_row(client: &ClientStatus) -> Vec<Cell> {
+    vec![
+        client.id.as_str().into(),
+        Cell::painted(&client.state, Paint::Warn),
+        or_dash(client.service.as_ref()).into(),
+        or_dash(Some(client.version).filter(|version| *version > 0)).into(),
+        or_dash(client.last_seen_at.as_deref().map(moment)).into(),
+    ]
 }
 
 /// Why there may be somebody whom nobody can name, and for how long.

@@ -6,6 +6,7 @@
 //!
 //! Left out: mending anything.
 
+mod applications;
 mod environments;
 mod events;
 mod finding;

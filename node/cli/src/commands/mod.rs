@@ -18,6 +18,7 @@ pub mod repository;
 mod review;
 mod switch;
 pub(crate) mod token;
+mod traffic;
 pub mod usage;
 pub mod watch;
 pub mod write;

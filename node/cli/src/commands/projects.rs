@@ -15,7 +15,7 @@ use super::objects::lists::{
 };
 use super::usage::StaleArgs;
 use crate::failure::Failure;
-use crate::output::terminal::{Cell, or_dash, shown};
+use crate::output::terminal::{Cell, or_dash, shown, some_of};
 use crate::remote::connection::Asking;
 
 #[derive(Args, Debug, Default)]
@@ -175,12 +175,16 @@ impl CleanupCommand {
             .owner(self.filter.owner.as_deref());
         let found = asking.call(list).await?;
         let rows = found.items.iter().cloned().map(|one| {
+            let services = one.services.as_deref();
+            let of_services =
+                services.map_or(String::new(), |all| format!(" of {}", some_of(all, 5)));
             let next = match (one.can_archive, one.usage.as_str(), one.variant) {
                 (true, ..) => format!("pennon flag archive {}", one.key),
                 (_, "unused", _) => {
                     "end the flags, experiments and pending changes that need it".into()
                 }
-                (_, _, Some(variant)) => format!("keep variant {variant} in the code"),
+                (_, _, Some(variant)) => format!("keep variant {variant} in the code{of_services}"),
+                _ if !of_services.is_empty() => format!("remove it from the code{of_services}"),
                 _ => "ask its owner".into(),
             };
             vec![

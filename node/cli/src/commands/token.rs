@@ -3,19 +3,23 @@
 //! What must hold: a token is made here and shown once, alone on stdout so that it can go into a file; the cluster
 //! gets its hash.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, Subcommand};
+use futures_util::future::join_all;
 use jiff::Timestamp;
 use pennon_client::admin::NewToken;
-use pennon_client::api::{Expected, ObjectName, Token};
+use pennon_client::api::{Expected, Object, ObjectName, Token, ops};
 use pennon_evaluator::{TokenId, TokenKind};
 use pennon_raft_store::command::Kind;
 use serde_json::{Value, json};
 
 use crate::commands::objects::lists;
+use crate::commands::usage::client_name;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::input::values::{seconds, set_given};
-use crate::output::terminal::shown;
+use crate::output::terminal::{counted, shown, some_of};
 use crate::remote::connection::{Asking, decode};
 use crate::remote::hints;
 
@@ -232,7 +236,21 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     };
     let name = ObjectName::new(Kind::Token.as_str(), None, &found.key);
     let expected = Expected::At(found.version);
-    let written = command.why.write(asking, &name, None, expected).await?;
+    // Asked beside the write, because the revocation of a leaked token must not wait.
+    let revoked = command.why.write(asking, &name, None, expected);
+    let (written, users) = tokio::join!(revoked, users(asking, found));
+    let written = written?;
+    match users {
+        Ok(users) if users.is_empty() => {}
+        Ok(users) => asking.terminal.note(shown(&format!(
+            "It is in use by {}, which will get no more changes without a new token: {}",
+            counted(users.len(), "client"),
+            some_of(&users, 10)
+        ))),
+        Err(_) => asking
+            .terminal
+            .note("Could not list the clients that use it; see pennon clients."),
+    }
     let was = described(&found.value);
     write::report(asking, &found.key, &written, |(_, version)| {
         format!(
@@ -240,6 +258,31 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
              requests are rejected."
         )
     })
+}
+
+/// The clients that use a token and have not exited.
+async fn users(asking: &Asking, token: &Object) -> Result<Vec<String>, Failure> {
+    let scope = decode::<Token>(&token.value)?.environments;
+    let environments =
+        match scope.filter(|all| !all.is_empty() && !all.iter().any(|one| one == "*")) {
+            Some(these) => these,
+            None => {
+                let all = asking.list(Kind::Environment, None).await?.into_inner();
+                all.items.into_iter().map(|one| one.key).collect()
+            }
+        };
+    let lists = environments
+        .iter()
+        .map(|env| asking.call(ops::ListClients::new(env)));
+    let mut names = BTreeSet::new();
+    for list in join_all(lists).await {
+        let list = list?;
+        let clients = list.items.iter().chain(&list.others);
+        let users = clients
+            .filter(|one| one.token.as_ref() == Some(&token.key) && one.state != "probably-exited");
+        names.extend(users.map(client_name));
+    }
+    Ok(names.into_iter().collect())
 }
 
 /// `a writer token for production with the role on-call (the pager)`.

@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
+use http::{HeaderName, HeaderValue};
 use jiff::Zoned;
-use pennon_client::api::{SnapshotOutline, StateOutline, ops};
+use pennon_client::api::{Operation as _, SnapshotOutline, StateOutline, ops};
 use pennon_client::{Client, Status, Version};
 use serde_json::{Value, json};
 
@@ -51,8 +52,18 @@ async fn follow(env: &str, asking: &Asking) -> Result<(), Failure> {
     // What is read beside the stream is read by the same name, and leaves no doubt who has what.
     let id = format!("watch-{}-{:08x}", std::process::id(), rand::random::<u32>());
     let get = ops::GetSnapshot::new(env).client(id.as_str());
+    // It evaluates nothing, so it cannot hide the use of a flag.
+    let get = get.header(
+        HeaderName::from_static("pennon-usage"),
+        HeaderValue::from(0),
+    );
     // A wrong environment or token is refused here, before a stream is tried again and again.
-    let first = asking.admin.call(get.clone()).await?;
+    let first = asking
+        .admin
+        .clone()
+        .with_stale_reads()
+        .call(get.clone())
+        .await?;
     let mut seen = Seen::default();
     if let Some(snapshot) = &*first {
         seen.take(snapshot);
@@ -149,9 +160,11 @@ fn show_status(asking: &Asking, before: &Status, now: &Status) -> Result<(), Fai
 
 fn say(asking: &Asking, event: &str, status: &Status, text: &str) -> Result<(), Failure> {
     let (version, node) = (status.version.unwrap_or_default(), &status.endpoint);
-    let age = status
-        .age
-        .map(|age| format!(", at most {} ms old", age.as_millis()));
+    // A node that restarted without a quorum gives the greatest age there is.
+    let age = status.age.map(|age| match i64::try_from(age.as_millis()) {
+        Ok(ms) => format!(", at most {ms} ms old"),
+        Err(_) => ", stale, age unknown".to_owned(),
+    });
     let line = format!(
         "{event}: {text} ({node}, version {version}{})",
         age.unwrap_or_default()

@@ -4,6 +4,7 @@
 
 use pennon_client::admin::{EnvironmentStatus, Laggard, LaggardState};
 
+use super::applications::applications;
 use super::finding::{Finding, State};
 use super::judge::unseen;
 use super::seen::{Access, EnvironmentSeen, Refusal, Seen};
@@ -34,7 +35,10 @@ pub(super) fn environments(seen: &Seen) -> Vec<Finding> {
         let none = Finding::new(State::Warning, CHECK, "no environments exist yet");
         return vec![none.todo("pennon env create production")];
     }
-    let each = all.iter().map(|one| environment(one, &seen.access));
+    let each = all.iter().flat_map(|one| {
+        let served = std::iter::once(environment(one, &seen.access));
+        served.chain(applications(one, seen.now))
+    });
     let left = (seen.environments_left > 0).then(|| {
         let left = counted(seen.environments_left, "environment");
         let text = format!("{left} skipped: too many to check at once");

@@ -250,8 +250,19 @@ async fn environment(admin: &Admin, name: String) -> EnvironmentSeen {
 
     // Whoever has any needs none: what is asked is whether there would be one.
     let any = ops::GetSnapshot::new(&name).header(IF_NONE_MATCH, HeaderValue::from_static("*"));
-    let (served, status) = join(admin.call(any), stale.environment_status(&name)).await;
+    let (served, status, clients, usage) = tokio::join!(
+        admin.call(any),
+        stale.environment_status(&name),
+        stale.call(ops::ListClients::new(&name)),
+        stale.call(ops::ListUsage::new(&name).period(Duration::from_hours(1))),
+    );
     EnvironmentSeen {
+        clients: clients
+            .map(|list| list.into_inner())
+            .map_err(|error| refusal(&error)),
+        usage: usage
+            .map(|list| list.into_inner())
+            .map_err(|error| refusal(&error)),
         served: served.map(drop).map_err(|error| refusal(&error)),
         status: status.map_err(|error| refusal(&error)),
         name,

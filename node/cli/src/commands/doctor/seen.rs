@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use pennon_client::admin::{Cluster, EnvironmentStatus};
+use pennon_client::api::{ClientList, UsageList};
 use pennon_evaluator::Code;
 
 /// `Date` tells whole seconds, of a clock that may have been looked at a second ago.
@@ -132,6 +133,8 @@ pub(super) struct EnvironmentSeen {
     pub(super) served: Result<(), Refusal>,
     /// Who has the last change.
     pub(super) status: Result<EnvironmentStatus, Refusal>,
+    pub(super) clients: Result<ClientList, Refusal>,
+    pub(super) usage: Result<UsageList, Refusal>,
 }
 
 /// How far the clock of a node is ahead of the one here, at least and at most.

@@ -86,6 +86,9 @@ pub struct EnvironmentFields {
     /// Make every disable a hold, which only pennon flag enable lifts
     #[arg(long, value_name = "BOOL")]
     hold_disables: Option<bool>,
+    /// Refuse to archive, delete or retype a flag that was read here within 24 hours
+    #[arg(long, value_name = "BOOL")]
+    protect_read_flags: Option<bool>,
     /// Maximum lag at which clients report FRESH, from 1s to 10m
     #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse)]
     staleness_bound: Option<std::time::Duration>,
@@ -107,7 +110,7 @@ impl EnvironmentFields {
         let given = json!({
             "name": self.name, "description": self.description, "protected": self.protected,
             "require_approval": self.require_approval, "hold_disables": self.hold_disables,
-            "staleness_bound_ms": bound_ms,
+            "protect_read_flags": self.protect_read_flags, "staleness_bound_ms": bound_ms,
         });
         set_given(&mut value, &given);
         review

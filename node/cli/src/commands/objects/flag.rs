@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 use crate::commands::edit::flag::EditVerb;
 use crate::commands::projects::{CleanupCommand, LabelArgs};
 use crate::commands::switch::{DisableCommand, EnableCommand};
+use crate::commands::traffic::UsageCommand;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
 use crate::input::document;
@@ -26,6 +27,8 @@ pub enum FlagVerb {
     Disable(DisableCommand),
     /// List the flags that are overdue, unused or fully rolled out in all environments
     Cleanup(CleanupCommand),
+    /// Show who gets which variant, and which services read a flag
+    Usage(UsageCommand),
     #[command(flatten)]
     Edit(EditVerb),
 }
@@ -77,6 +80,7 @@ impl FlagVerb {
         match self {
             Self::Edit(verb) => verb.run(asking).await,
             Self::Cleanup(command) => command.run(asking).await,
+            Self::Usage(command) => command.run(asking).await,
             Self::Create(command) => {
                 let place = ObjectName::new(Kind::Flag.as_str(), None, &command.key);
                 write::create(asking, &place, &command.value()?, &command.why).await

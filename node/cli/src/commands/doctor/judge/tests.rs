@@ -82,6 +82,8 @@ fn well() -> Seen {
             })
             .collect(),
         environments: Ok(vec![EnvironmentSeen {
+            clients: Ok(Default::default()),
+            usage: Ok(Default::default()),
             name: "prod".to_owned(),
             served: Ok(()),
             status: Ok(serde_json::from_value(status(json!([]))).unwrap()),

@@ -1,0 +1,162 @@
+//! `pennon flag usage`: the evaluation counts of one flag.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use pennon_client::api::{FlagTraffic, ObjectName, ResultSeries, ServiceReads, ops};
+
+use super::objects::lists::{moment, print_rows};
+use crate::failure::Failure;
+use crate::input::values::EnvArgs;
+use crate::output::terminal::{Cell, shown};
+use crate::remote::connection::Asking;
+use crate::remote::hints;
+
+const TREND_WIDTH: usize = 30;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  pennon flag usage checkout.new-ui --env production
+  pennon flag usage checkout.new-ui --env production --period 7d
+
+Clients report once a minute, and when they close.")]
+pub struct UsageCommand {
+    /// Key of the flag
+    key: String,
+
+    #[command(flatten)]
+    scope: EnvArgs,
+
+    /// How far to look back, at most 30d. Up to 3h it is counted by the minute, beyond that by the hour
+    #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse, default_value = "3h")]
+    period: Duration,
+}
+
+impl UsageCommand {
+    pub(super) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+        let env = &self.scope.env;
+        let get = ops::GetFlagTraffic::new(env, &self.key).period(self.period);
+        let found = asking.call(get).await;
+        let found = hints::at(asking, &ObjectName::policy(env, &self.key), found).await?;
+        match asking.terminal.is_table() {
+            true => print(asking, &found),
+            false => asking.terminal.value(&found.json()),
+        }
+    }
+}
+
+fn print(asking: &Asking, traffic: &FlagTraffic) -> Result<(), Failure> {
+    let terminal = &asking.terminal;
+    let reads = traffic
+        .series
+        .iter()
+        .filter(|one| !is_about_attribute(&one.result));
+    let total = reads.fold(0, |sum, one| one.total.saturating_add(sum));
+    terminal.line(shown(&format!(
+        "{} in {}: {total} evaluations since {}",
+        traffic.flag,
+        traffic.environment,
+        moment(&traffic.start)
+    )))?;
+    if !traffic.series.is_empty() {
+        let rows = traffic.series.iter().map(|one| series_row(one, total));
+        print_rows(
+            asking,
+            &["RESULT", "COUNT", "SHARE", "SINCE", "TREND"],
+            rows,
+        )?;
+    }
+    let mut services = BTreeMap::<_, Vec<_>>::new();
+    for reads in &traffic.readers {
+        services.entry(&reads.service).or_default().push(reads);
+    }
+    if !services.is_empty() {
+        terminal.line("")?;
+        let rows = services
+            .into_iter()
+            .map(|(name, reads)| service_row(name, &reads));
+        print_rows(asking, &["SERVICE", "LAST READ", "RUNNING TOTALS"], rows)?;
+    }
+    if let Some(change) = traffic.changes.last() {
+        terminal.line(shown(&format!(
+            "\nlast changed {} by {}, version {}",
+            moment(&change.updated_at),
+            change.updated_by,
+            change.version
+        )))?;
+    }
+    for gap in &traffic.gaps {
+        terminal.note(shown(&format!("gap: {gap}")));
+    }
+    Ok(())
+}
+
+fn is_about_attribute(result: &str) -> bool {
+    matches!(result, "missing_attribute" | "wrong_attribute_type")
+}
+
+fn result_name(result: &str, name: Option<&str>) -> String {
+    let name = name.unwrap_or_default();
+    match result {
+        "variant" => name.into(),
+        "default" => "(default in code)".into(),
+        "bulk" => "(all flags)".into(),
+        "missing_attribute" => format!("(without {name})"),
+        "wrong_attribute_type" => format!("({name} of the wrong type)"),
+        other => format!("({})", other.replace('_', " ")),
+    }
+}
+
+fn series_row(series: &ResultSeries, total: u64) -> Vec<Cell> {
+    let share = 100.0 * series.total as f64 / total.max(1) as f64;
+    vec![
+        result_name(&series.result, series.name.as_deref()).into(),
+        series.total.to_string().into(),
+        format!("{share:.1}%").into(),
+        moment(&series.first_at).into(),
+        trend(&series.counts).into(),
+    ]
+}
+
+fn service_row(service: &str, reads: &[&ServiceReads]) -> Vec<Cell> {
+    let times = reads.iter().map(|one| &one.last_at);
+    let last = times.max_by_key(|time| time.parse::<jiff::Timestamp>().ok());
+    let totals = reads.iter().map(|one| {
+        format!(
+            "{} {}",
+            result_name(&one.result, one.name.as_deref()),
+            one.count
+        )
+    });
+    vec![
+        service.into(),
+        last.map(|time| moment(time)).unwrap_or_default().into(),
+        Vec::from_iter(totals).join(", ").into(),
+    ]
+}
+
+/// One character for each part of the period, scaled to the series' own peak.
+fn trend(counts: &[u64]) -> String {
+    const LEVELS: [char; 9] = ['·', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+    let parts = counts
+        .rchunks(counts.len().div_ceil(TREND_WIDTH).max(1))
+        .rev();
+    let sums =
+        Vec::from_iter(parts.map(|part| part.iter().map(|count| *count as f64).sum::<f64>()));
+    let peak = sums.iter().copied().fold(1.0, f64::max);
+    let levels = sums
+        .iter()
+        .map(|sum| LEVELS[(8.0 * sum / peak).ceil() as usize]);
+    levels.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_trend_tells_few_reads_from_none() {
+        assert_eq!(super::trend(&[0, 1, 500, 1_000]), "·▁▄█");
+        assert_eq!(super::trend(&[1; 180]), "█".repeat(30));
+    }
+}
