@@ -418,6 +418,7 @@ impl Application {
             reason: answer.reason().as_str().into(),
             fresh: answer.freshness() == Freshness::Fresh,
             age: age.map(|age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX)),
+            known: None,
         }));
     }
 }

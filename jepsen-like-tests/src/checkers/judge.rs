@@ -366,6 +366,15 @@ impl<'a> Parts<'a> {
         let (mut shows, mut settled) = (Vec::new(), 0);
         for environment in environments {
             let of = all.iter().filter(|one| one.environment == *environment);
+            let evaluations = self.events.iter().filter_map(|event| match event {
+                Event::Evaluation(one) if one.environment == *environment => Some(one),
+                _ => None,
+            });
+            let seen = Vec::from_iter(of.clone().copied());
+            match receipts::check_accounted(&seen, &Vec::from_iter(evaluations)) {
+                Verdict::Valid(what) => shows.push(format!("{environment}: {what}")),
+                invalid => return (settled, invalid),
+            }
             let said: Vec<receipts::Received> = of
                 .map(|one| receipts::Received {
                     version: one.version,

@@ -101,6 +101,32 @@ fn a_receipt_that_forgets_who_lags_is_invalid() {
     assert_eq!(line(&report, "freshness"), Judgement::Valid, "{report}");
 }
 
+/// The planted bug: a client is forgotten as soon as it is stale.
+#[test]
+fn a_receipt_that_leaves_out_a_stale_client_is_invalid() {
+    let mut history = sample::run(3);
+    for event in &mut history.events {
+        if let Event::Evaluation(one) = event {
+            one.known = Some((format!("client-{}", one.client).into(), 0));
+        }
+    }
+    let mut judged = |laggards: &[&str], counted| {
+        for event in &mut history.events {
+            if let Event::Receipt(one) = event {
+                one.laggards = laggards.iter().map(|id| (*id).into()).collect();
+                one.counted = counted;
+            }
+        }
+        line(&judge(&history), "receipts")
+    };
+    assert_eq!(judged(&[], 0), Judgement::Invalid);
+    assert_eq!(judged(&[], 3), Judgement::Valid);
+    assert_eq!(
+        judged(&["client-0", "client-1", "client-2"], 0),
+        Judgement::Valid
+    );
+}
+
 /// An environment of whose receipts nothing can be said hides no other one.
 #[test]
 fn a_receipt_that_nobody_outlived_hides_none_of_another_environment() {

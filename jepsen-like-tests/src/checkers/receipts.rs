@@ -5,9 +5,14 @@
 //! after the receipt came and is called FRESH is made on that version or a later one, whoever made it:
 //! evaluators that were cut off, came back, restarted, or were never heard of.
 //!
-//! Left out: whether the names are the right ones (`node/tests/simulation/receipts.rs`).
+//! A receipt also accounts for every running client that lacks its version, stale or not: by name, or in a count.
+//!
+//! Left out: whether it names too many (`node/tests/simulation/{receipts,roster}.rs`).
+
+use std::collections::BTreeMap;
 
 use super::{Complaints, Place, Verdict};
+use crate::history::{Evaluation, ReceiptSeen};
 
 /// A receipt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +41,53 @@ pub struct Fresh {
 pub enum Rule {
     /// Called FRESH on an older state when that could not be any more.
     FreshAfterReceipt,
+    /// A running client lacks the version, and the receipt neither names nor counts it.
+    Forgotten,
+}
+
+/// Judges the receipts of one environment against the next evaluation of each process.
+pub fn check_accounted(receipts: &[&ReceiptSeen], evaluations: &[&Evaluation]) -> Verdict<Rule> {
+    let mut by_process = BTreeMap::<u32, Vec<&Evaluation>>::new();
+    for one in evaluations {
+        by_process.entry(one.client).or_default().push(one);
+    }
+    for all in by_process.values_mut() {
+        all.sort_by_key(|one| one.began);
+    }
+    let mut complaints = Complaints::default();
+    let mut accounted = 0;
+    for receipt in receipts {
+        let mut counted = receipt.counted;
+        for all in by_process.values() {
+            let next = all.get(all.partition_point(|one| one.began <= receipt.at));
+            let Some(next) = next.filter(|one| one.snapshot_version < receipt.version) else {
+                continue;
+            };
+            let Some((id, _)) = next.known.as_ref().filter(|(_, since)| *since < receipt.at) else {
+                continue;
+            };
+            accounted += 1;
+            if receipt.laggards.contains(id) {
+                continue;
+            }
+            if counted == 0 {
+                let why = format!(
+                    "{id} serves version {} at {} ms, but the receipt of version {} at {} ms leaves it out",
+                    next.snapshot_version,
+                    ms(next.began),
+                    receipt.version,
+                    ms(receipt.at)
+                );
+                complaints.add_at(Place::at(next.client, next.began), Rule::Forgotten, why);
+            }
+            counted = counted.saturating_sub(1);
+        }
+    }
+    complaints.verdict(|| {
+        Verdict::Valid(format!(
+            "{accounted} times a lagging client was accounted for"
+        ))
+    })
 }
 
 /// Judges FRESH evaluations against the receipts of their environment. The history shows too little

@@ -214,6 +214,7 @@ pub(crate) fn evaluation(ground: &GroundAt, client: u32, subject: &str) -> Evalu
     let snapshot = Snapshot::load(&faithful::compile(ground).unwrap()).unwrap();
     let found = snapshot.evaluate("f", &Subject::new(subject));
     Evaluation {
+        known: None,
         began: ground.version * 100 + u64::from(client),
         client,
         environment: ground.environment.clone(),
@@ -554,6 +555,7 @@ fn evaluated() -> Vec<Event> {
             version: ground.version,
             complete,
             laggards,
+            counted: 0,
             settled_in_ms: if complete { 0 } else { 1_000 },
         }));
         let seen = |object: &str| ObjectSeen {

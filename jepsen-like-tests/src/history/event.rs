@@ -283,6 +283,9 @@ pub struct Evaluation {
     pub fresh: bool,
     /// How old the client says its state is at most, in nanoseconds; `None` if it cannot say.
     pub age: Option<u64>,
+    /// The client id, and since when this process has been connected for long enough that the cluster must remember it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known: Option<(Arc<str>, u64)>,
 }
 
 impl Evaluation {
@@ -303,8 +306,11 @@ pub struct ReceiptSeen {
     pub version: u64,
     /// Whether every node and everybody who is connected has it, as it says.
     pub complete: bool,
-    /// Who has not, as it says.
+    /// Who has not, as it says: laggards, and clients that are out of contact or rejected.
     pub laggards: Vec<Arc<str>>,
+    /// How many more it counts without naming them.
+    #[serde(default)]
+    pub counted: u64,
     /// After how long nobody acts on an older state as if it were fresh, as it says; in milliseconds.
     pub settled_in_ms: u64,
 }

@@ -24,6 +24,8 @@ use crate::until;
 pub(super) const SUBJECTS: usize = 12;
 /// Evaluations between two pauses.
 const BURST: usize = 3;
+/// A node that has served a client for so long has saved it in its roster, or passed it on.
+const KNOWN_AFTER: Duration = Duration::from_secs(5);
 /// Longest wait for a client that was dropped to let go of its cache.
 const LET_GO_MAX: Duration = Duration::from_secs(20);
 
@@ -67,7 +69,13 @@ struct Application {
 impl Application {
     async fn run(mut self) -> Result<()> {
         while !self.site.is_over() {
-            let lives = Duration::from_millis(self.random.random_range(2_000..=15_000));
+            // Some live through a whole fault, so that receipts must remember them.
+            let longest_ms = if self.client.is_multiple_of(2) {
+                60_000
+            } else {
+                15_000
+            };
+            let lives = Duration::from_millis(self.random.random_range(2_000..=longest_ms));
             self.live(lives).await?;
             let lock = self.cache.with_extension("cache.lock");
             until("a cache that is let go of", LET_GO_MAX, async || {
@@ -82,10 +90,11 @@ impl Application {
     async fn live(&mut self, lives: Duration) -> Result<()> {
         let ways = self.site.ways[self.client as usize].iter();
         let urls: Vec<String> = ways.map(|way| format!("http://{way}")).collect();
+        // Shared with a concurrent application, and reused after each restart.
+        let id = format!("application-{}", self.client / 2);
         let client = Client::builder(urls)
             .environment(&*self.site.environment)
-            // Shared with a concurrent application, and reused after each restart.
-            .client_id(format!("application-{}", self.client / 2))
+            .client_id(&id)
             .seed(self.random.random())
             .cache_file(&self.cache);
         let client = match self.site.dial.token() {
@@ -94,9 +103,17 @@ impl Application {
         };
         let client = client.start().map_err(Failure::new)?;
         let end = Instant::now() + lives;
+        let (mut first_fresh, mut known) = (None, None);
         while !self.site.is_over() && Instant::now() < end {
+            let status = client.status();
+            if let Some(age) = status.age.filter(|_| known.is_none() && status.is_fresh()) {
+                let first = first_fresh.get_or_insert_with(Instant::now);
+                if first.elapsed() >= age + KNOWN_AFTER {
+                    known = Some((Arc::from(id.as_str()), self.site.recorder.now()));
+                }
+            }
             for _ in 0..BURST {
-                self.evaluate(&client);
+                self.evaluate(&client, known.clone());
             }
             let pause = Duration::from_millis(self.random.random_range(10..=80));
             tokio::time::sleep(pause).await;
@@ -104,7 +121,7 @@ impl Application {
         Ok(())
     }
 
-    fn evaluate(&mut self, client: &Client) {
+    fn evaluate(&mut self, client: &Client, known: Option<(Arc<str>, u64)>) {
         let flag = key(self.random.random_range(0..PAIRS));
         let name = subject_key(self.random.random_range(0..SUBJECTS));
         let subject = Subject::new(name.clone());
@@ -125,6 +142,7 @@ impl Application {
             age: answer
                 .age()
                 .map(|age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX)),
+            known,
         }));
     }
 }

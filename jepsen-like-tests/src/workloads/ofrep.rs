@@ -52,6 +52,7 @@ async fn read(site: Site, client: u32) -> Result<()> {
             .header("pennon-staleness-ms")
             .and_then(|ms| ms.parse::<u64>().ok());
         site.recorder.add_event(Event::Evaluation(Evaluation {
+            known: None,
             began,
             client: Evaluation::REMOTE,
             environment: site.environment.clone(),

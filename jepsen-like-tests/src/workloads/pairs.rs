@@ -213,6 +213,8 @@ impl Worker {
             return;
         };
         let laggards = said["laggards"].as_array().into_iter().flatten();
+        let absent = &said["absent"];
+        let laggards = laggards.chain(absent["clients"].as_array().into_iter().flatten());
         let laggards = laggards.filter_map(|one| one["id"].as_str().map(Arc::from));
         self.site.recorder.add_event(Event::Receipt(ReceiptSeen {
             at: self.site.recorder.now(),
@@ -221,6 +223,7 @@ impl Worker {
             version,
             complete,
             laggards: laggards.collect(),
+            counted: absent["probably_exited"].as_u64().unwrap_or(0),
             settled_in_ms,
         }));
     }

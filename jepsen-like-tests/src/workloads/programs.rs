@@ -80,6 +80,7 @@ async fn run(site: Site, program: PathBuf, client: u32, number: u32) -> Result<(
             let next = number * PROCESSES_MAX + processes.len() as u32;
             fresh += usize::from(answer.fresh);
             site.recorder.add_event(Event::Evaluation(Evaluation {
+                known: None,
                 began,
                 client: *processes.entry(answer.process).or_insert(next),
                 environment: site.environment.clone(),
