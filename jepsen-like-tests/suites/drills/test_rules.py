@@ -95,6 +95,7 @@ CASES = [
     ("PennonLogReverted", [{}, {"pennon_log_reversions_total{}": "0+1"}]),
     ("PennonClockSkew", [{}, {"pennon_clock_skew_seconds{}": "-31"}]),
     ("PennonCertificateExpiring", both("pennon_certificate_expiry_timestamp_seconds{}", str(29 * 86400))),
+    ("PennonTokenExpiring", both("pennon_tokens_expiring{}", "1")),
     ("PennonRateLimited", [{}, {'pennon_http_requests_total{status="429"}': "0+1"}]),
     ("PennonSinkStalled", [{}, {"pennon_sink_stalled_seconds{}": "0+60"}]),
     ("PennonSinkGap", both("pennon_sink_gap{}", "1")),

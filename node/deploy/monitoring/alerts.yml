@@ -173,6 +173,14 @@ groups:
           summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: docs/runbook.md#pennoncertificateexpiring
 
+      - alert: PennonTokenExpiring
+        expr: max by (job) (pennon_tokens_expiring) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A token that clients use expires within 7 days"
+          runbook: docs/runbook.md#pennontokenexpiring
+
       - alert: PennonRateLimited
         expr: sum by (job, operation) (rate(pennon_http_requests_total{status="429"}[5m])) > 0
         for: 10m
