@@ -20,6 +20,7 @@ import { tester } from '../ui/subject.js';
 import { archiveButton, flagSwitch } from '../ui/switch.js';
 import { changeList } from './history.js';
 import { flagReleases } from './releases.js';
+import { flagUsage } from './usage.js';
 /** @import { FlagConfig, FlagDescription, PromoteEdit } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
 
@@ -106,7 +107,7 @@ export async function flagPage(page, key, tab) {
     hint(badge(now().value.type), now().value.server_only && badge('server-only', 'warn'), now().value.description),
   ]);
   // The other tabs name the missing role beside their own controls.
-  const hasOwnNotice = !['test', 'compare', 'delivery', 'history'].includes(tab ?? '');
+  const hasOwnNotice = !['test', 'compare', 'delivery', 'usage', 'history'].includes(tab ?? '');
   const rights = () => {
     const { project } = now().value;
     if (mayDisable(page.env, project) && !mayEdit(page.env, project)) return hint('As on-call, you can turn this flag off.');
@@ -129,6 +130,7 @@ export async function flagPage(page, key, tab) {
     Test: () => [unsavedNotice(page.env, key), tester(page, key)],
     Compare: () => comparison(page, key, flag.value.project),
     Delivery: () => delivery(page, key),
+    Usage: () => flagUsage(page, key, () => now().value),
     History: () => changeList(page, { key }, (line) => line.kind === 'flag' || (['policy', 'kill-switch'].includes(line.kind) && line.environment === page.env)),
   }, tab)];
 }

@@ -7,6 +7,7 @@ import { fill, h, keeper } from '../dom.js';
 import { mayCreate, mayEdit } from '../session.js';
 import { sorted } from '../store.js';
 import { button, input } from './controls.js';
+/** @import { Query } from '../api.js' */
 /** @import { Fetched } from '../routes.js' */
 /** @import { Item, Page } from '../store.js' */
 
@@ -60,18 +61,29 @@ export const live = (page, draw) => {
   return element;
 };
 
-/** An element that shows a response, for what changes without a write. @type {<W extends string>(page: Page, where: W, everyMs: number, draw: (found: Fetched<W>) => unknown) => Promise<HTMLElement>} */
-export const polled = async (page, where, everyMs, draw) => {
+/**
+ * Repeats a request until the signal, and pauses while the browser's tab is hidden. Resolves after the first outcome is shown.
+ * @type {<T>(signal: AbortSignal, everyMs: number, request: () => Promise<T>, show: (found: T | Error) => void) => Promise<void>}
+ */
+export const poll = async (signal, everyMs, request, show) => {
+  const found = await request().catch((why) => why);
+  if (signal.aborted) return;
+  show(found);
+  const again = () => poll(signal, everyMs, request, show);
+  setTimeout(() => (document.hidden ? document.addEventListener('visibilitychange', again, { once: true, signal }) : again()), everyMs);
+};
+
+/**
+ * An element that shows a response, for what changes without a write.
+ * @type {<W extends string>(page: Page, where: W, everyMs: number, draw: (found: Fetched<W>) => unknown, query?: Query) => Promise<HTMLElement>}
+ */
+export const polled = async (page, where, everyMs, draw, query) => {
   const element = h('div');
   let shown = '';
-  async function poll() {
-    const found = await ask(where, {}, page.signal).catch((why) => why);
-    if (page.signal.aborted) return;
+  await poll(page.signal, everyMs, () => ask(where, query, page.signal), (found) => {
     if (JSON.stringify(found) !== shown) refill(element, found instanceof Error ? problem(found) : draw(found));
     shown = JSON.stringify(found);
-    setTimeout(poll, document.hidden ? 30_000 : everyMs);
-  }
-  await poll();
+  });
   return element;
 };
 

@@ -4,7 +4,7 @@
 /** @typedef {{estimate: number, interval: number[]}} Lift */
 
 /** @type {(tag: string, attributes: Record<string, unknown>, ...children: (Node | string)[]) => SVGElement} */
-const svg = (tag, attributes, ...children) => {
+export const svg = (tag, attributes, ...children) => {
   const element = document.createElementNS('http://www.w3.org/2000/svg', tag);
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, String(value));
   element.append(...children);

@@ -1,0 +1,160 @@
+// @ts-check
+// What applications read: the traffic of one flag, and their mistakes.
+
+import { ask, path } from '../api.js';
+import { counted, fill, h, moment } from '../dom.js';
+import { TimeChart, legendEntry, shortTime } from '../ui/chart.js';
+import { select } from '../ui/controls.js';
+import { card, hint, linkTo, notice, pagedTable, poll, polled, refill, row, table } from '../ui/layout.js';
+/** @import { FlagConfig, FlagTraffic, LastChange, Mistake, ResultSeries, ServiceReads, UsageList } from '../openapi.js' */
+/** @import { Page } from '../store.js' */
+
+/** Each request makes the node ask every member, and clients report only once a minute. */
+const TRAFFIC_EVERY_MS = 5000;
+const MISTAKES_EVERY_MS = 15_000;
+
+/** By their length in hours. */
+const PERIODS = [['3', '3 hours'], ['24', '1 day'], ['720', '30 days']];
+
+/** These are counted beside another result, so they are no part of the total. */
+const ATTRIBUTE_RESULTS = ['missing_attribute', 'wrong_attribute_type'];
+
+/** @param {Pick<ServiceReads, 'result' | 'name'>} read */
+const resultText = ({ result, name }) => ({
+  variant: name,
+  default: 'Default in the code',
+  not_found: 'Flag not found',
+  wrong_type: 'Read with the wrong type',
+  missing_attribute: `Missing attribute ${name}`,
+  wrong_attribute_type: `Attribute ${name} has the wrong type`,
+  bulk: 'Reads all flags at once',
+})[result] ?? result;
+
+/** @param {LastChange} change */
+const changeText = ({ kind, version }) => `${kind === 'flag' ? 'Definition' : 'Targeting'} changed in version ${version}`;
+
+/**
+ * The results that add up to all reads. A variant has the colour that it has in the targeting form.
+ * @param {ResultSeries[]} series @param {FlagConfig} flag
+ */
+function servedSeries(series, flag) {
+  const removed = series.filter(({ result }) => result === 'variant').map(({ name }) => name);
+  const variants = [...new Set([...Object.keys(flag.variants), ...removed])];
+  return series.filter(({ result, total }) => total > 0 && !ATTRIBUTE_RESULTS.includes(result)).map((one) => ({
+    ...one, label: resultText(one), tone: `series-${one.result === 'variant' ? variants.indexOf(one.name) % 6 : one.result}`,
+  }));
+}
+
+/** @param {ReturnType<typeof servedSeries>} served @param {ResultSeries[]} series */
+function totalsTable(served, series) {
+  const sum = served.reduce((reads, { total }) => reads + total, 0);
+  /** @type {(label: unknown, one: ResultSeries) => unknown[]} */
+  const cells = (label, { total, first_at: first }) => [label, total.toLocaleString(), `${((100 * total) / sum).toFixed(1)}%`, shortTime(Date.parse(first))];
+  const faults = series.filter(({ result }) => ATTRIBUTE_RESULTS.includes(result));
+  return sum > 0 && table(['Result', 'Reads', 'Share', 'Since'], [
+    ...served.map((one) => cells(legendEntry(one), one)),
+    ...faults.map((one) => cells(h('span', { class: 'warn' }, `Of these: ${resultText(one)}`), one)),
+  ]);
+}
+
+/** @param {ServiceReads[]} readers @param {{at: number}} position */
+function readersTable(readers, position) {
+  if (readers.length === 0) return hint('No service reported a read in this period.');
+  const services = [...Map.groupBy(readers, ({ service }) => service)].sort(([a], [b]) => a.localeCompare(b));
+  return pagedTable(['Service', 'Running totals', 'Last read'], services, ([service, reads]) => [
+    service,
+    reads.map((one) => h('div', null, `${resultText(one)}: ${one.count.toLocaleString()}`)),
+    moment(reads.map((one) => one.last_at).sort().at(-1)),
+  ], position);
+}
+
+/** @param {LastChange[]} changes @param {{at: number}} position */
+function changesTable(changes, position) {
+  if (changes.length === 0) return hint('The flag did not change in this period.');
+  return pagedTable(['Change', 'Time', 'Actor', 'Reason'], changes.toReversed(), (one) => [
+    changeText(one), shortTime(Date.parse(one.updated_at)), one.updated_by, one.reason,
+  ], position);
+}
+
+/** An element that is drawn again only if its data differs, so that a poll keeps selected text. */
+function part() {
+  const element = h('div');
+  let shown = '';
+  /** @type {(data: unknown, draw: () => unknown) => void} */
+  const show = (data, draw) => {
+    if (JSON.stringify(data) !== shown) refill(element, draw());
+    shown = JSON.stringify(data);
+  };
+  return { element, show };
+}
+
+/** The Usage tab of a flag. @param {Page} page @param {string} key @param {() => FlagConfig} flag */
+export async function flagUsage(page, key, flag) {
+  const chart = new TimeChart(`Reads of ${key} over time`, 'reads');
+  const [gaps, totals, readers, changes] = [part(), part(), part(), part()];
+  const positions = { readers: { at: 0 }, changes: { at: 0 } };
+  let polling = new AbortController();
+  let periodMs = 0;
+  const failure = h('div', { role: 'status' });
+  const content = h(
+    'div', { hidden: true }, gaps.element,
+    card('Reads', chart.element, hint('Dashed lines mark changes. Point at the chart, or use the arrow keys, to see the counts at one time.'), totals.element),
+    h('h2', null, 'Services'), readers.element, h('h2', null, 'Changes'), changes.element,
+  );
+
+  /** @param {FlagTraffic | Error} found */
+  function show(found) {
+    if (found instanceof Error) {
+      fill(failure, notice(`Cannot update the usage: ${found.message}. Retrying …`));
+      return;
+    }
+    fill(failure);
+    content.hidden = false;
+    const start = Date.parse(found.start);
+    const stepMs = found.step_seconds * 1000;
+    const series = servedSeries(found.series, flag());
+    const marks = found.changes.map((one) => ({ at: Date.parse(one.updated_at), label: changeText(one) }));
+    chart.update({ start, stepMs, buckets: periodMs / stepMs, series, marks });
+    gaps.show(found.gaps, () => found.gaps.length > 0 && h(
+      'div', { class: 'notice' }, 'These counts may be too low:', h('ul', null, found.gaps.map((gap) => h('li', null, gap))),
+    ));
+    totals.show([series, found.series], () => totalsTable(series, found.series));
+    readers.show(found.readers, () => readersTable(found.readers, positions.readers));
+    changes.show(found.changes, () => changesTable(found.changes, positions.changes));
+  }
+
+  /** @param {string} hours */
+  function follow(hours) {
+    polling.abort();
+    polling = new AbortController();
+    periodMs = Number(hours) * 3_600_000;
+    const signal = AbortSignal.any([page.signal, polling.signal]);
+    const request = () => ask(path('environments', page.env, 'flags', key, 'usage'), { period: `${hours}h` }, signal);
+    return poll(signal, TRAFFIC_EVERY_MS, request, show);
+  }
+  const [[first]] = PERIODS;
+  await follow(first);
+  return [row(select('Period', first, PERIODS, follow)), failure, content];
+}
+
+/** @param {Page} page @param {Mistake} mistake */
+function mistakeText(page, { exists, nearest, reads }) {
+  if (reads.result !== 'not_found') return resultText(reads);
+  if (exists) return `The flag is archived, has no targeting in ${page.env}, or is not sent to this service.`;
+  return ['No such flag.', nearest && [' Did you mean ', linkTo(page, 'flags', nearest), '?']];
+}
+
+/** The mistakes of the last hour, by service. @param {Page} page */
+export function mistakeList(page) {
+  const position = { at: 0 };
+  /** @param {UsageList} found */
+  const draw = ({ mistakes = [], mistakes_total: total = 0 }) => total > 0 && [
+    h('h2', null, 'Mistakes in the last hour'),
+    total > mistakes.length && hint(`The ${mistakes.length} most frequent of ${counted(total, 'mistake')}.`),
+    pagedTable(['Service', 'Flag', 'Mistake', 'Running total', 'Last read'], mistakes.toSorted((a, b) => a.reads.service.localeCompare(b.reads.service)), (one) => [
+      one.reads.service, one.exists ? linkTo(page, 'flags', one.flag) : h('code', null, one.flag), mistakeText(page, one),
+      one.reads.count.toLocaleString(), moment(one.reads.last_at),
+    ], position),
+  ];
+  return polled(page, path('environments', page.env, 'usage'), MISTAKES_EVERY_MS, draw, { period: '1h' });
+}
