@@ -1,8 +1,9 @@
 // Who has a version: shown until nobody can act on an older one any more (D6).
 
 import * as api from './api.js';
-import { counted, fill, h, seconds } from './dom.js';
-import { table } from './ui/layout.js';
+import { counted, fill, h, moment, seconds } from './dom.js';
+import { hint, table } from './ui/layout.js';
+/** @import { AbsentClients, Laggard } from './openapi.js' */
 
 /** Laggards that are named; the number of all is shown. */
 const NAMED_MAX = 20;
@@ -14,6 +15,9 @@ const PAUSE_MS = 500;
 
 /** Environments that are asked about at the same time: a browser has few connections to a node. */
 const AT_ONCE = 3;
+
+/** The states of a client that is gone and may still serve its last snapshot. */
+export const ABSENT_STATES = new Map([['out-of-contact', 'out of contact'], ['rejected', 'rejected']]);
 
 /** Shows for each of these environments who has a version, until nobody can act on an older one, or to the signal. */
 export async function followAll(environments, version, element, signal) {
@@ -46,7 +50,8 @@ async function isSettled({ key, part, wait }, version, signal) {
 
 /** What an answer about receipts says. */
 export function receipts(said) {
-  const { connected, acknowledged, unnamed, laggards, laggards_total: behind, settled_in_ms: settles } = said;
+  const { connected, acknowledged, unnamed, laggards, laggards_total: behind, settled_in_ms: settles, absent } = said;
+  const warning = absent && absentText(absent);
   const nodes = said.nodes.map((node) => h(
     'span', { class: `node ${node.applied ? 'yes' : 'no'}`, title: nodeSays(node) }, node.name, node.applied ? ' ✓' : ' …',
   ));
@@ -57,11 +62,37 @@ export function receipts(said) {
   return h(
     'div', null,
     h('p', null, 'Nodes: ', nodes),
-    connected > 0 && h('progress', { max: connected, value: acknowledged, 'aria-label': 'Clients up to date' }),
-    h('p', null, people, unnamed > 0 && ` ${counted(unnamed, 'stream')} without a name cannot send receipts.`),
-    behind > 0 && lagging(laggards, behind),
-    h('p', { class: settles === 0 && 'yes' }, settles === 0 ? 'All' : `In ${seconds(settles)}, all`, ' clients are up to date or report STALE.'),
+    connected > 0 && !warning && h('progress', { max: connected, value: acknowledged, 'aria-label': 'Clients up to date' }),
+    h('p', { class: warning && 'warn' }, warning ? `Delivered to ${acknowledged}; ${warning}.` : people, unnamed > 0 && ` ${counted(unnamed, 'stream')} without a name cannot send receipts.`),
+    warning && absentTable(absent, laggards),
+    behind > 0 && lagging(laggards, behind, absent?.clients ?? []),
+    absent?.probably_exited > 0 && hint(`${counted(absent.probably_exited, 'client')} probably exited.`),
+    settling(settles, Boolean(warning)),
   );
+}
+
+/** @param {number} settlesMs @param {boolean} hasAbsent */
+function settling(settlesMs, hasAbsent) {
+  const isSettled = settlesMs === 0;
+  if (hasAbsent) return h('p', null, isSettled ? 'Clients' : `In ${seconds(settlesMs)}, clients`, ' without this version report STALE.');
+  return h('p', { class: isSettled && 'yes' }, isSettled ? 'All' : `In ${seconds(settlesMs)}, all`, ' clients are up to date or report STALE.');
+}
+
+/** Returns nothing if no client is out of contact or rejected. @param {Pick<AbsentClients, 'out_of_contact' | 'rejected'>} absent */
+export function absentText({ out_of_contact: silent, rejected }) {
+  const parts = [silent > 0 && `${silent} out of contact`, rejected > 0 && `${rejected} rejected`].filter(Boolean);
+  return parts.length > 0 ? `${parts.join(' and ')} may serve the old value` : undefined;
+}
+
+/** A rejected client that can still be fresh is named among the laggards instead. @param {AbsentClients} absent @param {Laggard[]} laggards */
+function absentTable({ clients, out_of_contact: silent, rejected }, laggards) {
+  const named = new Set(laggards.slice(0, NAMED_MAX).filter(({ state }) => state !== 'connected').map(({ id }) => id));
+  const others = clients.filter(({ id, state }) => state !== 'rejected' || !named.has(id));
+  const rows = others.slice(0, NAMED_MAX).map((one) => [
+    one.id, one.service, ABSENT_STATES.get(one.state), one.version || 'none yet', one.last_seen_at && moment(one.last_seen_at),
+  ]);
+  const more = silent + rejected - (clients.length - others.length) - rows.length;
+  return [rows.length > 0 && table(['Client', 'Service', 'State', 'Version', 'Last seen'], rows), more > 0 && h('p', null, `… and ${more} more`)];
 }
 
 function nodeSays({ answers, applied }) {
@@ -69,9 +100,11 @@ function nodeSays({ answers, applied }) {
   return answers ? 'not applied yet' : 'unreachable';
 }
 
-function lagging(laggards, behind) {
+function lagging(laggards, behind, absent) {
+  const rejected = new Set(absent.filter(({ state }) => state === 'rejected').map(({ id }) => id));
+  const wasOn = (id) => (rejected.has(id) ? 'rejected, was on' : 'was on');
   const rows = laggards.slice(0, NAMED_MAX).map((one) => [
-    one.id, `${{ connected: 'on', 'needs-upgrade': 'needs an upgrade, on' }[one.state] ?? 'was on'} ${one.node}`,
+    one.id, `${{ connected: 'on', 'needs-upgrade': 'needs an upgrade, on' }[one.state] ?? wasOn(one.id)} ${one.node}`,
     one.version || 'none yet', one.fresh_for_ms > 0 ? `may report FRESH for ${seconds(one.fresh_for_ms)}` : 'reports STALE',
   ]);
   return [
