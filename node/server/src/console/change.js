@@ -206,6 +206,7 @@ const faultText = ({ pointer, message }) => (pointer ? `${placeOf(pointer)}: ${m
 const plain = (message) => message
   .replace(/(?<=^|: )\/[^\s:]+(?=: )/, placeOf)
   .replace('; see faults)', ')')
+  .replace('setting protect_read_flags', 'setting "Protect flags in use"')
   .replace(', or in the same change set (POST /v1/changes)', '');
 
 /** Whether a warning only informs, and names no risk. */

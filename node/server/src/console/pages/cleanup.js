@@ -71,7 +71,7 @@ export async function cleanupPage(page) {
     ownership(flag.value),
     REASONS.filter(([reason]) => item.reasons.includes(reason)).map(([, label]) => [badge(label, 'warn'), ' ']),
     [badge(item.usage), item.last_used_at && hint('Last used ', moment(item.last_used_at))],
-    advice(item),
+    [advice(item), item.services?.length ? hint(`Change the code of: ${item.services.join(', ')}`) : null],
   ];
   function draw() {
     const fault = filters.fault(definitions());

@@ -18,11 +18,12 @@ const KINDS = {
     initial: {},
     cell: (value) => [
       value.name, ' ', value.protected && badge('protected', 'warn'), value.require_approval && badge('approval', 'warn'),
-      value.hold_disables && badge('holds disables', 'warn'),
+      value.hold_disables && badge('holds disables', 'warn'), value.protect_read_flags && badge('protects flags in use', 'warn'),
     ],
     fields: (value) => [
       field('Name', value, 'name'), numberField('Staleness bound (ms)', value, 'staleness_bound_ms', { placeholder: 10_000 }),
       option('Protected', value, 'protected'), option('Require approval', value, 'require_approval'), option('Hold every disable', value, 'hold_disables'),
+      option('Protect flags in use', value, 'protect_read_flags'),
     ],
   },
   application: {
