@@ -195,7 +195,7 @@ test('follow a change to clients, and archive a flag that none uses', async ({ p
   await ui.inspect('delivery');
   await cluster.call('environments/staging/usage', { flags: ['search'] });
   await ui.open('cleanup');
-  await ui.sees('a client that does not report usage');
+  await ui.sees('client shop-1 (unnamed caller) does not report counts');
   await expect(page.getByRole('button', { name: 'Archive' })).toHaveCount(0);
   await ui.open('flags/checkout');
   await ui.click('Archive');
