@@ -11,6 +11,8 @@ const WAIT_MS = 10_000;
 /** How long uploads may make no progress, and how long they may take when a client closes or a process ends. */
 const STALL_MS = 5000;
 const CLOSE_MS = 60_000;
+/** How long the last usage report may take. */
+const GOODBYE_MS = 5000;
 /** How long a client that starts from a cache waits for a node. */
 const SETTLE_MS = 1000;
 
@@ -18,7 +20,7 @@ const OPTIONS: (keyof Options)[] = [...COMMON_OPTIONS, 'tokenFile', 'ca', 'proxy
 
 /**
  * Streams a snapshot and evaluates flags on it. Create one per process and share it. It does not keep the process alive,
- * and sends its remaining events before a process ends by itself.
+ * and sends its remaining events and counts before a process ends by itself.
  */
 export class Client extends BaseClient {
   /** The open clients, and how many events each had recorded at the last attempt to exit. */
@@ -28,6 +30,7 @@ export class Client extends BaseClient {
       const { recorded } = client.status().exposures;
       Client.#open.set(client, recorded);
       if (recorded > before) void client.#upload(STALL_MS, CLOSE_MS);
+      void client.#leave();
     }
   };
   /** No IO is possible any more, as after `process.exit` or an uncaught exception. */
@@ -39,9 +42,12 @@ export class Client extends BaseClient {
     }
   };
 
+  /** @internal */
+  readonly environment: string;
   readonly #core: Core;
   readonly #connection?: Connection;
   #closing?: Promise<void>;
+  #isGoodbyeOverdue = false;
 
   /** Returns at once; evaluations give their defaults until a snapshot arrives. Invalid options throw a TypeError. */
   constructor(urls: string | readonly string[], options: Options);
@@ -51,6 +57,7 @@ export class Client extends BaseClient {
     const core = new Core(options, urls === null ? new StoppedClock(perfHooks.performance) : new Clock(perfHooks.performance));
     super(core);
     this.#core = core;
+    this.environment = options.environment ?? 'test';
     reportUnknown(options, OPTIONS, core.log);
     if ((options.stalenessMaxMs ?? Infinity) < 4000) {
       core.log.warn('stalenessMaxMs is below 4 s, but nodes send a heartbeat only every 2 s, so results can turn stale on a healthy ' +
@@ -129,7 +136,7 @@ export class Client extends BaseClient {
     return this.#core.takeLost() as Flushed & void;
   }
 
-  /** Disconnects, sends the remaining events and writes the cache. */
+  /** Disconnects, sends the remaining events and counts, and writes the cache. */
   close(): Promise<void> {
     return (this.#closing ??= this.#close());
   }
@@ -142,6 +149,13 @@ export class Client extends BaseClient {
     Client.#open.delete(this);
     if (Client.#open.size === 0) process.off('beforeExit', Client.#beforeExit).off('exit', Client.#onExit);
     await this.#connection.end();
+  }
+
+  /** Says goodbye, and keeps the process alive for that. Once it is said, this does nothing. */
+  async #leave(): Promise<void> {
+    if (this.#isGoodbyeOverdue) return;
+    this.#connection?.tell({ kind: 'leave' });
+    this.#isGoodbyeOverdue = !(await this.#until(({ reporting }) => !reporting, GOODBYE_MS));
   }
 
   /** @internal Sends a message that causes no IO. */

@@ -3,7 +3,7 @@
 import { Cache } from './cache.js';
 import type { Core, IoEvent, Reply } from './core.js';
 import { Http } from './http.js';
-import { crypto, timers } from './node.js';
+import { crypto, os, path, timers } from './node.js';
 import { bytesOf, connectionOptions } from './options.js';
 import { TokenFile } from './token.js';
 import type { Options } from './types.js';
@@ -24,6 +24,8 @@ export class Connection {
   ) {
     const { tokenFile, cacheFile, bootstrap, clientId, polling } = options;
     const settings = { ...connectionOptions(urls, options), clientId, polling, seed: [...crypto.randomBytes(32)] };
+    settings.service ??= programName();
+    settings.host ??= os.hostname();
     if (tokenFile !== undefined && settings.token !== undefined) {
       core.log.warn('tokenFile is ignored, because token is set');
     } else if (tokenFile !== undefined) {
@@ -92,4 +94,9 @@ export class Connection {
     timers.clearTimeout(this.#timer);
     this.#http.close();
   }
+}
+
+/** The package that npm runs says more than a script called index.js. */
+function programName(): string {
+  return process.env.npm_package_name || path.parse(process.argv[1] ?? '').name || 'node';
 }

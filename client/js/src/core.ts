@@ -22,10 +22,10 @@ export interface Request {
   pooled: boolean;
 }
 
-export type Command = ({ do: 'send' } & Request) | { do: 'abort'; id: number } | { do: 'save' } | { do: 'warn'; message: string };
+export type Command = ({ do: 'send' } & Request) | { do: 'abort'; id: number } | { do: 'save' } | { do: 'warn' | 'log'; message: string };
 
 export type IoEvent =
-  | { kind: 'cache' | 'bootstrap' | 'start' | 'tick' | 'poll' | 'upload' | 'flush' | 'close' | 'abandon' }
+  | { kind: 'cache' | 'bootstrap' | 'start' | 'tick' | 'poll' | 'upload' | 'flush' | 'close' | 'leave' | 'abandon' }
   | { kind: 'token'; token: string }
   | { kind: 'saved'; done: boolean }
   | { kind: 'reached' | 'requested' | 'data' | 'end'; id: number }
@@ -58,8 +58,13 @@ export interface Reply {
   wakeAt?: number;
   /** Whether no request is in flight or waiting. */
   idle?: boolean;
+  /** Whether a usage report is in flight. */
+  reporting?: boolean;
   events?: TestEvent[];
 }
+
+/** `Getter` in the Rust core. */
+export const enum Getter { any, boolean, string, integer, number, object }
 
 interface Exports {
   memory: WebAssembly.Memory;
@@ -67,8 +72,9 @@ interface Exports {
   output: () => number;
   call: (length: number, payloadLength: number, now: number, unixMs: number) => number;
   cache: () => number;
-  value: (length: number, now: number, unixMs: number, pin: number) => number;
-  details: (length: number, now: number, unixMs: number, pin: number, record: number) => number;
+  value: (length: number, now: number, unixMs: number, pin: number, getter: Getter) => number;
+  details: (length: number, now: number, unixMs: number, pin: number, getter: Getter, record: number) => number;
+  warning: () => number;
   all_flags: (length: number, now: number, unixMs: number, pin: number) => number;
   check_queue: () => number;
   track: (length: number, now: number, unixMs: number, hasValue: number, value: number) => number;
@@ -79,6 +85,7 @@ type RawDetails = Details & { json?: string };
 
 const FAILED: Details = { reason: 'NOT_READY', enabled: false, exposureDue: false, configVersion: 0, fresh: false };
 const ROUNDED = 'has an integer that a JavaScript number cannot hold, so its value is rounded; use getBigInt, or exactJson in its details';
+const DEFAULT_WITH_WARNING = -3;
 /** The most evaluations between two checks of the event queue. */
 const CHECK_INTERVAL_MAX = 64;
 
@@ -133,6 +140,7 @@ export class Core {
     if (reply.lossWarning) this.log.warn(reply.lossWarning);
     for (const command of reply.commands ?? []) {
       if (command.do === 'warn') this.log.warnUnlessRecent(command.message);
+      else if (command.do === 'log') this.log.warn(command.message);
     }
     if (failures && failures !== before.failures) this.log.warnUnlessRecent(`reconnecting: ${lastError}`);
     if (connected || (reply.published && reply.status.fresh)) this.log.forget(`reconnecting: ${lastError}`);
@@ -161,10 +169,11 @@ export class Core {
   // Evaluations never throw. The module traps only if it runs out of memory, and then callers get their defaults.
 
   /** A boolean, the JSON text of another value, or undefined for the caller's default. */
-  evaluate(pin: number, flag: unknown, key: unknown, attributes: unknown): boolean | string | undefined {
+  evaluate(pin: number, flag: unknown, key: unknown, attributes: unknown, getter: Getter): boolean | string | undefined {
     try {
       const length = writeSubject(this.#input, this.log, flag, key, attributes);
-      const result = this.#wasm.value(length, this.clock.atLatest(), this.clock.unixMs, pin);
+      const result = this.#wasm.value(length, this.clock.atLatest(), this.clock.unixMs, pin, getter);
+      if (result === DEFAULT_WITH_WARNING) return void this.#logWarning();
       const found = result < 0 ? result === -2 : result === 0 ? undefined : this.#text(result);
       if (--this.#untilCheck <= 0) this.#checkQueue();
       return found;
@@ -173,22 +182,23 @@ export class Core {
     }
   }
 
-  value(pin: number, flag: unknown, key: unknown, attributes: unknown): JsonValue | undefined {
-    const found = this.evaluate(pin, flag, key, attributes);
+  value(pin: number, flag: unknown, key: unknown, attributes: unknown, getter: Getter): JsonValue | undefined {
+    const found = this.evaluate(pin, flag, key, attributes, getter);
     if (typeof found !== 'string') return found;
     if (isRounded(found)) this.log.warnOnceAbout('flag', keyOf(flag) ?? '', ROUNDED);
     return JSON.parse(found) as JsonValue;
   }
 
   integer(pin: number, flag: unknown, key: unknown, attributes: unknown): bigint | undefined {
-    const found = this.evaluate(pin, flag, key, attributes);
+    const found = this.evaluate(pin, flag, key, attributes, Getter.integer);
     return typeof found === 'string' ? integerOf(found) : undefined;
   }
 
-  details(pin: number, flag: unknown, key: unknown, attributes: unknown, record: boolean): Details {
+  details(pin: number, flag: unknown, key: unknown, attributes: unknown, getter: Getter, record: boolean): Details {
     try {
       const length = writeSubject(this.#input, this.log, flag, key, attributes);
-      const text = this.#text(this.#wasm.details(length, this.clock.now(), this.clock.unixMs, pin, Number(record)));
+      const text = this.#text(this.#wasm.details(length, this.clock.now(), this.clock.unixMs, pin, getter, Number(record)));
+      this.#logWarning();
       if (--this.#untilCheck <= 0) this.#checkQueue();
       return this.#withValue(flag, JSON.parse(text) as RawDetails);
     } catch {
@@ -223,6 +233,11 @@ export class Core {
       this.log.warnOnceAbout('flag', keyOf(flag) ?? '', ROUNDED);
     }
     return details;
+  }
+
+  #logWarning(): void {
+    const length = this.#wasm.warning();
+    if (length > 0) this.log.warn(this.#text(length));
   }
 
   #checkQueue(): void {

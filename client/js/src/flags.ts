@@ -1,9 +1,14 @@
-import type { Core } from './core.js';
+import { type Core, Getter } from './core.js';
 import type { Attributes, Details, JsonValue, SubjectKey } from './types.js';
+
+const GETTERS = { boolean: Getter.boolean, string: Getter.string, number: Getter.number, object: Getter.object };
+
+/** @internal */
+export type ValueType = keyof typeof GETTERS;
 
 /**
  * Evaluates flags. Every method is synchronous, does no IO and never throws. A getter returns its default if the flag is
- * missing, has another type, or must not be served while stale.
+ * missing, has another type, or must not be served while stale. The first two are logged once per flag, and are no exposure.
  */
 export class Flags {
   readonly #core: Core;
@@ -18,22 +23,22 @@ export class Flags {
   /** Whether a boolean flag is true for the subject. */
   isEnabled(flag: string, subjectKey?: SubjectKey, attributes?: Attributes): boolean {
     // An omitted key is meant to be empty. An explicit `undefined` is usually a missing id, and is reported.
-    return this.#core.evaluate(this.#pin, flag, arguments.length < 2 ? '' : subjectKey, attributes) === true;
+    return this.#core.evaluate(this.#pin, flag, arguments.length < 2 ? '' : subjectKey, attributes, Getter.boolean) === true;
   }
 
   getBoolean(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: boolean): boolean {
-    const value = this.#core.evaluate(this.#pin, flag, subjectKey, attributes);
+    const value = this.#core.evaluate(this.#pin, flag, subjectKey, attributes, Getter.boolean);
     return typeof value === 'boolean' ? value : defaultValue;
   }
 
   getString(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: string): string {
-    const value = this.#core.value(this.#pin, flag, subjectKey, attributes);
+    const value = this.#core.value(this.#pin, flag, subjectKey, attributes, Getter.string);
     return typeof value === 'string' ? value : defaultValue;
   }
 
   /** An integer beyond 2^53 is rounded, with a warning. `getBigInt` is exact. */
   getNumber(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: number): number {
-    const value = this.#core.value(this.#pin, flag, subjectKey, attributes);
+    const value = this.#core.value(this.#pin, flag, subjectKey, attributes, Getter.number);
     return typeof value === 'number' ? value : defaultValue;
   }
 
@@ -44,21 +49,26 @@ export class Flags {
 
   /** The value of a flag of any type. Objects and arrays are fresh copies. */
   getJson(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: JsonValue): JsonValue {
-    return this.#core.value(this.#pin, flag, subjectKey, attributes) ?? defaultValue;
+    return this.#core.value(this.#pin, flag, subjectKey, attributes, Getter.any) ?? defaultValue;
   }
 
   /** The value with its variant, reason, version and freshness. */
   details(flag: string, subjectKey?: SubjectKey, attributes?: Attributes): Details {
-    return this.#core.details(this.#pin, flag, arguments.length < 2 ? '' : subjectKey, attributes, false);
+    return this.#core.details(this.#pin, flag, arguments.length < 2 ? '' : subjectKey, attributes, Getter.any, false);
   }
 
-  /** The details of every flag that is not archived, at one version. Records no exposures and no usage. */
+  /** @internal As `details`, for a caller that uses only a value of this type. */
+  detailsAs(type: ValueType, flag: string, subjectKey: SubjectKey, attributes: Attributes): Details {
+    return this.#core.details(this.#pin, flag, subjectKey, attributes, GETTERS[type], false);
+  }
+
+  /** The details of every flag that is not archived, at one version. Records no exposures. */
   allFlags(subjectKey: SubjectKey, attributes?: Attributes): Record<string, Details> {
     return this.#core.allFlags(this.#pin, subjectKey, attributes);
   }
 
   /** As `details`, and records an exposure even if the flag asks for none. */
   recordExposure(flag: string, subjectKey: SubjectKey, attributes?: Attributes): Details {
-    return this.#core.details(this.#pin, flag, subjectKey, attributes, true);
+    return this.#core.details(this.#pin, flag, subjectKey, attributes, Getter.any, true);
   }
 }

@@ -50,7 +50,7 @@ export class Http {
     const options: Opening = {
       host, port, method, path,
       agent: wanted.pooled ? this.#pools[Number(wanted.secure)] : this.#single,
-      headers: { ...wanted.headers, 'user-agent': 'pennon-js' },
+      headers: wanted.headers,
       open: (done) => {
         this.#open(wanted, opening).then((socket) => done(null, socket), (error: Error) => {
           fail('cannot connect')(error);

@@ -6,6 +6,7 @@ import {
 } from '@openfeature/server-sdk';
 import type { Client } from './client.js';
 import type { Reply } from './core.js';
+import type { ValueType } from './flags.js';
 
 const REASONS: Record<string, string | undefined> = {
   TARGET_MATCH: 'TARGETING_MATCH', RULE_MATCH: 'TARGETING_MATCH', SPLIT: 'SPLIT', STATIC: 'STATIC', DISABLED: 'DISABLED',
@@ -75,8 +76,8 @@ export class PennonProvider implements Provider {
     this.events.emit(state, { message: state === ProviderEvents.Ready ? undefined : (reply.status.lastError ?? undefined) });
   }
 
-  #resolve<T>(type: string, flag: string, defaultValue: T, { targetingKey, ...attributes }: EvaluationContext): ResolutionDetails<T> {
-    const { value, variant, reason, fresh, configVersion, experiment, detail } = this.client.details(flag, targetingKey ?? '', attributes);
+  #resolve<T>(type: ValueType, flag: string, defaultValue: T, { targetingKey, ...attributes }: EvaluationContext): ResolutionDetails<T> {
+    const { value, variant, reason, fresh, configVersion, experiment, detail } = this.client.detailsAs(type, flag, targetingKey ?? '', attributes);
     // After a blocked event loop, the client's timer has not reported this yet.
     if (!fresh && this.#state === ProviderEvents.Ready) this.client.status();
     const errorCode = value !== undefined && typeof value !== type ? ErrorCode.TYPE_MISMATCH : ERRORS[reason];
@@ -85,7 +86,10 @@ export class PennonProvider implements Provider {
       value: (value ?? defaultValue) as T,
       variant,
       reason: fresh ? (REASONS[reason] ?? 'DEFAULT') : 'STALE',
-      flagMetadata: { config_version: configVersion, ...(experiment && { experiment }), ...(detail && { detail }) },
+      flagMetadata: {
+        version: String(configVersion), flagSetId: this.client.environment, config_version: configVersion,
+        ...(experiment && { experiment }), ...(detail && { detail }),
+      },
     };
   }
 }

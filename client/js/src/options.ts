@@ -5,7 +5,8 @@ import type { CommonOptions } from './types.js';
 import { encode } from './utf8.js';
 
 export const COMMON_OPTIONS: readonly (keyof CommonOptions)[] = [
-  'environment', 'token', 'application', 'clientId', 'bootstrap', 'stalenessMaxMs', 'stalePolicy', 'exposures', 'exposureCapacity', 'logger',
+  'environment', 'token', 'application', 'clientId', 'service', 'host', 'bootstrap', 'stalenessMaxMs', 'stalePolicy', 'exposures',
+  'exposureCapacity', 'logger',
 ];
 
 /** Only warns, because release 0.2.0 accepted any name. */
@@ -20,7 +21,18 @@ export function connectionOptions(urls: string | readonly string[] | undefined, 
   const { environment, application, stalenessMaxMs } = options;
   if (urls === undefined) throw new TypeError('no endpoint is configured');
   if (stalenessMaxMs !== undefined && !(stalenessMaxMs >= 0)) throw new TypeError('stalenessMaxMs must not be negative');
-  return { urls: typeof urls === 'string' ? urls.split(',') : urls, environment, application, stalenessMaxMs, token: options.token?.trim() };
+  const service = options.service || variable('OTEL_SERVICE_NAME');
+  const host = options.host || variable('PENNON_HOST');
+  return { urls: typeof urls === 'string' ? urls.split(',') : urls, environment, application, service, host, stalenessMaxMs, token: options.token?.trim() };
+}
+
+function variable(name: string): string | undefined {
+  try {
+    return process.env[name]?.trim() || undefined;
+  } catch {
+    // An edge runtime may have no `process`, or deny access to the variables.
+    return undefined;
+  }
 }
 
 export function bytesOf(content: string | Uint8Array): Uint8Array {

@@ -1,7 +1,6 @@
 //! Turns the effects of the session and the exposure queue into HTTP requests, and responses into events.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -14,7 +13,8 @@ use pennon_client_core::request::{self, Outgoing, Requests};
 use pennon_client_core::response::{self, Refusal};
 use pennon_client_core::session::{Attempt, Effect, Event, ReceiptId, Session, Settings};
 use pennon_client_core::settings::{self, Address};
-use pennon_client_core::snapshot::held::{Held, Restored};
+use pennon_client_core::snapshot::held::{FreshnessLog, Held, Restored};
+use pennon_client_core::usage::{Delivery, Origin, Reporter, SEND_TIME_MAX};
 use pennon_evaluator::Freshness;
 use pennon_evaluator::wire::{FRAME_LEN_MAX_DEFAULT, FrameDecoder, HEADER_USAGE};
 use rand::rngs::StdRng;
@@ -24,7 +24,6 @@ use serde_json::{Value, json};
 use crate::clock::{HostClock, from_ms, to_ms};
 use crate::flags::Flags;
 use crate::messages::{Command, Io, Options};
-use crate::usage::Usage;
 
 /// The longest response body other than a snapshot.
 const BODY_LEN_MAX: usize = 1 << 20;
@@ -37,7 +36,7 @@ enum Purpose {
     Poll(Attempt),
     Receipt(ReceiptId),
     Upload(UploadId),
-    Usage(Vec<String>),
+    Usage { deadline: Duration },
 }
 
 /// A request in flight.
@@ -61,8 +60,9 @@ pub(crate) struct Connection {
     probes: Option<Probes>,
     session: Session,
     uploads: Uploads,
-    usage: Usage,
-    takes_usage: bool,
+    origin: Origin,
+    reporter: Reporter,
+    freshness_log: FreshnessLog,
     exchanges: BTreeMap<u32, Exchange>,
     last_id: u32,
     commands: Vec<Command>,
@@ -97,8 +97,13 @@ impl Connection {
             client_id: options.client_id,
             identity,
             addresses,
-            usage: Usage::default(),
-            takes_usage: false,
+            origin: Origin::new(
+                "javascript",
+                options.service.as_deref(),
+                options.host.as_deref(),
+            ),
+            reporter: Reporter::default(),
+            freshness_log: FreshnessLog::default(),
             exchanges: BTreeMap::new(),
             last_id: 0,
             commands: Vec::new(),
@@ -118,6 +123,8 @@ impl Connection {
     ) -> Result<(), Box<dyn std::error::Error>> {
         let is_flush = matches!(io, Io::Flush);
         let may_upload = !self.is_on_demand || is_flush || matches!(io, Io::Upload);
+        let is_tick = matches!(io, Io::Tick);
+        let polls = self.polls;
         let event = match io {
             Io::Cache => Some(self.restore(cache::decode(bytes, &self.identity)?)),
             Io::Bootstrap => Some(self.restore(cache::bootstrap_of(bytes, &self.identity)?)),
@@ -140,7 +147,12 @@ impl Connection {
                 self.probes = None;
                 self.disconnect();
                 self.is_closed = true;
-                self.report_usage(|usage| usage.flags.take(Duration::MAX));
+                self.rejoin(flags);
+                self.say_goodbye(flags);
+                None
+            }
+            Io::Leave => {
+                self.say_goodbye(flags);
                 None
             }
             Io::Abandon => {
@@ -175,16 +187,45 @@ impl Connection {
         }
         flags.recorder.follow(&self.uploads);
 
-        let now = HostClock.now();
-        if !self.is_on_demand && !self.is_closed {
-            self.report_usage(|usage| usage.flags.take(now));
+        if is_tick && !self.is_closed {
+            self.rejoin(flags);
         }
-        // During an outage, a flush without events should not wait for this report.
-        let is_fresh = |held: &Arc<Held>| held.freshness(now).1 == Freshness::Fresh;
-        if self.is_on_demand && is_flush && flags.held.as_ref().is_some_and(is_fresh) {
-            self.report_usage(|usage| usage.take_new(now));
+        if !self.is_on_demand || is_flush {
+            self.report_usage(flags);
+        }
+        // Between invocations an edge client turns stale by design. Only a poll shows whether that is a problem.
+        if !self.is_closed && (!self.is_on_demand || self.polls != polls) {
+            let warning = self
+                .freshness_log
+                .warning(flags.held.as_deref(), HostClock.now());
+            self.commands
+                .extend(warning.map(|message| Command::Log { message }));
         }
         Ok(())
+    }
+
+    fn say_goodbye(&mut self, flags: &Flags) {
+        let endpoints = self.addresses.len();
+        self.reporter
+            .close(flags.recorder.counts(), flags.held.as_deref(), endpoints);
+    }
+
+    /// If the process reads flags after its goodbye, receipts must count it again.
+    fn rejoin(&mut self, flags: &mut Flags) {
+        if !self.reporter.reopen(flags.recorder.counts()) {
+            return;
+        }
+        self.instance = self.instance.wrapping_add(1);
+        let mut exchanges = self.exchanges.iter();
+        let stream =
+            exchanges.find(|(_, exchange)| matches!(exchange.purpose, Purpose::Stream(..)));
+        let why = Error::unreachable("the process went on after the client's goodbye");
+        if let Some(event) = stream
+            .map(|(id, _)| *id)
+            .and_then(|id| self.finish(id, Some(why)))
+        {
+            self.tell(event, flags);
+        }
     }
 
     /// Sends the probes that are due, or starts the session at the best endpoint.
@@ -241,9 +282,11 @@ impl Connection {
             reply["polls"] = json!(self.polls);
         }
         let wake = wake.into_iter().chain(self.uploads.wake_at());
+        let wake = wake.chain(self.usage_in_flight().map(|(_, deadline)| deadline));
         let wake = wake.chain(self.probes.as_ref().map(Probes::wake_at));
         reply["wakeAt"] = json!(to_ms(wake.fold(self.look_at, Duration::min)));
         reply["idle"] = json!(self.exchanges.is_empty() && self.uploads.are_empty());
+        reply["reporting"] = json!(self.usage_in_flight().is_some());
         reply["commands"] = json!(std::mem::take(&mut self.commands));
     }
 
@@ -282,13 +325,7 @@ impl Connection {
                 let request = self.requests().poll(since, cluster_id.as_deref());
                 self.send(Purpose::Poll(attempt), endpoint, request);
             }
-            Effect::Publish => {
-                flags.held = self.session.held().cloned();
-                if let Some(held) = &flags.held {
-                    let snapshots = self.session.counters().snapshots;
-                    self.usage.flags.follow(&held.snapshot, snapshots);
-                }
-            }
+            Effect::Publish => flags.held = self.session.held().cloned(),
             // The next poll tells the node the version, at no extra request.
             Effect::Acknowledge { .. } if self.is_on_demand => {}
             Effect::Acknowledge {
@@ -324,18 +361,40 @@ impl Connection {
         }
     }
 
-    fn report_usage(&mut self, take: impl FnOnce(&mut Usage) -> Vec<String>) {
-        let used = match self.takes_usage {
-            true => take(&mut self.usage),
-            false => Vec::new(),
-        };
-        if !used.is_empty() {
-            self.abort(|purpose| matches!(purpose, Purpose::Usage(_)));
+    fn report_usage(&mut self, flags: &Flags) {
+        let now = HostClock.now();
+        let (counts, held) = (flags.recorder.counts(), flags.held.as_deref());
+        let is_fresh = |held: &Held| held.freshness(now).1 == Freshness::Fresh;
+        if !self.is_on_demand {
+            if let Some((id, _)) = self
+                .usage_in_flight()
+                .filter(|(_, deadline)| *deadline <= now)
+            {
+                self.finish(id, Some(Error::timed_out("no response in time")));
+            }
+            self.reporter.tick(counts, held, now);
+        } else if held.is_some_and(is_fresh) {
+            self.reporter.flush(counts, held, now);
+        } else {
+            // During an outage, a flush without events should not wait for a report.
+            return;
         }
-        for request in self.requests().usage(&used) {
-            let endpoint = self.session.endpoint();
-            self.send(Purpose::Usage(used.clone()), endpoint, request);
+        let mut reporter = std::mem::take(&mut self.reporter);
+        if let Some((offset, request)) = reporter.next(self.requests()) {
+            let endpoint = (self.session.endpoint() + offset) % self.addresses.len();
+            let deadline = now + SEND_TIME_MAX;
+            self.send(Purpose::Usage { deadline }, endpoint, request);
         }
+        self.reporter = reporter;
+    }
+
+    fn usage_in_flight(&self) -> Option<(u32, Duration)> {
+        self.exchanges
+            .iter()
+            .find_map(|(id, exchange)| match exchange.purpose {
+                Purpose::Usage { deadline } => Some((*id, deadline)),
+                _ => None,
+            })
     }
 
     fn requests(&self) -> Requests<'_> {
@@ -349,6 +408,7 @@ impl Connection {
     }
 
     fn send(&mut self, purpose: Purpose, endpoint: usize, request: Outgoing) {
+        let request = self.origin.add_to(request);
         let address = &self.addresses[endpoint];
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let headers = request.headers.iter();
@@ -363,7 +423,11 @@ impl Connection {
             path: format!("{}{}", address.prefix, request.path),
             headers: headers.collect(),
             body: text(&request.body),
-            pooled: !matches!(purpose, Purpose::Stream(..) | Purpose::Poll(_)),
+            // A report on a connection that the node has just closed would become a gap.
+            pooled: !matches!(
+                purpose,
+                Purpose::Stream(..) | Purpose::Poll(_) | Purpose::Usage { .. }
+            ),
         });
         let exchange = Exchange {
             purpose,
@@ -378,17 +442,13 @@ impl Connection {
     }
 
     fn disconnect(&mut self) {
-        self.abort(|purpose| !matches!(purpose, Purpose::Upload(_) | Purpose::Usage(_)));
+        self.abort(|purpose| !matches!(purpose, Purpose::Upload(_) | Purpose::Usage { .. }));
     }
 
     fn abort(&mut self, which: impl Fn(&Purpose) -> bool) {
         for (id, exchange) in self.exchanges.extract_if(.., |_, e| which(&e.purpose)) {
             self.commands.push(Command::Abort { id });
-            match exchange.purpose {
-                Purpose::Usage(used) => self.usage.put_back(used),
-                Purpose::Poll(_) => self.polls += 1,
-                _ => {}
-            }
+            self.polls += u64::from(matches!(exchange.purpose, Purpose::Poll(_)));
         }
     }
 
@@ -407,8 +467,8 @@ impl Connection {
         };
         exchange.headers = headers.as_chunks().0.iter().filter_map(header).collect();
         exchange.status = StatusCode::from_u16(status).ok();
-        if is_session {
-            self.takes_usage = exchange.headers.contains_key(HEADER_USAGE);
+        if is_session && matches!(status, 200 | 304) {
+            self.reporter.learn(exchange.headers.get(HEADER_USAGE));
         }
         let is_stream = status == 200 && matches!(exchange.purpose, Purpose::Stream(..));
         let wrong = response::expect_frames(&exchange.headers).err();
@@ -508,10 +568,12 @@ impl Connection {
                     .landed_with_codes(upload, answer, HostClock.now());
                 None
             }
-            Purpose::Usage(used) => {
-                if status.is_err() {
-                    self.usage.put_back(used);
-                }
+            Purpose::Usage { .. } => {
+                self.reporter.settle(match status {
+                    Ok(_) => Delivery::Counted,
+                    Err(_) if !exchange.is_written => Delivery::NotCounted,
+                    Err(refusal) => Delivery::of_error(&refusal.error),
+                });
                 None
             }
         }

@@ -1,10 +1,11 @@
 //! What evaluations read: the current snapshot and pinned ones.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_client_core::evaluation::{Evaluation, Page, StalePolicy, Terms};
+use pennon_client_core::evaluation::{Evaluation, Getter, Page, StalePolicy, Terms};
 use pennon_client_core::exposures::{Exposures, LossLog, Queue, Queued, Recorder};
 use pennon_client_core::platform::clock::Clock;
 use pennon_client_core::snapshot::held::Held;
@@ -12,6 +13,11 @@ use pennon_evaluator::{Freshness, Subject};
 use serde_json::{Value, json};
 
 use crate::clock::{HostClock, to_ms};
+
+thread_local! {
+    /// The warning of the last evaluation, until JavaScript fetches it.
+    pub(crate) static WARNING: RefCell<String> = const { RefCell::new(String::new()) };
+}
 
 pub(crate) struct Flags {
     pub(crate) held: Option<Arc<Held>>,
@@ -26,6 +32,9 @@ pub(crate) struct Flags {
 impl Flags {
     pub(crate) fn new(policy: StalePolicy, exposures: Exposures, capacity: usize) -> Flags {
         let (recorder, queue) = Recorder::with_capacity(exposures, Arc::new(HostClock), capacity);
+        recorder
+            .counts()
+            .warn_with(|warning| WARNING.set(warning.to_owned()));
         Flags {
             held: None,
             pins: BTreeMap::new(),
@@ -65,8 +74,17 @@ impl Flags {
         Page::new(held.map(Arc::as_ref), terms)
     }
 
-    pub(crate) fn details(&self, pin: u32, flag: &str, subject: &Subject, record: bool) -> String {
-        let found = self.page(pin).evaluate(flag, subject);
+    pub(crate) fn details(
+        &self,
+        pin: u32,
+        flag: &str,
+        subject: &Subject,
+        getter: Getter,
+        record: bool,
+    ) -> String {
+        let (found, _) = self
+            .page(pin)
+            .evaluate_as(flag, subject, |value| getter.accept(value));
         if let Some((snapshot, decision)) = found.seen().filter(|_| record) {
             let now = HostClock.now();
             self.recorder.record(snapshot, decision, subject, now);

@@ -11,15 +11,15 @@ mod flags;
 mod host;
 mod messages;
 mod subject;
-mod usage;
 
 use std::cell::RefCell;
 
+use pennon_client_core::evaluation::Getter;
 use pennon_client_core::platform::clock::Clock;
 use pennon_evaluator::Subject;
 
 use crate::clock::HostClock;
-use crate::flags::Flags;
+use crate::flags::{Flags, WARNING};
 use crate::host::Host;
 
 /// Buffers that grew beyond this are freed after use.
@@ -76,13 +76,17 @@ pub extern "C" fn cache() -> usize {
 }
 
 /// Evaluates a flag on a pinned snapshot, or with `pin` 0 on the current one. Returns 0 for the caller's default, -1 for
-/// `false`, -2 for `true`, or the length of a JSON value.
+/// `false`, -2 for `true`, -3 for the default with a [`warning`], or the length of a JSON value.
 #[unsafe(no_mangle)]
-pub extern "C" fn value(len: usize, now: f64, unix: f64, pin: u32) -> isize {
+pub extern "C" fn value(len: usize, now: f64, unix: f64, pin: u32, getter: u32) -> isize {
     with_subject(len, now, unix, |flags, flag, subject, output| {
-        let evaluation = flags.page(pin).evaluate(flag, subject);
-        let Some(value) = evaluation.value() else {
-            return 0;
+        let accept = |value| Getter::numbered(getter).accept(value);
+        let (_, Some(value)) = flags.page(pin).evaluate_as(flag, subject, accept) else {
+            return if WARNING.with_borrow(String::is_empty) {
+                0
+            } else {
+                -3
+            };
         };
         match value.as_bool() {
             Some(value) => -1 - isize::from(value),
@@ -93,10 +97,26 @@ pub extern "C" fn value(len: usize, now: f64, unix: f64, pin: u32) -> isize {
 
 /// Evaluates a flag, and with `record` records an exposure in any case. Returns the length of the details.
 #[unsafe(no_mangle)]
-pub extern "C" fn details(len: usize, now: f64, unix: f64, pin: u32, record: u32) -> isize {
+pub extern "C" fn details(
+    len: usize,
+    now: f64,
+    unix: f64,
+    pin: u32,
+    getter: u32,
+    record: u32,
+) -> isize {
     with_subject(len, now, unix, |flags, flag, subject, output| {
-        write(output, &flags.details(pin, flag, subject, record != 0))
+        write(
+            output,
+            &flags.details(pin, flag, subject, Getter::numbered(getter), record != 0),
+        )
     })
+}
+
+/// Returns the length of the last evaluation's warning, or 0.
+#[unsafe(no_mangle)]
+pub extern "C" fn warning() -> isize {
+    INSTANCE.with_borrow_mut(|instance| write(&mut instance.output, &WARNING.take()))
 }
 
 /// Evaluates all flags. Returns the length of the list.

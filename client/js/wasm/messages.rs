@@ -62,6 +62,8 @@ pub(crate) enum Io {
     Upload,
     Flush,
     Close,
+    /// The process is about to end by itself. Says goodbye, but the client goes on in case it does not.
+    Leave,
     /// Gives up on the events that are left.
     Abandon,
     /// The token file has changed.
@@ -105,6 +107,8 @@ pub(crate) struct Options {
     pub(crate) application: Option<String>,
     pub(crate) token: Option<String>,
     pub(crate) client_id: String,
+    pub(crate) service: Option<String>,
+    pub(crate) host: Option<String>,
     pub(crate) staleness_max_ms: Option<f64>,
     #[serde(default)]
     pub(crate) polling: PollingMode,
@@ -163,6 +167,10 @@ pub(crate) enum Command {
     },
     Save,
     Warn {
+        message: String,
+    },
+    /// A warning that is logged even if it repeats.
+    Log {
         message: String,
     },
 }

@@ -1,6 +1,7 @@
 """The connected client and its life cycle."""
 
 import os
+import sys
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -36,6 +37,8 @@ class Client(Flags):
         token_file: str | os.PathLike[str] | None = None,
         application: str | None = None,
         client_id: str | None = None,
+        service: str | None = None,
+        host: str | None = None,
         ca_file: str | os.PathLike[str] | None = None,
         proxy: str | None = None,
         cache_file: str | os.PathLike[str] | None = None,
@@ -63,6 +66,8 @@ class Client(Flags):
             "token_file": os.path.abspath(token_file) if token_file else None,
             "application": application,
             "client_id": client_id,
+            "service": service or _default_service(),
+            "host": host,
             "ca": Path(ca_file).read_bytes() if ca_file else None,
             "proxy": proxy,
             "cache_file": os.path.abspath(cache_file) if cache_file else None,
@@ -74,6 +79,7 @@ class Client(Flags):
             "exposure_capacity": exposure_capacity,
             "fork_timeout": fork_timeout,
         }
+        self._environment = environment
         self._endpoints = len(urls)
         self._listener = Listener()
         super().__init__(_native.Flags(options, self._listener))
@@ -171,7 +177,7 @@ class Client(Flags):
         return self._native.flush(timeout)
 
     def close(self) -> None:
-        """Disconnects, writes the cache and sends the remaining events."""
+        """Disconnects, writes the cache and sends the remaining events and counts."""
         self._native.close()
         _process.unregister(self._native)
 
@@ -180,6 +186,16 @@ class Client(Flags):
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+def _default_service() -> str:
+    if name := os.environ.get("OTEL_SERVICE_NAME", "").strip():
+        return name
+    program = Path(sys.argv[0] if sys.argv else "")
+    name = program.parent.name if program.stem == "__main__" else program.stem
+    # Without a script, the argument is empty or an option such as -c.
+    is_usable = name and name.isprintable() and not name.startswith("-")
+    return name if is_usable else "python"
 
 
 def _read_text(path: Path) -> str:

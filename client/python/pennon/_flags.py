@@ -5,13 +5,16 @@ from typing import Any
 from . import _native
 from ._types import Attributes, Details, SubjectKey
 
+# `Getter` in the Rust core. Plain integers, because an enum would slow down every read.
+ANY, BOOLEAN, STRING, INTEGER, NUMBER, OBJECT = range(6)
+
 
 class Flags:
     """Evaluates flags. No subject makes a method raise.
 
     No method does IO, and only the first call after a fork waits.
     A getter returns its default if the flag is missing, has another type, or must not
-    be served while stale.
+    be served while stale. The first two are logged once per flag, and are no exposure.
     """
 
     def __init__(self, native: _native.Flags) -> None:
@@ -21,7 +24,7 @@ class Flags:
         self, flag: str, subject_key: SubjectKey = "", attributes: Attributes = None
     ) -> bool:
         """Whether a boolean flag is true for the subject."""
-        return self._native.value(flag, subject_key, attributes) is True
+        return self._native.value(flag, subject_key, attributes, BOOLEAN) is True
 
     def get_bool(
         self,
@@ -31,8 +34,8 @@ class Flags:
         *,
         default: bool,
     ) -> bool:
-        value = self._native.value(flag, subject_key, attributes)
-        return value if type(value) is bool else default
+        value = self._native.value(flag, subject_key, attributes, BOOLEAN)
+        return default if value is None else value
 
     def get_str(
         self,
@@ -42,8 +45,8 @@ class Flags:
         *,
         default: str,
     ) -> str:
-        value = self._native.value(flag, subject_key, attributes)
-        return value if type(value) is str else default
+        value = self._native.value(flag, subject_key, attributes, STRING)
+        return default if value is None else value
 
     def get_int(
         self,
@@ -53,8 +56,8 @@ class Flags:
         *,
         default: int,
     ) -> int:
-        value = self._native.value(flag, subject_key, attributes)
-        return value if type(value) is int else default
+        value = self._native.value(flag, subject_key, attributes, INTEGER)
+        return default if value is None else value
 
     def get_float(
         self,
@@ -64,8 +67,8 @@ class Flags:
         *,
         default: float,
     ) -> float:
-        value = self._native.value(flag, subject_key, attributes)
-        return float(value) if type(value) in (int, float) else default
+        value = self._native.value(flag, subject_key, attributes, NUMBER)
+        return default if value is None else float(value)
 
     def get_json(
         self,
@@ -76,19 +79,21 @@ class Flags:
         default: Any,
     ) -> Any:
         """The value of a flag of any type. Objects and lists are fresh copies."""
-        value = self._native.value(flag, subject_key, attributes)
+        value = self._native.value(flag, subject_key, attributes, ANY)
         return default if value is None else value
 
     def details(
         self, flag: str, subject_key: SubjectKey = "", attributes: Attributes = None
     ) -> Details:
         """The value with its variant, reason, version and freshness."""
-        return Details(**self._native.details(flag, subject_key, attributes, False))
+        return Details(
+            **self._native.details(flag, subject_key, attributes, ANY, False)
+        )
 
     def all_flags(
         self, subject_key: SubjectKey = "", attributes: Attributes = None
     ) -> dict[str, Details]:
-        """Every flag that is not archived, at one version. Records no exposures or usage."""
+        """Every flag that is not archived, at one version. Records no exposures."""
         found = self._native.all_flags(subject_key, attributes)
         return {flag: Details(**fields) for flag, fields in found.items()}
 
@@ -96,7 +101,7 @@ class Flags:
         self, flag: str, subject_key: SubjectKey, attributes: Attributes = None
     ) -> Details:
         """As `details`, and records an exposure even if the flag asks for none."""
-        return Details(**self._native.details(flag, subject_key, attributes, True))
+        return Details(**self._native.details(flag, subject_key, attributes, ANY, True))
 
     @property
     def version(self) -> int | None:

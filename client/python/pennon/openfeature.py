@@ -15,7 +15,8 @@ from openfeature.provider import AbstractProvider, Metadata
 from openfeature.track import TrackingEventDetails
 
 from ._client import Client
-from ._types import Change, Status
+from ._flags import BOOLEAN, INTEGER, NUMBER, OBJECT, STRING
+from ._types import Change, Details, Status
 
 REASONS = {
     "TARGET_MATCH": Reason.TARGETING_MATCH,
@@ -134,10 +135,14 @@ class PennonProvider(AbstractProvider):
         flag: str,
         default: Any,
         context: EvaluationContext | None,
+        getter: int,
         *types: type,
     ) -> FlagResolutionDetails[Any]:
         context = context or EvaluationContext()
-        found = self._client.details(flag, _key_of(context), context.attributes)
+        key, attributes = _key_of(context), context.attributes
+        found = Details(
+            **self._client._native.details(flag, key, attributes, getter, False)
+        )
         error = ERRORS.get(found.reason)
         if found.value is not None and type(found.value) not in types:
             error = ErrorCode.TYPE_MISMATCH
@@ -150,6 +155,8 @@ class PennonProvider(AbstractProvider):
             value = float(value)
         reason = REASONS.get(found.reason, Reason.DEFAULT)
         metadata: dict[str, str | int | None] = {
+            "version": str(found.config_version),
+            "flagSetId": self._client._environment,
             "config_version": found.config_version,
             "experiment": found.experiment,
             "detail": found.detail,
@@ -167,7 +174,7 @@ class PennonProvider(AbstractProvider):
         default_value: bool,
         evaluation_context: EvaluationContext | None = None,
     ) -> FlagResolutionDetails[bool]:
-        return self._resolve(flag_key, default_value, evaluation_context, bool)
+        return self._resolve(flag_key, default_value, evaluation_context, BOOLEAN, bool)
 
     def resolve_string_details(
         self,
@@ -175,7 +182,7 @@ class PennonProvider(AbstractProvider):
         default_value: str,
         evaluation_context: EvaluationContext | None = None,
     ) -> FlagResolutionDetails[str]:
-        return self._resolve(flag_key, default_value, evaluation_context, str)
+        return self._resolve(flag_key, default_value, evaluation_context, STRING, str)
 
     def resolve_integer_details(
         self,
@@ -183,7 +190,7 @@ class PennonProvider(AbstractProvider):
         default_value: int,
         evaluation_context: EvaluationContext | None = None,
     ) -> FlagResolutionDetails[int]:
-        return self._resolve(flag_key, default_value, evaluation_context, int)
+        return self._resolve(flag_key, default_value, evaluation_context, INTEGER, int)
 
     def resolve_float_details(
         self,
@@ -191,7 +198,9 @@ class PennonProvider(AbstractProvider):
         default_value: float,
         evaluation_context: EvaluationContext | None = None,
     ) -> FlagResolutionDetails[float]:
-        return self._resolve(flag_key, default_value, evaluation_context, int, float)
+        return self._resolve(
+            flag_key, default_value, evaluation_context, NUMBER, int, float
+        )
 
     def resolve_object_details(
         self,
@@ -199,4 +208,6 @@ class PennonProvider(AbstractProvider):
         default_value: Any,
         evaluation_context: EvaluationContext | None = None,
     ) -> FlagResolutionDetails[Any]:
-        return self._resolve(flag_key, default_value, evaluation_context, dict, list)
+        return self._resolve(
+            flag_key, default_value, evaluation_context, OBJECT, dict, list
+        )

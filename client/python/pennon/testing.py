@@ -36,6 +36,7 @@ class TestClient(Client):
     ) -> None:
         self._test = _native.TestFlags(stale_policy)
         Flags.__init__(self, self._test.flags())
+        self._environment = "test"
         self._endpoints = 1
         self._flushed_drops = 0
         self._listener = Listener()

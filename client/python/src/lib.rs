@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use pennon_client::testing::TestClient;
 use pennon_client::{Client, Page, Pinned};
+use pennon_client_core::evaluation::Getter;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PySet, PyString};
@@ -83,13 +84,23 @@ impl Flags {
         flag: &Bound<'py, PyAny>,
         key: &Bound<'py, PyAny>,
         attributes: &Bound<'py, PyAny>,
+        getter: u32,
     ) -> PyResult<Bound<'py, PyAny>> {
         let py = flag.py();
-        with_subject(flag, key, attributes, &self.reported, |flag, subject| {
+        let getter = Getter::numbered(getter);
+        let value = with_subject(flag, key, attributes, &self.reported, |flag, subject| {
             self.read(py, |page| {
-                results::value(py, page.evaluate(flag, subject).value())
+                results::value(
+                    py,
+                    page.evaluate_as(flag, subject, |value| getter.accept(value))
+                        .1,
+                )
             })
-        })?
+        })??;
+        if value.is_none() {
+            log::after_evaluation(py)?;
+        }
+        Ok(value)
     }
 
     fn details<'py>(
@@ -97,18 +108,22 @@ impl Flags {
         flag: &Bound<'py, PyAny>,
         key: &Bound<'py, PyAny>,
         attributes: &Bound<'py, PyAny>,
+        getter: u32,
         record: bool,
     ) -> PyResult<Bound<'py, PyDict>> {
         let py = flag.py();
-        with_subject(flag, key, attributes, &self.reported, |flag, subject| {
+        let getter = Getter::numbered(getter);
+        let details = with_subject(flag, key, attributes, &self.reported, |flag, subject| {
             self.read(py, |page| {
-                let evaluation = page.evaluate(flag, subject);
+                let (evaluation, _) = page.evaluate_as(flag, subject, |value| getter.accept(value));
                 if record {
                     self.with_client(py, |client| client.record_exposure(&evaluation, subject));
                 }
                 results::details(py, &evaluation)
             })
-        })?
+        })?;
+        log::after_evaluation(py)?;
+        details
     }
 
     fn all_flags<'py>(

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use pennon_client::CacheFault;
+use pyo3::prelude::*;
 use tokio::sync::Notify;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, span};
@@ -14,6 +15,8 @@ const WARNINGS_MAX: usize = 256;
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Log>>> = const { RefCell::new(None) };
+    /// Waits until the evaluation has ended, because a log handler could change the subject that it borrows.
+    static OF_EVALUATION: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 /// The warnings of one task.
@@ -47,6 +50,15 @@ impl Log {
     }
 }
 
+/// Logs the warning of this thread's last evaluation, if it gave one.
+pub(crate) fn after_evaluation(py: Python<'_>) -> PyResult<()> {
+    if let Some(warning) = OF_EVALUATION.take() {
+        let logger = py.import("pennon._listener")?.getattr("logger")?;
+        logger.call_method1("warning", ("%s", warning))?;
+    }
+    Ok(())
+}
+
 /// The subscriber is global to this library only, which has its own copy of `tracing`.
 pub(crate) fn install() {
     // It is set already if the module was imported before.
@@ -67,7 +79,9 @@ impl tracing::Subscriber for Collector {
         if warning.is_repeated || warning.is_cache_in_use {
             return;
         }
-        if let Some(log) = CURRENT.with_borrow(Clone::clone) {
+        if event.metadata().target() == "pennon_client::evaluation" {
+            OF_EVALUATION.set(Some(warning.message));
+        } else if let Some(log) = CURRENT.with_borrow(Clone::clone) {
             log.add(warning.message);
         }
     }

@@ -16,6 +16,8 @@ pub(crate) struct Options {
     token_file: Option<PathBuf>,
     application: Option<String>,
     client_id: Option<String>,
+    service: String,
+    host: Option<String>,
     ca: Option<Vec<u8>>,
     proxy: Option<String>,
     cache_file: Option<PathBuf>,
@@ -42,6 +44,8 @@ impl Options {
         ];
         let mut builder = Client::builder(&self.urls)
             .environment(&self.environment)
+            .language("python")
+            .service(&self.service)
             .stale_policy(stale_policy(&self.stale_policy)?)
             .polling(choose("polling", &self.polling, &polling)?)
             .exposures(choose("exposures", &self.exposures, &exposures)?);
@@ -54,7 +58,7 @@ impl Options {
         }
         optional!(
             token => token, token_file => token_file, application => application, client_id => client_id,
-            ca => root_certificate, proxy => proxy, cache_file => cache_file, bootstrap => bootstrap
+            host => host, ca => root_certificate, proxy => proxy, cache_file => cache_file, bootstrap => bootstrap
         );
         if let Some(capacity) = self.exposure_capacity {
             // The builder rejects zero, and names the range.

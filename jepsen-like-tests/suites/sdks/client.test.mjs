@@ -81,7 +81,8 @@ test('the test client, typed getters and pins', async () => {
   globalThis.gc();
   await setImmediate();
   assert.deepEqual([pinned.isEnabled('on', 'ada'), flags.pin().isEnabled('on', 'ada'), flags.isEnabled('on', 42)], [true, false, true]);
-  assert.deepEqual([changes, warnings.length], [[['on']], 2]);
+  assert.deepEqual([changes, warnings.length], [[['on']], 3]);
+  assert.match(warnings[0], /flag "s" has a value of another type/);
   assert.deepEqual(flags.exposures.map((one) => one.subjectKey), ['ada', '42']);
   flags.track('revenue', 'ada', 2);
   flags.track('revenue', 'ada', NaN);

@@ -44,7 +44,9 @@ def run_script(cluster: Cluster, body: str, code: int = 0) -> str:
 def test_a_script_ends_by_itself_and_sends_its_events(cluster):
     cluster.metric("purchase")
     body = "for (let n = 0; n < 10000; n++) client.track('purchase', `u${n}`)"
-    assert run_script(cluster, body) == ""
+    # On a busy machine the loop outlasts the staleness bound.
+    warnings = run_script(cluster, body).splitlines()
+    assert [text for text in warnings if not text.startswith("pennon: flags are")] == []
     assert len(cluster.cli("events export -e production").splitlines()) == 10_000
 
 

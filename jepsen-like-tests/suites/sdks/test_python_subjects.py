@@ -82,7 +82,7 @@ def test_key_vectors(vector, caplog):
     "vector", VECTORS["attributes"], ids=lambda vector: vector["why"]
 )
 def test_attribute_vectors(vector, caplog):
-    flags, attributes = TestClient(), native(vector["value"])
+    flags, attributes = TestClient({"a": True}), native(vector["value"])
     for _ in range(2):
         flags.details("a", "u", attributes)
     logged = sorted(message.split("'")[1] for message in caplog.messages)

@@ -1,0 +1,225 @@
+"""Counts, warnings and goodbyes of the Python and JavaScript clients, against a mock node that serves the kit."""
+
+import json
+import os
+import sys
+import threading
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+
+import pennon
+import pytest
+from openfeature.evaluation_context import EvaluationContext
+from pennon.openfeature import PennonProvider
+from pennon.testing import TestClient
+from rig.processes import ROOT, WORK, run
+
+KIT_FILE = ROOT / "client/conformance/usage.json"
+KIT = json.loads(KIT_FILE.read_text())
+GETTERS = {
+    "boolean": "get_bool",
+    "string": "get_str",
+    "integer": "get_int",
+    "number": "get_float",
+    "json": "get_json",
+}
+RESOLVERS = {
+    "boolean": "resolve_boolean_details",
+    "string": "resolve_string_details",
+    "integer": "resolve_integer_details",
+    "number": "resolve_float_details",
+}
+
+
+class Node(ThreadingHTTPServer):
+    """Keeps what clients send, by the first segment of the path."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.reports: dict[str, list[Any]] = defaultdict(list)
+        self.exposures: dict[str, list[Any]] = defaultdict(list)
+
+
+class Handler(BaseHTTPRequestHandler):
+    server: Node
+
+    def do_GET(self) -> None:
+        self.respond(KIT["snapshot"])
+
+    def do_POST(self) -> None:
+        name = self.path.split("/")[1]
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        if self.path.endswith("/usage"):
+            self.server.reports[name].append(body | {"headers": self.headers})
+        events = body.get("events", [])
+        self.server.exposures[name] += events
+        self.respond(
+            {"results": [{"id": e["id"], "outcome": "accepted"} for e in events]}
+        )
+
+    def respond(self, document: object) -> None:
+        body = json.dumps(document).encode()
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Pennon-Usage", "2")
+        self.send_header("Pennon-Cluster", "A")
+        self.send_header("Pennon-Staleness-Ms", "0")
+        self.send_header("Pennon-Staleness-Bound-Ms", "600000")
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@pytest.fixture
+def node() -> Iterator[Node]:
+    with Node() as node:
+        threading.Thread(target=node.serve_forever).start()
+        yield node
+        node.shutdown()
+
+
+def totals(*reports: Any) -> Counter[tuple[str, str, str | None]]:
+    found: Counter[tuple[str, str, str | None]] = Counter()
+    for entry in (entry for report in reports for entry in report["counts"]):
+        found[entry["flag"], entry["result"], entry.get("name")] += entry["count"]
+    return found
+
+
+def check_case(node: Node, n: int, warnings: list[str]) -> None:
+    case = KIT["cases"][n]
+    fields = ("flag", "variant", "subject_key")
+    exposures = [{name: e[name] for name in fields} for e in node.exposures[str(n)]]
+    assert totals(*node.reports[str(n)]) == totals(case), case["why"]
+    assert exposures == case["exposures"], case["why"]
+    assert [text.split('"')[1] for text in warnings] == case["logged"], case["why"]
+
+
+def check_metadata(found: list[Any]) -> None:
+    for case, metadata in zip(KIT["provider"], found, strict=True):
+        assert case["metadata"].items() <= metadata.items()
+
+
+def perform(client: pennon.Client, read: Any, uses_provider: bool) -> Any:
+    flag, getter = read["flag"], read["getter"]
+    subject = (read.get("key", "ada"), read.get("attributes", {}))
+    if uses_provider and getter in RESOLVERS:
+        resolve = getattr(PennonProvider(client), RESOLVERS[getter])
+        return resolve(flag, None, EvaluationContext(*subject))
+    if getter in GETTERS:
+        return getattr(client, GETTERS[getter])(flag, *subject, default=None)
+    if getter == "all":
+        return client.all_flags(*subject)
+    return (client.record_exposure if getter == "record" else client.details)(
+        flag, *subject
+    )
+
+
+def open_client(node: Node, name: object) -> pennon.Client:
+    return pennon.Client(f"{node.url}/{name}", environment="production", polling="only")
+
+
+@pytest.mark.parametrize("uses_provider", [False, True])
+def test_python_follows_the_kit(
+    node: Node, caplog: pytest.LogCaptureFixture, uses_provider: bool
+) -> None:
+    for n, case in enumerate(KIT["cases"]):
+        caplog.clear()
+        with open_client(node, n) as client:
+            for read in case["reads"]:
+                for _ in range(read["times"]):
+                    perform(client, read, uses_provider)
+        check_case(node, n, caplog.messages)
+
+
+def test_the_python_provider_sets_metadata(node: Node) -> None:
+    with open_client(node, "provider") as client:
+        check_metadata(
+            [perform(client, read, True).flag_metadata for read in KIT["provider"]]
+        )
+
+
+def test_the_python_test_client_warns_and_exposes_no_wrong_type(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    client = TestClient()
+    client.set("layout", "grid", track=True)
+    assert not client.is_enabled("layout", "ada")
+    assert (client.exposures, len(caplog.messages)) == ([], 1)
+
+
+@pytest.mark.parametrize("runtime", ["node", "provider", "edge"])
+def test_javascript_follows_the_kit(node: Node, runtime: str) -> None:
+    command = ["node", WORK / "sdks/usage.mjs", KIT_FILE, node.url, runtime]
+    found = json.loads(run(*command, timeout=300).stdout)
+    for n, warnings in enumerate(found["warnings"]):
+        check_case(node, n, warnings)
+    if runtime == "provider":
+        check_metadata(found["metadata"])
+
+
+def run_python(node: Node, body: str) -> None:
+    script = f"""
+import os, pennon
+client = pennon.Client("{node.url}/app", environment="production", polling="only", host="web 1")
+{body}"""
+    run(sys.executable, "-c", script, env=os.environ | {"OTEL_SERVICE_NAME": "shop"})
+
+
+def run_javascript(node: Node, body: str) -> None:
+    options = "{ environment: 'production', polling: 'only', host: 'web 1' }"
+    script = f"require('pennon').Client.connect('{node.url}/app', {options}).then((client) => {{ {body} }})"
+    run("node", "-e", script, env=os.environ | {"OTEL_SERVICE_NAME": "shop"}, cwd=WORK)
+
+
+def by_instance(node: Node) -> list[tuple[int, int]]:
+    """The reads and goodbyes of each instance."""
+    instances = defaultdict(list)
+    for report in node.reports["app"]:
+        instances[report["headers"]["Pennon-Client-Instance"]].append(report)
+    return sorted(
+        (totals(*reports).total(), sum(report["closing"] for report in reports))
+        for reports in instances.values()
+    )
+
+
+@pytest.mark.parametrize("language", ["python", "javascript"])
+def test_a_process_that_ends_by_itself_says_goodbye(node: Node, language: str) -> None:
+    if language == "python":
+        run_python(node, "client.is_enabled('switch', 'ada')")
+    else:
+        run_javascript(node, "client.isEnabled('switch', 'ada')")
+    assert by_instance(node) == [(1, 1)]
+    headers = node.reports["app"][-1]["headers"]
+    assert headers["User-Agent"].startswith(f"pennon-{language}/0.")
+    assert (headers["Pennon-Service"], headers["Pennon-Host"]) == ("shop", "web%201")
+
+
+def test_a_forked_child_reports_only_for_itself(node: Node) -> None:
+    body = """
+for _ in range(5):
+    client.is_enabled("switch", "ada")
+for reads in (0, 2):
+    if os.fork() == 0:
+        for _ in range(reads):
+            client.is_enabled("switch", "ada")
+        raise SystemExit
+    os.wait()
+"""
+    run_python(node, body)
+    assert by_instance(node) == [(2, 1), (5, 1)]
+
+
+def test_node_js_becomes_a_new_instance_if_it_goes_on_after_its_goodbye(
+    node: Node,
+) -> None:
+    body = """
+        const read = () => client.isEnabled('switch', 'ada');
+        read();
+        process.once('beforeExit', () => setTimeout(() => { read(); read(); setTimeout(() => {}, 3000); }, 3000));"""
+    run_javascript(node, body)
+    assert by_instance(node) == [(1, 1), (2, 1)]

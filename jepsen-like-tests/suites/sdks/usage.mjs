@@ -1,0 +1,42 @@
+// Makes the reads of the kit's usage.json for test_usage_kit.py, and prints the warnings and the provider's metadata.
+
+import { readFileSync } from 'node:fs';
+import { Client } from 'pennon';
+import { EdgeClient } from 'pennon/edge';
+import { PennonProvider } from 'pennon/openfeature';
+
+const [file, url, runtime] = process.argv.slice(2);
+const kit = JSON.parse(readFileSync(file, 'utf8'));
+const GETTERS = {
+  boolean: 'getBoolean', string: 'getString', integer: 'getBigInt', number: 'getNumber', json: 'getJson', details: 'details', record: 'recordExposure',
+};
+const RESOLVERS = { boolean: 'resolveBooleanEvaluation', string: 'resolveStringEvaluation', number: 'resolveNumberEvaluation' };
+
+async function open(name, warnings) {
+  const options = { environment: 'production', logger: { warn: (text) => warnings.push(text) } };
+  if (runtime !== 'edge') return Client.connect(`${url}/${name}`, { ...options, polling: 'only' });
+  const client = new EdgeClient(`${url}/${name}`, { ...options, pollTimeoutMs: 60_000 });
+  await client.refresh();
+  return client;
+}
+
+function perform(client, { flag, getter, key, attributes }) {
+  if (getter === 'all') return client.allFlags(key, attributes);
+  if (runtime !== 'provider' || !RESOLVERS[getter]) return client[GETTERS[getter]](flag, key, attributes);
+  return new PennonProvider(client)[RESOLVERS[getter]](flag, undefined, { targetingKey: key, ...attributes });
+}
+
+const warnings = [];
+for (const [n, { reads }] of kit.cases.entries()) {
+  warnings.push([]);
+  const client = await open(n, warnings[n]);
+  for (const read of reads) for (let i = 0; i < read.times; i++) await perform(client, read);
+  await (runtime === 'edge' ? client.flush(60_000) : client.close());
+}
+
+const metadata = [];
+if (runtime === 'provider') {
+  const client = await open('provider', []);
+  for (const read of kit.provider) metadata.push((await perform(client, { ...read, key: 'ada' })).flagMetadata);
+}
+console.log(JSON.stringify({ warnings, metadata }));
