@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use arc_swap::Guard;
 use pennon_evaluator::{
-    Decision, Detail, Freshness, OnStale, Snapshot, Subject, ValueRef, ValueType, Version,
+    Decision, Detail, FirstFault, Freshness, OnStale, Snapshot, Subject, ValueRef, ValueType,
+    Version,
 };
 use serde::de::DeserializeOwned;
 
@@ -107,6 +108,12 @@ impl Getter {
 #[derive(Clone, Debug)]
 pub struct Evaluation<'a> {
     held: HeldRef<'a>,
+    outcome: Outcome,
+}
+
+/// The part of an [`Evaluation`] without a destructor, which the compiler removes from a getter that ignores it.
+#[derive(Clone, Copy, Debug)]
+struct Outcome {
     decision: Decision,
     /// When it was decided, at the latest.
     at: Duration,
@@ -150,16 +157,10 @@ impl Evaluation<'static> {
         flag: &str,
         subject: &Subject,
     ) -> Evaluation<'static> {
-        let made = Page::new(held.as_deref(), terms).evaluate(flag, subject);
-        let (decision, at) = (made.decision, made.at);
-        let (freshness, reason) = (made.freshness, made.reason);
+        let (outcome, _) = Page::new(held.as_deref(), terms).read(flag, subject, Some);
         Evaluation {
             held: HeldRef::Guarded(held),
-            decision,
-            at,
-            freshness,
-            reason,
-            is_wrong_type: false,
+            outcome,
         }
     }
 
@@ -185,24 +186,20 @@ impl Evaluation<'_> {
     fn keeping(self, held: Guard<Option<Arc<Held>>>) -> Evaluation<'static> {
         Evaluation {
             held: HeldRef::Guarded(held),
-            decision: self.decision,
-            at: self.at,
-            freshness: self.freshness,
-            reason: self.reason,
-            is_wrong_type: self.is_wrong_type,
+            outcome: self.outcome,
         }
     }
 
     /// The answer of the flag, even if the caller's default is served.
     fn answer(&self) -> Option<pennon_evaluator::Evaluation<'_>> {
         let held = self.held.get()?;
-        Some(held.snapshot.answer(self.decision)) // I7
+        Some(held.snapshot.answer(self.outcome.decision)) // I7
     }
 
     /// The state, if what was decided on it is what is served.
     #[inline]
     fn served_by(&self) -> Option<&Snapshot> {
-        match self.reason {
+        match self.outcome.reason {
             Reason::Decided(_) => self.held.get().map(|held| &held.snapshot),
             Reason::NotReady | Reason::Stale => None,
         }
@@ -210,19 +207,19 @@ impl Evaluation<'_> {
 
     /// The answer of the flag, if that is what is served.
     fn served(&self) -> Option<pennon_evaluator::Evaluation<'_>> {
-        Some(self.served_by()?.answer(self.decision)) // I7
+        Some(self.served_by()?.answer(self.outcome.decision)) // I7
     }
 
     /// Returns the name of the variant served; none when the caller's default holds.
     #[inline]
     pub fn variant(&self) -> Option<&str> {
-        self.served_by()?.variant_of(self.decision)
+        self.served_by()?.variant_of(self.outcome.decision)
     }
 
     /// Returns the value served; none when the caller's default holds.
     #[inline]
     pub fn value(&self) -> Option<ValueRef<'_>> {
-        self.served_by()?.value_of(self.decision)
+        self.served_by()?.value_of(self.outcome.decision)
     }
 
     /// Returns the id of the rule that decided, if one did.
@@ -239,16 +236,18 @@ impl Evaluation<'_> {
     /// says `track`, and what was decided is served. Unless told otherwise, the client has recorded it.
     /// It says nothing of the experiments of prerequisites, which are recorded too.
     pub fn exposure_due(&self) -> bool {
-        !self.is_wrong_type && self.served().is_some_and(|answer| answer.exposure_due)
+        !self.outcome.is_wrong_type && self.served().is_some_and(|answer| answer.exposure_due)
     }
 
     /// The state and what was decided on it, unless staleness or an error gave the caller's default.
     #[doc(hidden)]
     pub fn seen(&self) -> Option<(&Snapshot, Decision)> {
-        if self.is_wrong_type || self.decision.reason() == pennon_evaluator::Reason::FlagNotFound {
+        if self.outcome.is_wrong_type
+            || self.outcome.decision.reason() == pennon_evaluator::Reason::FlagNotFound
+        {
             return None;
         }
-        Some((self.served_by()?, self.decision))
+        Some((self.served_by()?, self.outcome.decision))
     }
 
     /// Says whether the flag is known and its policy enabled. It says nothing of the value.
@@ -259,7 +258,7 @@ impl Evaluation<'_> {
     /// Returns how the answer came about.
     #[inline]
     pub fn reason(&self) -> Reason {
-        self.reason
+        self.outcome.reason
     }
 
     /// Returns what else there is to say.
@@ -288,13 +287,13 @@ impl Evaluation<'_> {
     /// snapshot, and when nothing is known about its age (from a cache). Up to
     /// [`CLOCK_ERROR_MAX`](crate::platform::clock::CLOCK_ERROR_MAX) of it is for the clock.
     pub fn age(&self) -> Option<Duration> {
-        self.held.get()?.age_max(self.at)
+        self.held.get()?.age_max(self.outcome.at)
     }
 
     /// Says whether that is within the staleness bound.
     #[inline]
     pub fn freshness(&self) -> Freshness {
-        self.freshness
+        self.outcome.freshness
     }
 }
 
@@ -325,8 +324,7 @@ impl<'a> Page<'a> {
         self.evaluate_as(flag, subject, Some).0
     }
 
-    /// Every read of one flag comes here. `convert` gives `None` for a value of the wrong type, and it runs first,
-    /// because a value that the caller does not get is no exposure.
+    /// As [`Page::evaluate`], for a getter. `convert` gives `None` for a value of the wrong type.
     #[doc(hidden)]
     #[inline(always)]
     pub fn evaluate_as<T>(
@@ -335,9 +333,33 @@ impl<'a> Page<'a> {
         subject: &Subject,
         convert: impl FnOnce(ValueRef<'a>) -> Option<T>,
     ) -> (Evaluation<'a>, Option<T>) {
+        let (outcome, value) = self.read(flag, subject, convert);
+        let held = HeldRef::Borrowed(self.held);
+        (Evaluation { held, outcome }, value)
+    }
+
+    /// Only the value of [`Page::evaluate_as`], which is faster.
+    #[doc(hidden)]
+    #[inline(always)]
+    pub fn value_as<T>(
+        &self,
+        flag: &str,
+        subject: &Subject,
+        convert: impl FnOnce(ValueRef<'a>) -> Option<T>,
+    ) -> Option<T> {
+        self.read(flag, subject, convert).1
+    }
+
+    /// Every read of one flag comes here. `convert` runs first, because a value that the caller does not get is no exposure.
+    #[inline(always)]
+    fn read<T>(
+        &self,
+        flag: &str,
+        subject: &Subject,
+        convert: impl FnOnce(ValueRef<'a>) -> Option<T>,
+    ) -> (Outcome, Option<T>) {
         let counts = self.terms.exposures.counts();
-        let mut evaluation = Evaluation {
-            held: HeldRef::Borrowed(self.held),
+        let mut outcome = Outcome {
             decision: Decision::NOT_FOUND,
             at: Duration::ZERO,
             freshness: Freshness::Stale,
@@ -346,19 +368,20 @@ impl<'a> Page<'a> {
         };
         let Some(held) = self.held else {
             counts.read_without_snapshot(flag);
-            return (evaluation, None);
+            return (outcome, None);
         };
         let snapshot = &held.snapshot;
-        (evaluation.at, evaluation.freshness) = held.judge_by(self.terms.clock); // I5
-        let (decision, fault) =
-            snapshot.decide_with_fault(flag, subject, &|| self.terms.clock.unix_ms());
-        evaluation.decision = decision;
-        if self.gives_default(held, decision, evaluation.freshness) {
-            evaluation.reason = Reason::Stale;
-            counts.read(snapshot, flag, decision, ReadResult::Default);
-            return (evaluation, None);
+        (outcome.at, outcome.freshness) = held.judge_by(self.terms.clock); // I5
+        let mut fault = FirstFault::default();
+        let clock = || self.terms.clock.unix_ms();
+        let (decision, hash) = snapshot.decide_for_counting(flag, subject, &clock, &mut fault);
+        outcome.decision = decision;
+        if self.gives_default(held, decision, outcome.freshness) {
+            outcome.reason = Reason::Stale;
+            counts.read(snapshot, flag, hash, decision, ReadResult::Default);
+            return (outcome, None);
         }
-        evaluation.reason = Reason::Decided(decision.reason());
+        outcome.reason = Reason::Decided(decision.reason());
 
         let (result, value) = match snapshot.value_of(decision).map(convert) {
             Some(Some(value)) => (ReadResult::Variant, Some(value)),
@@ -368,17 +391,15 @@ impl<'a> Page<'a> {
             }
             None => (ReadResult::Default, None),
         };
-        evaluation.is_wrong_type = result == ReadResult::WrongType;
-        if decision.any_exposure_due() && !evaluation.is_wrong_type {
+        outcome.is_wrong_type = result == ReadResult::WrongType;
+        if decision.any_exposure_due() && !outcome.is_wrong_type {
             self.terms
                 .exposures
-                .due(snapshot, decision, subject, evaluation.at);
+                .due(snapshot, decision, subject, outcome.at);
         }
-        counts.read(snapshot, flag, decision, result);
-        if let Some(fault) = fault {
-            counts.attribute(snapshot, decision, fault);
-        }
-        (evaluation, value)
+        counts.read(snapshot, flag, hash, decision, result);
+        counts.attribute(snapshot, hash, decision, &fault);
+        (outcome, value)
     }
 
     /// As `Client::all_flags`, in the order of the keys and borrowing the state.
@@ -399,19 +420,21 @@ impl<'a> Page<'a> {
                     true => Reason::Stale,
                     false => Reason::Decided(decision.reason()),
                 };
-                let evaluation = Evaluation {
-                    held: HeldRef::Borrowed(Some(held)),
+                let outcome = Outcome {
                     decision,
                     at,
                     freshness,
                     reason,
                     is_wrong_type: false,
                 };
-                (flag, evaluation)
+                let held = HeldRef::Borrowed(Some(held));
+                (flag, Evaluation { held, outcome })
             })
         });
         // Of the flags in a snapshot, only archived ones are not found.
-        flags.filter(|(_, found)| found.decision.reason() != pennon_evaluator::Reason::FlagNotFound)
+        flags.filter(|(_, found)| {
+            found.outcome.decision.reason() != pennon_evaluator::Reason::FlagNotFound
+        })
     }
 
     /// As `Client::is_enabled`.
@@ -423,33 +446,33 @@ impl<'a> Page<'a> {
     /// As `Client::bool`.
     #[inline]
     pub fn bool(&self, flag: &str, subject: &Subject, default: bool) -> bool {
-        let value = self.evaluate_as(flag, subject, ValueRef::as_bool).1;
+        let value = self.value_as(flag, subject, ValueRef::as_bool);
         value.unwrap_or(default)
     }
 
     /// As `Client::number`.
     pub fn number(&self, flag: &str, subject: &Subject, default: f64) -> f64 {
-        let value = self.evaluate_as(flag, subject, ValueRef::as_f64).1;
+        let value = self.value_as(flag, subject, ValueRef::as_f64);
         value.unwrap_or(default)
     }
 
     /// As `Client::integer`.
     pub fn integer(&self, flag: &str, subject: &Subject, default: i64) -> i64 {
-        let value = self.evaluate_as(flag, subject, ValueRef::as_i64).1;
+        let value = self.value_as(flag, subject, ValueRef::as_i64);
         value.unwrap_or(default)
     }
 
     /// Returns the value of a string flag, or the default when there is none. Allocates nothing,
     /// unlike `Client::string`.
     pub fn str(&self, flag: &str, subject: &Subject, default: &'a str) -> &'a str {
-        let value = self.evaluate_as(flag, subject, ValueRef::as_str).1;
+        let value = self.value_as(flag, subject, ValueRef::as_str);
         value.unwrap_or(default)
     }
 
     /// As `Client::value`.
     pub fn value<T: DeserializeOwned>(&self, flag: &str, subject: &Subject, default: T) -> T {
         let parse = |value: ValueRef<'_>| serde_json::from_str(value.as_json()).ok();
-        self.evaluate_as(flag, subject, parse).1.unwrap_or(default)
+        self.value_as(flag, subject, parse).unwrap_or(default)
     }
 
     /// Returns the version; none before the first snapshot.

@@ -81,7 +81,7 @@ pub extern "C" fn cache() -> usize {
 pub extern "C" fn value(len: usize, now: f64, unix: f64, pin: u32, getter: u32) -> isize {
     with_subject(len, now, unix, |flags, flag, subject, output| {
         let accept = |value| Getter::numbered(getter).accept(value);
-        let (_, Some(value)) = flags.page(pin).evaluate_as(flag, subject, accept) else {
+        let Some(value) = flags.page(pin).value_as(flag, subject, accept) else {
             return if WARNING.with_borrow(String::is_empty) {
                 0
             } else {

@@ -92,8 +92,7 @@ impl Flags {
             self.read(py, |page| {
                 results::value(
                     py,
-                    page.evaluate_as(flag, subject, |value| getter.accept(value))
-                        .1,
+                    page.value_as(flag, subject, |value| getter.accept(value)),
                 )
             })
         })??;

@@ -447,7 +447,12 @@ impl<'a, T: Trace> Decider<'a, T> {
 
     #[inline(always)]
     fn fault(&mut self, operand: Operand, is_missing: bool, frame: &Frame<'a>) {
+        let name = match operand {
+            Operand::SubjectKey => None,
+            Operand::Attribute(number) => frame.operands.get(number as usize),
+        };
         self.trace.operand_fault(OperandFault {
+            name_hash: name.map_or(0, |name| name.hash),
             slot: frame.slot,
             operand,
             is_missing,

@@ -19,9 +19,6 @@ pub struct AttributeFault<'a> {
     pub name: &'a str,
     /// Whether the subject lacks it. Otherwise it has the wrong type.
     pub is_missing: bool,
-    /// Identifies the name within this process.
-    #[doc(hidden)]
-    pub name_hash: u64,
 }
 
 /// An [`AttributeFault`] before its name is looked up.
@@ -30,10 +27,23 @@ pub(crate) struct OperandFault {
     /// The flag or segment that names the operand.
     pub(crate) slot: u32,
     pub(crate) operand: Operand,
+    pub(crate) name_hash: u64,
     pub(crate) is_missing: bool,
 }
 
-struct FirstFault(Option<OperandFault>);
+/// Receives the first fault of an evaluation. Counting needs its name only once, so that is looked up separately.
+#[doc(hidden)]
+#[derive(Clone, Copy, Default)]
+pub struct FirstFault(Option<OperandFault>);
+
+impl FirstFault {
+    /// Identifies the attribute and its problem within this process.
+    #[inline]
+    pub fn hash(&self) -> Option<u64> {
+        self.0
+            .map(|fault| fault.name_hash ^ u64::from(fault.is_missing))
+    }
+}
 
 impl Trace for FirstFault {
     #[inline(always)]
@@ -46,58 +56,71 @@ impl Snapshot {
     /// As [`Snapshot::decide_with_clock`], and returns the first attribute in evaluation order that was missing or had the
     /// wrong type, also in a segment or prerequisite. `exists` and `if_missing` miss nothing. It counts nothing, and does
     /// not mark the flag as used.
-    #[inline]
     pub fn decide_with_fault(
         &self,
         flag: &str,
         subject: &Subject,
         clock: &dyn Fn() -> Option<u64>,
     ) -> (Decision, Option<AttributeFault<'_>>) {
+        let mut first = FirstFault::default();
+        let (decision, _) = self.decide_for_counting(flag, subject, clock, &mut first);
+        (decision, self.name_fault(&first))
+    }
+
+    /// Also returns a hash of the key and the names of the variants, if the snapshot knows the key. Together with
+    /// [`Decision::variant_index`], it identifies a variant in every snapshot of this process.
+    #[doc(hidden)]
+    #[inline(always)]
+    pub fn decide_for_counting(
+        &self,
+        flag: &str,
+        subject: &Subject,
+        clock: &dyn Fn() -> Option<u64>,
+        first: &mut FirstFault,
+    ) -> (Decision, Option<u64>) {
         let Some((number, slot)) = self.table.flag_slot(flag) else {
             return (Decision::NOT_FOUND, None);
         };
         if let Some(decision) = slot.constant() {
-            return (decision, None);
+            return (decision, Some(slot.names_hash));
         }
-        let Some(found) = slot.found(number) else {
-            return (Decision::NOT_FOUND, None);
-        };
-        let mut first = FirstFault(None);
-        let decision = decide(&self.table, &found, subject, clock, &mut first);
-        (decision, first.0.and_then(|fault| self.name_fault(fault)))
+        match slot.found(number) {
+            Some(found) => (
+                decide(&self.table, &found, subject, clock, first),
+                Some(slot.names_hash),
+            ),
+            None => (Decision::NOT_FOUND, None),
+        }
     }
 
-    fn name_fault(&self, fault: OperandFault) -> Option<AttributeFault<'_>> {
+    /// Names the fault of an evaluation on this snapshot.
+    #[doc(hidden)]
+    pub fn name_fault(&self, first: &FirstFault) -> Option<AttributeFault<'_>> {
+        let fault = first.0?;
         let (texts, operands) = match &self.table.at(fault.slot)?.loaded {
             Loaded::Flag(loaded) => (&loaded.flag.texts, &loaded.flag.operands),
             Loaded::Segment(loaded) => (&loaded.segment.texts, &loaded.segment.operands),
             Loaded::Vacant => return None,
         };
-        let (name, name_hash) = match fault.operand {
-            Operand::SubjectKey => (SUBJECT_KEY, 0),
-            Operand::Attribute(number) => {
-                let operand = operands.get(number as usize)?;
-                (texts.get(operand.name), operand.hash)
-            }
+        let name = match fault.operand {
+            Operand::SubjectKey => SUBJECT_KEY,
+            Operand::Attribute(number) => texts.get(operands.get(number as usize)?.name),
         };
         Some(AttributeFault {
             name,
             is_missing: fault.is_missing,
-            name_hash,
         })
     }
 
-    /// The key of the decided flag, and a hash of that key and the names of its variants. Together with
-    /// [`Decision::variant_index`], the hash identifies a variant in every snapshot.
+    /// The key of the decided flag, without an allocation.
     #[doc(hidden)]
-    #[inline]
-    pub fn flag_identity(&self, decision: Decision) -> Option<(&Arc<str>, u64)> {
-        let slot = self.table.at(decision.slot())?;
-        Some((&slot.key, slot.names_hash))
+    pub fn shared_key(&self, decision: Decision) -> Option<Arc<str>> {
+        Some(Arc::clone(&self.table.at(decision.slot())?.key))
     }
 
     /// Identifies a key that is not in the snapshot, within this process.
     #[doc(hidden)]
+    #[inline]
     pub fn key_hash(key: &str) -> u64 {
         text_hash(key)
     }

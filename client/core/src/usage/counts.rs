@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use pennon_evaluator::{AttributeFault, Decision, Snapshot};
+use pennon_evaluator::{Decision, FirstFault, Snapshot};
 use serde::Serialize;
 use smol_str::SmolStr;
 
 use super::shortened;
-use super::table::{Table, get_or_make};
+use super::table::Table;
 
 const CAPACITY_MIN: usize = 1_024;
 /// The most flags that are warned about.
@@ -36,6 +36,7 @@ impl ReadResult {
     }
 
     /// Above the 16 bits of a variant's index.
+    #[inline]
     fn hash(self) -> u64 {
         (self as u64) << 16
     }
@@ -60,11 +61,11 @@ impl Key {
 /// The reads of one client that are not yet in a report.
 #[derive(Default)]
 pub struct Counts {
-    known: OnceLock<Table>,
+    known: Table,
     /// Keys that were not in the snapshot. It does not grow, because an application can make up keys without end.
-    unknown: OnceLock<Table>,
+    unknown: Table,
     /// The same before the first snapshot. It is separate, so that valid keys leave room for mistyped ones.
-    not_ready: OnceLock<Table>,
+    not_ready: Table,
     bulk: AtomicU64,
     lost: AtomicU64,
     warned: Mutex<BTreeSet<Arc<str>>>,
@@ -77,42 +78,46 @@ impl Counts {
         self.warn.get_or_init(|| warn);
     }
 
+    /// `flag_hash` is that of `Snapshot::decide_for_counting`.
     #[inline(always)]
     pub(crate) fn read(
         &self,
         snapshot: &Snapshot,
         flag: &str,
+        flag_hash: Option<u64>,
         decision: Decision,
         result: ReadResult,
     ) {
-        let Some((flag, hash)) = snapshot.flag_identity(decision) else {
+        let Some(flag_hash) = flag_hash else {
             return self.add_unknown(&self.unknown, flag, result);
         };
-        let hash = hash ^ result.hash() ^ u64::from(decision.variant_index());
-        self.known(snapshot).add(hash, &|| {
-            let variant = snapshot
-                .variant_of(decision)
-                .filter(|_| result == ReadResult::Variant);
-            self.first_read(Key::new(Arc::clone(flag), result, variant.unwrap_or("")))
-        });
+        let hash = flag_hash ^ result.hash() ^ u64::from(decision.variant_index());
+        if !self.known.add_again(hash) {
+            self.add_known(snapshot, decision, hash, result, None);
+        }
     }
 
+    #[inline(always)]
     pub(crate) fn attribute(
         &self,
         snapshot: &Snapshot,
+        flag_hash: Option<u64>,
         decision: Decision,
-        fault: AttributeFault<'_>,
+        first: &FirstFault,
     ) {
-        let Some((flag, hash)) = snapshot.flag_identity(decision) else {
+        let (Some(fault_hash), Some(flag_hash)) = (first.hash(), flag_hash) else {
             return;
         };
-        let result = match fault.is_missing {
-            true => ReadResult::MissingAttribute,
-            false => ReadResult::WrongAttributeType,
-        };
-        let hash = hash ^ result.hash() ^ fault.name_hash;
-        self.known(snapshot)
-            .add(hash, &|| Key::new(Arc::clone(flag), result, fault.name));
+        let hash = flag_hash ^ ReadResult::MissingAttribute.hash() ^ fault_hash;
+        if !self.known.add_again(hash)
+            && let Some(fault) = snapshot.name_fault(first)
+        {
+            let result = match fault.is_missing {
+                true => ReadResult::MissingAttribute,
+                false => ReadResult::WrongAttributeType,
+            };
+            self.add_known(snapshot, decision, hash, result, Some(fault.name));
+        }
     }
 
     pub(crate) fn read_without_snapshot(&self, flag: &str) {
@@ -123,19 +128,34 @@ impl Counts {
         self.bulk.fetch_add(1, Relaxed);
     }
 
-    #[inline(always)]
-    fn known(&self, snapshot: &Snapshot) -> &Table {
-        get_or_make(&self.known, || {
-            Table::new(CAPACITY_MIN.max(3 * snapshot.flags().count()))
-        })
+    #[cold]
+    fn add_known(
+        &self,
+        snapshot: &Snapshot,
+        decision: Decision,
+        hash: u64,
+        result: ReadResult,
+        attribute: Option<&str>,
+    ) {
+        let capacity = || CAPACITY_MIN.max(3 * snapshot.flags().count());
+        self.known.add(hash, &capacity, &|| {
+            // A decision with a flag hash always has a key.
+            let flag = snapshot.shared_key(decision).unwrap_or_default();
+            let variant = snapshot
+                .variant_of(decision)
+                .filter(|_| result == ReadResult::Variant);
+            self.first_read(Key::new(flag, result, attribute.or(variant).unwrap_or("")))
+        });
     }
 
     #[inline(never)]
-    fn add_unknown(&self, table: &OnceLock<Table>, flag: &str, result: ReadResult) {
-        let flag = shortened(flag);
+    fn add_unknown(&self, table: &Table, flag: &str, result: ReadResult) {
         let hash = Snapshot::key_hash(flag) ^ result.hash();
-        let key = || self.first_read(Key::new(flag.into(), result, ""));
-        if !get_or_make(table, || Table::new(CAPACITY_MIN)).try_add(hash, &key) {
+        if table.add_again(hash) {
+            return;
+        }
+        let key = || self.first_read(Key::new(shortened(flag).into(), result, ""));
+        if !table.try_add(hash, &|| CAPACITY_MIN, &key) {
             self.lost.fetch_add(1, Relaxed);
         }
     }
@@ -174,9 +194,7 @@ impl Counts {
     pub(super) fn drain(&self, totals: &mut BTreeMap<Key, u64>) -> u64 {
         let mut add = |key: &Key, count| *totals.entry(key.clone()).or_default() += count;
         for table in [&self.known, &self.unknown, &self.not_ready] {
-            if let Some(table) = table.get() {
-                table.drain(&mut add);
-            }
+            table.drain(&mut add);
         }
         let bulk = self.bulk.swap(0, Relaxed);
         if bulk > 0 {
