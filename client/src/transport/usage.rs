@@ -114,7 +114,6 @@ impl Usage {
         self.reporter
             .lock()
             .close(self.recorder.counts(), held, endpoints);
-        self.sent().await;
         let sending = async {
             self.start(requests, endpoint);
             while self.is_sending() {

@@ -168,7 +168,9 @@ impl Reporter {
 
     /// Makes all counts due, and the goodbye.
     pub fn close(&mut self, counts: &Counts, held: Option<&Held>, endpoints: usize) {
-        if self.phase == Phase::Open {
+        if self.accepted == Accepted::Nothing {
+            self.phase = Phase::Closed;
+        } else if self.phase == Phase::Open {
             self.phase = Phase::Closing {
                 failures: 0,
                 endpoints,
@@ -253,9 +255,13 @@ impl Reporter {
                 })))
             }
             _ => requests.usage(&self.keep_only_keys(&mut report)).pop(),
-        }?;
-        self.in_flight = Some(report);
-        Some((offset, request))
+        };
+        match request {
+            Some(_) => self.in_flight = Some(report),
+            None if is_goodbye => self.phase = Phase::Closed,
+            None => {}
+        }
+        request.map(|request| (offset, request))
     }
 
     /// For an older node. The reads become a gap, which a newer node will be told of.
