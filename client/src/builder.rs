@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client_core::exposures::{CAPACITY_DEFAULT, check_capacity};
+use pennon_client_core::reporter::Origin;
 use pennon_client_core::settings;
-use pennon_client_core::usage::Origin;
 use pennon_evaluator::Version;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

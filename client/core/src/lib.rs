@@ -15,6 +15,7 @@ pub mod evaluation;
 pub mod exposures;
 pub mod platform;
 pub mod probes;
+pub mod reporter;
 pub mod request;
 pub mod response;
 pub mod session;

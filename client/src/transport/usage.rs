@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use http::{HeaderMap, StatusCode};
+use pennon_client_core::reporter::{CLOSE_TIME_MAX, Delivery, Origin, Reporter, SEND_TIME_MAX};
 use pennon_client_core::request::Requests;
-use pennon_client_core::usage::{CLOSE_TIME_MAX, Delivery, Origin, Reporter, SEND_TIME_MAX};
 use pennon_evaluator::wire::HEADER_USAGE;
 use tokio::time::{Instant, timeout, timeout_at};
 

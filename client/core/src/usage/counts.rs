@@ -31,7 +31,7 @@ pub(crate) enum ReadResult {
 
 impl ReadResult {
     /// An attribute is counted in addition to its read.
-    pub(super) fn is_read(self) -> bool {
+    pub(crate) fn is_read(self) -> bool {
         !matches!(self, Self::MissingAttribute | Self::WrongAttributeType)
     }
 
@@ -44,15 +44,15 @@ impl ReadResult {
 
 /// An entry of a report, without its count.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) struct Key {
-    pub(super) flag: Arc<str>,
-    pub(super) result: ReadResult,
+pub(crate) struct Key {
+    pub(crate) flag: Arc<str>,
+    pub(crate) result: ReadResult,
     #[serde(skip_serializing_if = "SmolStr::is_empty")]
     name: SmolStr,
 }
 
 impl Key {
-    pub(super) fn new(flag: Arc<str>, result: ReadResult, name: &str) -> Key {
+    pub(crate) fn new(flag: Arc<str>, result: ReadResult, name: &str) -> Key {
         let name = name.into();
         Key { flag, result, name }
     }
@@ -191,7 +191,7 @@ impl Counts {
     }
 
     /// Moves all counts to `totals`, and returns the number of reads that found no counter.
-    pub(super) fn drain(&self, totals: &mut BTreeMap<Key, u64>) -> u64 {
+    pub(crate) fn drain(&self, totals: &mut BTreeMap<Key, u64>) -> u64 {
         let mut add = |key: &Key, count| *totals.entry(key.clone()).or_default() += count;
         for table in [&self.known, &self.unknown, &self.not_ready] {
             table.drain(&mut add);

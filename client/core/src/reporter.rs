@@ -10,11 +10,10 @@ use pennon_evaluator::wire::HEADER_USAGE;
 use serde::Serialize;
 use serde_json::json;
 
-use super::counts::{Counts, Key, ReadResult};
-use super::shortened;
 use crate::error::Error;
 use crate::request::{Outgoing, Requests, segment};
 use crate::snapshot::held::Held;
+use crate::usage::{Counts, Key, ReadResult, shortened};
 
 /// The timeout of one report.
 pub const SEND_TIME_MAX: Duration = Duration::from_secs(3);
