@@ -89,9 +89,10 @@ async fn a_joint_configuration_that_an_older_leader_left_is_completed() {
     let members = std::collections::BTreeMap::from([1, 2].map(|id| (id, Member::default())));
     let joint = EntryPayload::Membership(Membership::new(sides, members).unwrap());
     append(&raft, vec![EntryPayload::Blank, joint], id(1, 1)).await;
-    raft.elect().await.unwrap();
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(raft.status().role, Role::Leader);
+    // The log has a thread of its own, which a paused clock does not wait for.
+    let mut statuses = raft.statuses();
+    let leads = statuses.wait_for(|status| status.role == Role::Leader);
+    drop(leads.await.unwrap());
     assert_eq!(raft.status().change, Change::Halfway);
     raft.finish_change(&raft.turn().await).await.unwrap();
     assert_eq!(raft.status().change, Change::Settled);
