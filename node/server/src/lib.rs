@@ -34,6 +34,7 @@ pub mod sinks;
 mod store;
 mod streams;
 mod usage;
+mod usage_ledger;
 mod webhook_queues;
 
 pub use cluster::{bootstrap as formation, membership, status as overview};

@@ -321,7 +321,7 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Doctor(command) => doctor::run(command, asking()?).await,
         Command::Backup(command) => backup::backup(command, asking()?).await,
         Command::Restore(command) => backup::restore(command, asking()?).await,
-        Command::Recover(command) => command.run(&connection).await,
+        Command::Recover(command) => command.run(connection).await,
         Command::Schema(command) => command.run(&connection.terminal()),
         Command::Completions(args) => args.run(command(), &connection.terminal()),
     }

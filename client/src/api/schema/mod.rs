@@ -106,11 +106,15 @@ pub(super) struct FullDelivery {
     delivery: super::Delivery,
 }
 
-/// For compiled states, which have every field of their source except its import record and project.
+/// For compiled states, which have every field of their source except its import record and project, and for receipts.
 fn all_required(schema: &mut Schema) {
     if let Some(Value::Object(fields)) = schema.get_mut("properties") {
         fields.retain(|name, _| name != "imported" && name != "project");
-        let names = fields.keys().cloned().collect();
+        let names = fields
+            .keys()
+            .filter(|name| *name != "absent")
+            .cloned()
+            .collect();
         schema.insert("required".into(), names);
     }
 }

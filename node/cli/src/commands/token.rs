@@ -239,8 +239,8 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     // Asked beside the write, because the revocation of a leaked token must not wait.
     let revoked = command.why.write(asking, &name, None, expected);
     let (written, users) = tokio::join!(revoked, users(asking, found));
-    let written = written?;
     match users {
+        _ if written.is_err() && !command.why.is_dry_run() => {}
         Ok(users) if users.is_empty() => {}
         Ok(users) => asking.terminal.note(shown(&format!(
             "It is in use by {}, which will get no more changes without a new token: {}",
@@ -251,6 +251,7 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
             .terminal
             .note("Could not list the clients that use it; see pennon clients."),
     }
+    let written = written?;
     let was = described(&found.value);
     write::report(asking, &found.key, &written, |(_, version)| {
         format!(

@@ -9,7 +9,7 @@ use pennon_client::api::{FlagTraffic, ObjectName, ResultSeries, ServiceReads, op
 use super::objects::lists::{moment, print_rows};
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
-use crate::output::terminal::{Cell, shown};
+use crate::output::terminal::{Cell, counted, shown};
 use crate::remote::connection::Asking;
 use crate::remote::hints;
 
@@ -55,9 +55,10 @@ fn print(asking: &Asking, traffic: &FlagTraffic) -> Result<(), Failure> {
         .filter(|one| !is_about_attribute(&one.result));
     let total = reads.fold(0, |sum, one| one.total.saturating_add(sum));
     terminal.line(shown(&format!(
-        "{} in {}: {total} evaluations since {}",
+        "{} in {}: {} since {}",
         traffic.flag,
         traffic.environment,
+        counted(total as usize, "evaluation"),
         moment(&traffic.start)
     )))?;
     if !traffic.series.is_empty() {

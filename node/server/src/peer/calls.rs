@@ -20,8 +20,8 @@ use super::messages::{
     PieceReply, Reign, Roll, Said, SpaceReport, Stalls, Succession, Tally, TallyQuery, Vitals,
     WriteReply,
 };
-use crate::streams::roster::Changes;
-use crate::usage::{Known, LedgerNews, Update};
+use super::sessions::Changes;
+use crate::usage_ledger::{Known, LedgerNews, Update};
 
 /// How a call travels.
 #[derive(Clone, Copy, PartialEq, Eq)]

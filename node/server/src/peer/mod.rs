@@ -16,6 +16,7 @@ mod lines;
 pub(crate) mod messages;
 mod pieces;
 mod server;
+pub(crate) mod sessions;
 mod transport;
 #[cfg(test)]
 mod vectors;

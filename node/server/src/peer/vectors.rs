@@ -161,16 +161,20 @@ fn pieces_stalls_and_successions_are_frozen() {
 /// Their parts are also stored.
 #[test]
 fn counts_and_rosters_are_frozen() {
-    use crate::streams::roster::{Changes, Credential, Presence, Profile, Run, Session};
-    use crate::usage::LedgerNews;
-    use crate::usage::ledger::{Counter, ReadResult, Series, Total};
+    use super::sessions::{Changes, Credential, Presence, Profile, Run, Session};
+    use crate::usage_ledger::LedgerNews;
+    use crate::usage_ledger::{Counter, ReadResult, Series, Total};
 
     let environment: EnvironmentKey = "prod".parse().unwrap();
     let mut counter = Counter::new(7, "n1".into(), 60_000);
     for (result, count) in [(ReadResult::Variant, 300), (ReadResult::Lost, 2)] {
         let (flag, name) = ("f".into(), "on".into());
-        let last_ms = 61_000;
-        counter.add("shop", Series { flag, result, name }, true, Total { count, last_ms });
+        counter.add(
+            "shop",
+            Series { flag, result, name },
+            true,
+            Total::at(61_000, count),
+        );
     }
     counter.ledger.unreported = Some((62_000, "old".into()));
     let call = UsageCountsCall {
@@ -187,7 +191,16 @@ fn counts_and_rosters_are_frozen() {
     };
     frozen("usage-counts-reply", &Some(news));
 
-    frozen("roster", &(cluster(), RosterCall { run: 1, revision: 2 }));
+    frozen(
+        "roster",
+        &(
+            cluster(),
+            RosterCall {
+                run: 1,
+                revision: 2,
+            },
+        ),
+    );
     let credential = Credential::Token {
         id: "k3v9".into(),
         name: Some("shop".into()),

@@ -635,7 +635,7 @@ impl Shared {
         });
         let name = &self.options.name;
         // A simulation may start a node with the same seed again.
-        let run = self.seed ^ agreed.unix_ms();
+        let run = self.seed ^ sharing.time_ms();
         Core {
             name: name.clone(),
             tracker: Arc::new(Tracker {

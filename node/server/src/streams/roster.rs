@@ -10,11 +10,11 @@ use std::time::Duration;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::machine::Machine;
 
-pub(crate) use self::table::{Changes, Credential, Key, Presence, Profile, Run, Session};
 use self::table::Table;
 use crate::exposures::sharing::Sharing;
 use crate::net::Breakage;
 use crate::peer::compat::ClientKey;
+pub(crate) use crate::peer::sessions::{Changes, Credential, Key, Presence, Profile, Run, Session};
 use crate::store::replica;
 
 mod exchange;
@@ -72,6 +72,7 @@ pub(crate) struct Listed<'a> {
     pub(crate) node: &'a str,
     pub(crate) contact: Contact,
     pub(crate) seen_ms: u64,
+    pub(crate) may_be_fresh: bool,
     pub(crate) version: Version,
     pub(crate) profile: &'a Profile,
 }
@@ -112,7 +113,6 @@ impl Drop for Attendance {
             false => Presence::Closed,
         };
         session.seen_ms = self.roster.sharing.time_ms();
-        session.profile.host = None;
         self.roster.table().put(self.key.clone(), session);
     }
 }
@@ -205,9 +205,13 @@ impl Roster {
     }
 
     /// Notes a goodbye. Without an instance it could be that of another process.
-    pub(crate) fn leaves(&self, key: &Key) {
+    pub(crate) fn leaves(&self, key: &Key, host: Option<String>) {
         if key.1.has_instance() {
-            self.begin(key, Presence::Left, Version::ZERO, Profile::default());
+            let profile = Profile {
+                host,
+                ..Profile::default()
+            };
+            self.begin(key, Presence::Left, Version::ZERO, profile);
         }
     }
 
@@ -234,7 +238,8 @@ impl Roster {
             }));
         let table = self.current_table();
         let running = table.current_runs(answering);
-        for ((environment, client), session) in table.sessions() {
+        for (key, session) in table.sessions() {
+            let (environment, client) = key;
             let Some(bound_ms) = bounds.get(environment) else {
                 continue;
             };
@@ -257,7 +262,13 @@ impl Roster {
                 Presence::Polling if age_ms <= bound_ms + REFRESH_MS => Contact::Polling,
                 Presence::Streaming | Presence::Polling | Presence::Silent => Contact::OutOfContact,
             };
+            let contact = match contact.is_missed() && table.is_replaced(key, session) {
+                true if age_ms > BRIEFLY_MS || !client.has_instance() => continue,
+                true => Contact::ProbablyExited,
+                false => contact,
+            };
             visit(Listed {
+                may_be_fresh: age_ms <= *bound_ms,
                 environment,
                 id: client.id(),
                 node: table.runs.get(&session.run).map_or("", |run| &run.node),

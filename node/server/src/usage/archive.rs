@@ -12,15 +12,12 @@ use std::time::Duration;
 
 use pennon_raft_store::exposures::{Exposures, UsagePart};
 
-use super::ledger::{Bucket, Head, Ledger, Step, Update};
+use crate::usage_ledger::{Bucket, Head, Known, Ledger, Step, Update};
 
 /// Updates in one message take about this many bytes. The rest follows in the next one.
 const MESSAGE_LEN: usize = 4 << 20;
 /// About what a series or a total takes in a message.
 const ENTRY_LEN: usize = 40;
-
-/// How far each ledger is known, by id.
-pub(crate) type Known = BTreeMap<u64, u64>;
 
 /// One environment's part of the store. The caller keeps concurrent writers away.
 #[derive(Clone, Copy)]
@@ -177,9 +174,9 @@ mod tests {
 
     use pennon_raft_store::disk::MemoryDisk;
 
-    use super::super::ledger::tests::{read, variant};
-    use super::super::ledger::{Counter, DAY_MS, HOUR_MS, MINUTE_MS};
     use super::*;
+    use crate::usage_ledger::tests::{read, variant};
+    use crate::usage_ledger::{Counter, DAY_MS, HOUR_MS, MINUTE_MS};
 
     const NOW: Duration = Duration::ZERO;
 

@@ -7,26 +7,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::level::USAGE_COUNTS;
 use pennon_raft_store::raft::Member;
-use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::archive::{self, Archive, Known};
-use super::ledger::{Counter, Update};
+use super::archive::{self, Archive};
 use crate::clock::Clock;
 use crate::exposures::sharing::Sharing;
 use crate::peer::calls::UsageCountsCall;
-
-/// A member's reply to [`UsageCountsCall`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct LedgerNews {
-    pub(crate) updates: Vec<Update>,
-    pub(crate) has_more: bool,
-    /// What the member has.
-    pub(crate) known: Known,
-    /// The ledger that it is writing.
-    pub(crate) open: Option<u64>,
-}
+use crate::usage_ledger::{Counter, LedgerNews, Update};
 
 pub(crate) struct Counts {
     sharing: Arc<Sharing>,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pennon_raft_store::exposures::LastUsed;
 
 use super::Summary;
-use super::ledger::{ReadResult, Series, Total};
+use crate::usage_ledger::{ReadResult, Series, Total};
 
 /// Services named in one message.
 const NAMED_MAX: usize = 5;
@@ -24,6 +24,19 @@ impl Gathered {
         Self {
             from_ms,
             ..Self::default()
+        }
+    }
+
+    /// A stopping node hands over only its counts, and they have more exact times.
+    pub(super) fn add_counted_reads(&mut self) {
+        for (series, services) in &self.summary.totals {
+            let last_ms = services.values().map(|total| total.last_ms).max();
+            let known_ms = match series.result {
+                ReadResult::Lost => continue,
+                ReadResult::Bulk => &mut self.used.unreported_ms,
+                _ => self.used.flags.entry(series.flag.clone()).or_default(),
+            };
+            *known_ms = last_ms.unwrap_or(0).max(*known_ms);
         }
     }
 

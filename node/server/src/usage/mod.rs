@@ -13,31 +13,29 @@ use pennon_raft_store::exposures::LastUsed;
 use pennon_raft_store::raft::Member;
 use tokio::time::timeout;
 
-pub(crate) use self::archive::Known;
 use self::counts::Counts;
-pub(crate) use self::counts::LedgerNews;
 pub(crate) use self::gathered::{Gathered, describe_readers, minute};
-pub(crate) use self::ledger::Update;
-use self::ledger::{ReadResult, Series, Total};
 pub(crate) use self::summary::{Selection, Summary};
 use crate::clock::Clock;
 use crate::exposures::sharing::Sharing;
 use crate::peer::calls::UsageCall;
+use crate::usage_ledger::{ReadResult, Series, Total};
 
 mod archive;
 mod counts;
 mod gathered;
-pub(crate) mod ledger;
 pub(crate) mod retirement;
 mod summary;
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
-/// Voters copy the other members' counts with every save. Everything else is exchanged once in so many saves.
+/// Voters copy from the other members with every save, and learners once in so many saves.
 const EXCHANGE_EVERY: u64 = 20;
-const FIRST_ROUND_AFTER: Duration = Duration::from_secs(3);
+const FIRST_ROUND_AFTER: Duration = Duration::from_secs(1);
 const HAND_OVER_MAX: Duration = Duration::from_secs(1);
 /// A saved time may be this much too early, so that flags in constant use cause few writes.
 const SAVED_PRECISION_MS: u64 = 3_600_000;
+/// A client reports every minute, so a read can arrive this late.
+pub(crate) const REPORT_DELAY_MS: u64 = 65_000;
 /// The longest name from a client, in bytes.
 const NAME_LEN_MAX: usize = 128;
 
@@ -127,7 +125,7 @@ impl Usage {
         });
         self.counts.count(environment.as_str(), |counter| {
             for ((series, count), exists) in reads.into_iter().zip(exist) {
-                counter.add(service, series, exists, Total { count, last_ms });
+                counter.add(service, series, exists, Total::at(last_ms, count));
             }
         });
     }
@@ -247,6 +245,7 @@ impl Usage {
             .unclosed
             .retain(|head| !open.contains(&head.id));
         gathered.used = self.with(name, |record, _| record.used.clone());
+        gathered.add_counted_reads();
         gathered
     }
 
@@ -327,21 +326,16 @@ impl Usage {
     }
 
     async fn rounds(&self) {
-        // A new member catches up soon, because the old ones may be replaced next.
+        // A new member copies as soon as it knows the environments, because the old ones may be replaced next.
+        let _ = timeout(SAVE_INTERVAL, self.sharing.confirm.first_proof()).await;
         tokio::time::sleep(FIRST_ROUND_AFTER).await;
         for round in 0_u64.. {
             let is_full = round.is_multiple_of(EXCHANGE_EVERY);
-            let is_voter = self.sharing.voters().contains(&self.sharing.node);
-            let members = self.other_members();
-            for environment in self.sharing.raft.view().environments() {
-                let copies = members.iter().map(async |member| {
-                    if is_full {
-                        self.copy_from(environment, member).await;
-                    } else if is_voter && self.counts.are_kept() {
-                        self.counts.pull(environment, member).await;
-                    }
-                });
-                join_all(copies).await;
+            if is_full || self.sharing.voters().contains(&self.sharing.node) {
+                let members = self.other_members();
+                for environment in self.sharing.raft.view().environments() {
+                    join_all(members.iter().map(|one| self.copy_from(environment, one))).await;
+                }
             }
             self.save(SAVED_PRECISION_MS).await;
             self.save_counts(false).await;

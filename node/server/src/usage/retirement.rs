@@ -18,8 +18,8 @@ use pennon_raft_store::plan::{Operation, Request};
 use pennon_raft_store::values::{PendingAction, PendingChange, PendingOp};
 use serde_json::Value;
 
-use super::ledger::{DAY_MS, Step};
 use super::{Gathered, Selection, Usage, describe_readers, minute};
+use crate::usage_ledger::{DAY_MS, Step};
 
 /// The setting of an environment that turns the warning into a refusal.
 const PROTECTION: &str = "protect_read_flags";
@@ -101,7 +101,10 @@ impl Retirements {
         let is_reached = |one: &&EnvironmentKey| object.environment().is_none_or(|own| own == *one);
         for environment in view.environments().filter(is_reached) {
             let flags = self.0.entry(environment.clone()).or_default();
-            flags.insert(key.into(), action);
+            // What happens to the flag itself says more than the deletion of its policy.
+            if object.stored_kind() == Kind::Flag || !flags.contains_key(key) {
+                flags.insert(key.into(), action);
+            }
         }
     }
 
@@ -174,8 +177,8 @@ fn is_protected(view: &Machine, environment: &EnvironmentKey) -> bool {
     stored::value(view, &ObjectId::environment_object(environment.shared()))[PROTECTION] == true
 }
 
-/// Otherwise its readers get their default already.
-fn is_served(view: &Machine, environment: &EnvironmentKey, flag: &str) -> bool {
+/// Otherwise its readers get their default.
+pub(crate) fn is_served(view: &Machine, environment: &EnvironmentKey, flag: &str) -> bool {
     view.object(&ObjectId::policy(environment.clone(), flag))
         .is_some()
         && document::<Flag>(view, &ObjectId::flag(flag)).is_some_and(|flag| !flag.archived)

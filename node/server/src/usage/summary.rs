@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::archive::Archive;
-use super::ledger::{Head, ReadResult, Series, Step, Total};
+use crate::usage_ledger::{Head, ReadResult, Series, Step, Total};
 
 /// What the ledgers say about the selected series since a time.
 #[derive(Debug, Default)]

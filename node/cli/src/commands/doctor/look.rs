@@ -250,6 +250,11 @@ async fn environment(admin: &Admin, name: String) -> EnvironmentSeen {
 
     // Whoever has any needs none: what is asked is whether there would be one.
     let any = ops::GetSnapshot::new(&name).header(IF_NONE_MATCH, HeaderValue::from_static("*"));
+    // It evaluates nothing, so receipts need not allow for it.
+    let any = any.header(
+        http::HeaderName::from_static("pennon-usage"),
+        HeaderValue::from(0),
+    );
     let (served, status, clients, usage) = tokio::join!(
         admin.call(any),
         stale.environment_status(&name),

@@ -238,7 +238,8 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         }
         goodbyes.note(&client);
         let status = || shown(&read.view, &client, changed_at);
-        let is_present = present.contains(client.id);
+        let is_present = present.contains(client.id)
+            && (client.may_be_fresh || !answering.contains(client.node));
         match client.contact {
             Contact::Left => {}
             Contact::Rejected | Contact::Remote => others.push((client.contact, status())),

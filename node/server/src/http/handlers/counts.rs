@@ -21,10 +21,12 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
-use crate::usage::ledger::{HOUR_MS, ReadResult, Series, Step, Total};
-use crate::usage::{Selection, Summary, shortened};
+use crate::streams::roster::Contact;
+use crate::usage::retirement::is_served;
+use crate::usage::{REPORT_DELAY_MS, Selection, Summary, shortened};
+use crate::usage_ledger::{HOUR_MS, ReadResult, Series, Step, Total};
 
-pub(crate) const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
+const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const PERIOD_DEFAULT: Duration = Duration::from_millis(Step::Minute.retention_ms());
 pub(crate) const PERIOD_MAX: Duration = Duration::from_millis(Step::Hour.retention_ms());
 const CHANGES_MAX: usize = 100;
@@ -39,9 +41,11 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     })?;
     let read = read::environment(&call, Consistency::Stale, None).await?;
     let core = call.core()?;
+    let profile = clients::profile(&call, Reports::Counts);
     if let Some(id) = report.client.filter(|_| report.closing == Some(true)) {
         let client = stream::evaluator(&call, &shortened_id(id))?;
-        core.roster.leaves(&(read.key.clone(), client));
+        core.roster
+            .leaves(&(read.key.clone(), client), profile.host.clone());
     }
     core.usage
         .note(&read.key, report.flags.iter().map(String::as_str));
@@ -60,7 +64,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         };
         (series, entry.count)
     });
-    let service = clients::service(&clients::profile(&call, Reports::Counts));
+    let service = clients::service(&profile);
     core.usage
         .count(&read.key, &service, counts.chain(lost).collect());
     Ok(Answer::empty(StatusCode::NO_CONTENT))
@@ -101,7 +105,10 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
         flag: Some(flag.to_string()),
         step: Some(step),
     };
-    let gathered = core.usage.gather(&read.key, selection, GATHER_MAX).await;
+    let (gathered, ()) = tokio::join!(
+        core.usage.gather(&read.key, selection, GATHER_MAX),
+        core.roster.refresh_all()
+    );
     let Summary {
         totals, buckets, ..
     } = &gathered.summary;
@@ -144,7 +151,8 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
     let policy = ObjectId::policy(read.key.clone(), flag.shared());
     let gaps = gathered
         .gaps()
-        .chain(super::usage::missed_clients(core, &read.key));
+        .chain(super::usage::missed_clients(core, &read.key))
+        .chain(exits(core, &read.key));
     let body = build!(api::FlagTraffic {
         flag: flag.to_string(),
         environment: read.key.to_string(),
@@ -156,6 +164,18 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
         changes: changes_since(core, [object, policy], from_ms).await?
     });
     Ok(Answer::json(read.decided, json::text(&body)))
+}
+
+/// A process that is killed sends no last report.
+fn exits(core: &Core, environment: &EnvironmentKey) -> Option<String> {
+    let mut count = 0;
+    core.roster.list_unchecked(|client| {
+        let has_exited = client.contact == Contact::ProbablyExited && client.profile.reports_counts;
+        count += usize::from(has_exited && client.environment == environment);
+    });
+    (count > 0).then(|| {
+        format!("clients that exited in the last 10 minutes without a last report: {count}; up to a minute of their counts is missing")
+    })
 }
 
 async fn changes_since(
@@ -197,10 +217,15 @@ pub(super) fn mistakes(
         let edits = objects
             .iter()
             .filter_map(|id| Some(view.object(id)?.updated_ms));
-        let from_ms = edits.fold(now_ms.saturating_sub(MISTAKE_AGE_MAX_MS), u64::max);
-        let recent = services
-            .iter()
-            .filter(|(_, total)| total.last_ms >= from_ms);
+        let edited_ms = edits.max().unwrap_or(0);
+        let is_found_now =
+            series.result == ReadResult::NotFound && is_served(view, environment, flag);
+        let recent = services.iter().filter(|(_, total)| {
+            // The next report after a fix still has reads from before it.
+            let may_be_fixed = total.first_ms <= edited_ms || is_found_now;
+            total.last_ms + MISTAKE_AGE_MAX_MS >= now_ms
+                && !(may_be_fixed && total.last_ms < edited_ms + REPORT_DELAY_MS)
+        });
         found.extend(recent.map(|(service, total)| (series, service, total)));
     }
     found.sort_by_key(|(.., total)| std::cmp::Reverse(total.count));

@@ -38,7 +38,7 @@ use crate::http::framework::route::Permission;
 use crate::http::framework::{json, parse};
 use crate::peer::compat::ClientKey;
 use crate::streams::roster::{Presence, Profile};
-use crate::usage::ledger::{ReadResult, Series};
+use crate::usage_ledger::{ReadResult, Series};
 
 /// Set to `false`, it suppresses the exposure of an evaluation.
 pub(crate) const RECORD: &str = "Pennon-Record";

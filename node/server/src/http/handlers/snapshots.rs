@@ -45,14 +45,19 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     };
     let receipts = core.hub().receipts();
     let mut read = read::environment(&call, Consistency::Bounded, have).await?; // I6
-    loop {
-        let bound = read.environment.staleness_bound();
-        let least = receipts.polled(&read.key, client.as_ref(), since, bound, core.now()); // I5
-        if read.decided.version >= least {
-            break;
+    let reports = Reports::agreed(&call)?;
+    // A tool that evaluates nothing leaves no doubt in receipts.
+    let client = client.filter(|_| reports != Reports::NoEvaluations);
+    if reports != Reports::NoEvaluations {
+        loop {
+            let bound = read.environment.staleness_bound();
+            let least = receipts.polled(&read.key, client.as_ref(), since, bound, core.now()); // I5
+            if read.decided.version >= least {
+                break;
+            }
+            // What was read has been said of meanwhile.
+            read = read::environment(&call, Consistency::Bounded, have.max(Some(least))).await?;
         }
-        // What was read has been said of meanwhile.
-        read = read::environment(&call, Consistency::Bounded, have.max(Some(least))).await?;
     }
     if let Some(client) = &client {
         stream::note_needs_upgrade(&call, client)?;
@@ -62,13 +67,12 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     let format = stream::state_format(&call)?;
     let encodings = stream::json_encodings(&call)?;
     let bound = read.environment.staleness_bound().as_millis();
-    let reports = Reports::agreed(&call)?;
     let profile = clients::profile(&call, reports);
     if reports.may_hide_reads() && (client.is_some() || have.is_some()) {
         let name = clients::described(client.as_ref(), &profile);
         core.usage.note_unreported(&read.key, name);
     }
-    if let Some(client) = client.filter(|_| reports != Reports::NoEvaluations) {
+    if let Some(client) = client {
         let key = (read.key.clone(), client);
         core.roster.calls(
             key,

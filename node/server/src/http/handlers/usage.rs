@@ -20,7 +20,8 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
-use crate::usage::{Gathered, Selection};
+use crate::streams::roster::Contact;
+use crate::usage::{Gathered, REPORT_DELAY_MS, Selection};
 
 const PERIOD_DEFAULT: Duration = Duration::from_hours(30 * 24);
 pub(crate) const PERIOD_MAX: Duration = Duration::from_hours(3_650 * 24);
@@ -107,15 +108,27 @@ fn start_of(core: &Core, period: Duration) -> u64 {
 async fn gather(core: &Core, environment: &EnvironmentKey, from: u64) -> (Gathered, Vec<String>) {
     let gathered = core
         .usage
-        .gather(environment, Selection::since(from), GATHER_MAX)
-        .await;
+        .gather(environment, Selection::since(from), GATHER_MAX);
+    let (gathered, ()) = tokio::join!(gathered, core.roster.refresh_all());
     let mut unknown_because = Vec::from_iter(gathered.unreachable());
     let since = gathered.used.since_ms.filter(|since| *since > from);
     unknown_because
         .extend(since.map(|since| format!("usage is recorded only since {}", time(since))));
     unknown_because.extend(gathered.blind_spots());
     unknown_because.extend(missed_clients(core, environment));
+    if core.sharing.time_ms() < from + REPORT_DELAY_MS && has_reporting_client(core, environment) {
+        unknown_because.push("clients report once a minute, so the period is too short".into());
+    }
     (gathered, unknown_because)
+}
+
+fn has_reporting_client(core: &Core, environment: &EnvironmentKey) -> bool {
+    let mut has_one = false;
+    core.roster.list_unchecked(|client| {
+        let evaluates = matches!(client.contact, Contact::Streaming | Contact::Polling);
+        has_one |= evaluates && client.environment == environment;
+    });
+    has_one
 }
 
 /// Names a client that may be reading flags and cannot report that.

@@ -127,7 +127,7 @@ pub(super) const ROUTES: &[Route] = &[
         query: &[],
         min_version: false,
         conditions: Conditions::Nothing,
-        gives: Gives::Bytes(counts::PROMETHEUS_TEXT),
+        gives: Gives::Text,
         ..derived(
             untyped_get("/v1/usage/metrics", "getUsageMetrics"),
             "Get this node's evaluation counts for Prometheus.",

@@ -436,7 +436,7 @@ mod tests {
         ),
         (
             "not JSON; Admin::download reads them",
-            &["backup", "metrics", "explainProblem"],
+            &["backup", "metrics", "getUsageMetrics", "explainProblem"],
         ),
         (
             "pages for browsers",

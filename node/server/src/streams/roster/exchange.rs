@@ -45,6 +45,10 @@ impl Roster {
         let _ = timeout(REFRESH_MAX, self.copy_from_members(is_named)).await;
     }
 
+    pub(crate) async fn refresh_all(&self) {
+        let _ = timeout(REFRESH_MAX, self.copy_from_members(|_| true)).await;
+    }
+
     async fn copy_from_members(&self, is_wanted: impl Fn(&MemberStatus) -> bool) {
         let members = self.sharing.raft.status().members;
         let others = members.iter().filter(|one| one.id != self.sharing.node);

@@ -1,99 +1,22 @@
 //! The last known session of every client of the cluster. Pure.
 //!
 //! A node writes the sessions that it serves, and members merge tables by keeping each client's latest session. So a
-//! client stays known when its node is lost, and is no longer missed once it appears at another one. The layouts are
-//! stored, and part of the peer protocol.
+//! client stays known when its node is lost, and is no longer missed once it appears at another one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pennon_evaluator::{EnvironmentKey, Version};
-use serde::{Deserialize, Serialize};
+use pennon_evaluator::Version;
 
 use crate::peer::compat::ClientKey;
+use crate::peer::sessions::{Changes, Key, Presence, Run, Session};
 
 /// Ended sessions that are kept at most, of those that warn and of those that do not.
 const ENDED_MAX: usize = 20_000;
+/// How many processes that share a client id are compared.
+const NAMESAKES_MAX: usize = 100;
 /// Sessions in one message.
 const CHANGES_MAX: usize = 5_000;
-
-pub(crate) type Key = (EnvironmentKey, ClientKey);
-
-/// In the order in which one session passes through them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Presence {
-    /// It has a node evaluate, and so holds no snapshot.
-    Remote,
-    Polling,
-    Streaming,
-    /// The stream timed out, or the node ended it.
-    Silent,
-    /// The client's side closed the stream.
-    Closed,
-    /// It said goodbye.
-    Left,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Credential {
-    #[default]
-    None,
-    /// The token file of a node.
-    Operator,
-    Token {
-        id: String,
-        name: Option<String>,
-    },
-}
-
-/// What a client says about itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Profile {
-    pub(crate) credential: Credential,
-    pub(crate) agent: Option<String>,
-    pub(crate) service: Option<String>,
-    /// Only while the session lasts.
-    pub(crate) host: Option<String>,
-    pub(crate) reports_counts: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Session {
-    /// The run of the node that served it.
-    pub(crate) run: u64,
-    pub(crate) began_ms: u64,
-    pub(crate) seen_ms: u64,
-    pub(crate) presence: Presence,
-    /// The client has at least this version.
-    pub(crate) version: Version,
-    pub(crate) profile: Profile,
-}
-
-impl Session {
-    /// A goodbye is final. Otherwise the session that began last counts, because a node may notice late that one has ended.
-    fn order(&self) -> impl Ord + use<> {
-        let has_left = self.presence == Presence::Left;
-        (has_left, self.began_ms, self.run, self.presence)
-    }
-}
-
-/// One run of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Run {
-    pub(crate) node: String,
-    /// When it was last known to be running.
-    pub(crate) alive_ms: u64,
-}
-
-/// What changed in a table after a revision.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Changes {
-    pub(crate) sessions: Vec<(Key, Session)>,
-    pub(crate) runs: BTreeMap<u64, Run>,
-    /// Where to go on.
-    pub(crate) revision: u64,
-    pub(crate) has_more: bool,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct Table {
@@ -210,6 +133,23 @@ impl Table {
         run.map_or(session.seen_ms, |run| run.alive_ms.max(session.seen_ms))
     }
 
+    /// Whether the process was restarted: a later one has its id and its host. A session without an instance is also
+    /// replaced by any with one, because tools poll beside their stream.
+    pub(crate) fn is_replaced(&self, key: &Key, session: &Session) -> bool {
+        let (environment, client) = key;
+        let first = (environment.clone(), ClientKey::plain(client.id()));
+        let all = self.sessions.range::<Key, _>(&first..).take(NAMESAKES_MAX);
+        let mut namesakes =
+            all.take_while(|(other, _)| other.0 == *environment && other.1.id() == client.id());
+        let host = &session.profile.host;
+        namesakes.any(|(other, (later, _))| {
+            let is_restart = host.is_some()
+                && later.profile.host == *host
+                && later.began_ms >= self.seen_ms(session);
+            **other != *key && (is_restart || !client.has_instance())
+        })
+    }
+
     /// Forgets what was last seen before a time, and the oldest ended sessions beyond the limit. Returns how many that
     /// would warn were forgotten early. Exited clients stay that long too, to outrank a returning member's old copy.
     pub(crate) fn forget(&mut self, before_ms: u64) -> usize {
@@ -247,6 +187,7 @@ mod tests {
 
     use super::Presence::*;
     use super::*;
+    use crate::peer::sessions::Profile;
 
     fn key(id: &str) -> Key {
         ("e".parse().unwrap(), ClientKey::new(id, Some("1"), 2))
@@ -287,6 +228,28 @@ mod tests {
         );
         table.forget(501);
         assert_eq!((table.len(), table.runs.len()), (0, 0));
+    }
+
+    #[test]
+    fn only_a_later_process_with_the_same_id_on_the_same_host_replaces_one() {
+        let on = |host: &str, began_ms| {
+            let mut session = session(1, began_ms, Polling);
+            session.profile.host = Some(host.into());
+            session
+        };
+        for (id, other, expected) in [
+            ("a", on("web-1", 20), true),
+            ("a", on("web-1", 5), false),
+            ("a", on("web-2", 20), false),
+            ("b", on("web-1", 20), false),
+        ] {
+            let mut table = Table::default();
+            table.put(key("a"), on("web-1", 10));
+            table.put((key(id).0, ClientKey::new(id, Some("2"), 2)), other);
+            assert_eq!(table.is_replaced(&key("a"), &on("web-1", 10)), expected);
+            let plain = (key("a").0, ClientKey::plain("a"));
+            assert!(table.is_replaced(&plain, &session(1, 99, Polling)));
+        }
     }
 
     #[test]

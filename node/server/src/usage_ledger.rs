@@ -94,11 +94,24 @@ impl Series {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Total {
     pub(crate) count: u64,
+    pub(crate) first_ms: u64,
     pub(crate) last_ms: u64,
 }
 
 impl Total {
+    pub(crate) fn at(time_ms: u64, count: u64) -> Self {
+        Self {
+            count,
+            first_ms: time_ms,
+            last_ms: time_ms,
+        }
+    }
+
     pub(crate) fn add(&mut self, other: Self) {
+        if *self == Self::default() {
+            self.first_ms = other.first_ms;
+        }
+        self.first_ms = self.first_ms.min(other.first_ms);
         self.count = self.count.saturating_add(other.count);
         self.last_ms = self.last_ms.max(other.last_ms);
     }
@@ -214,6 +227,20 @@ pub(crate) struct Update {
     pub(crate) ledger: Ledger,
     /// Those that end after `from_ms`.
     pub(crate) buckets: Vec<Bucket>,
+}
+
+/// How far each ledger is known, by id.
+pub(crate) type Known = BTreeMap<u64, u64>;
+
+/// What a member has that the caller lacks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LedgerNews {
+    pub(crate) updates: Vec<Update>,
+    pub(crate) has_more: bool,
+    /// What the member has.
+    pub(crate) known: Known,
+    /// The ledger that it is writing.
+    pub(crate) open: Option<u64>,
 }
 
 /// The ledger that this node is writing.
@@ -340,10 +367,10 @@ impl Counter {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    pub(in crate::usage) fn variant(flag: &str, name: &str) -> Series {
+    pub(crate) fn variant(flag: &str, name: &str) -> Series {
         Series {
             flag: flag.into(),
             result: ReadResult::Variant,
@@ -351,8 +378,8 @@ pub(super) mod tests {
         }
     }
 
-    pub(in crate::usage) fn read(count: u64, last_ms: u64) -> Total {
-        Total { count, last_ms }
+    pub(crate) fn read(count: u64, last_ms: u64) -> Total {
+        Total::at(last_ms, count)
     }
 
     #[test]

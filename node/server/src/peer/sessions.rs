@@ -1,0 +1,85 @@
+//! The sessions of clients, as members exchange and store them.
+
+use std::collections::BTreeMap;
+
+use pennon_evaluator::{EnvironmentKey, Version};
+use serde::{Deserialize, Serialize};
+
+use super::compat::ClientKey;
+
+pub(crate) type Key = (EnvironmentKey, ClientKey);
+
+/// In the order in which one session passes through them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Presence {
+    /// It has a node evaluate, and so holds no snapshot.
+    Remote,
+    Polling,
+    Streaming,
+    /// The stream timed out, or the node ended it.
+    Silent,
+    /// The client's side closed the stream.
+    Closed,
+    /// It said goodbye.
+    Left,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Credential {
+    #[default]
+    None,
+    /// The token file of a node.
+    Operator,
+    Token {
+        id: String,
+        name: Option<String>,
+    },
+}
+
+/// What a client says about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Profile {
+    pub(crate) credential: Credential,
+    pub(crate) agent: Option<String>,
+    pub(crate) service: Option<String>,
+    pub(crate) host: Option<String>,
+    pub(crate) reports_counts: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Session {
+    /// The run of the node that served it.
+    pub(crate) run: u64,
+    pub(crate) began_ms: u64,
+    pub(crate) seen_ms: u64,
+    pub(crate) presence: Presence,
+    /// The client has at least this version.
+    pub(crate) version: Version,
+    pub(crate) profile: Profile,
+}
+
+impl Session {
+    /// A goodbye is final. Otherwise the session that began last counts, because a node may notice late that one has ended.
+    pub(crate) fn order(&self) -> impl Ord + use<> {
+        let has_left = self.presence == Presence::Left;
+        (has_left, self.began_ms, self.run, self.presence)
+    }
+}
+
+/// One run of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Run {
+    pub(crate) node: String,
+    /// When it was last known to be running.
+    pub(crate) alive_ms: u64,
+}
+
+/// What changed in a table after a revision.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Changes {
+    pub(crate) sessions: Vec<(Key, Session)>,
+    pub(crate) runs: BTreeMap<u64, Run>,
+    /// Where to go on.
+    pub(crate) revision: u64,
+    pub(crate) has_more: bool,
+}
