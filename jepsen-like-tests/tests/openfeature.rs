@@ -120,10 +120,15 @@ async fn a_node_and_the_client_tell_openfeature_the_same() {
             };
             let path = format!("/v1/environments/e/ofrep/v1/evaluate/flags/{flag}");
             let there = ask(Call::post(path, &body)).await.json();
-            let there = match there.get("errorCode") {
+            let mut there = match there.get("errorCode") {
                 Some(code) => json!({"key": flag, "errorCode": code}),
                 None => there,
             };
+            // The provider adds OpenTelemetry's names for these.
+            if let Some(metadata) = there.get_mut("metadata") {
+                metadata["version"] = metadata["config_version"].to_string().into();
+                metadata["flagSetId"] = "e".into();
+            }
             // JSON has one kind of number.
             let number = |told: &Value| told["value"].as_f64();
             assert_eq!(number(&here), number(&there), "{flag} for {key:?}");

@@ -44,6 +44,10 @@ pub(crate) async fn exercise(api: &Api) {
             .contains(r#""previewed","status":"used""#)
     );
     api.get("/v1/environments/prod/clients").await.ok();
+    api.get("/v1/environments/prod/flags/previewed/usage")
+        .await
+        .ok();
+    api.get("/v1/usage/metrics").await.ok();
     let flags = json!({"flags": ["previewed", "no such flag"], "detailed": true});
     let described = api.post("/v1/environments/prod/describe", flags).await.ok();
     let [only] = &described.json["items"].as_array().unwrap()[..] else {

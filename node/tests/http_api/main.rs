@@ -15,6 +15,7 @@ mod cleanup;
 mod codes;
 mod conditional;
 mod contexts;
+mod counts;
 mod degraded;
 mod derived;
 mod editing;

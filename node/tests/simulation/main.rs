@@ -11,6 +11,7 @@
 mod autopilot;
 mod away;
 mod clocks;
+mod counts;
 mod ended;
 mod event_budgets;
 mod event_loss;
@@ -28,6 +29,7 @@ mod receipts;
 mod recover;
 mod releases;
 mod returning;
+mod roster;
 mod schedules;
 mod slow_disk;
 mod stalled;

@@ -1,0 +1,120 @@
+//! Clients that are gone stay in receipts, whichever node is lost.
+
+use pennon_client::Client;
+
+use super::receipts::client;
+use super::*;
+
+const PRODUCTION: &str = "/v1/environments/production";
+
+/// What a receipt of a new version says of those who are gone: `ID STATE`, and how many probably exited.
+async fn absent(cluster: &Cluster, at: usize, n: u32) -> (Vec<String>, u64) {
+    version_of(
+        &cluster
+            .core(at)
+            .await
+            .write(flag_on(n), WITHIN)
+            .await
+            .unwrap(),
+    );
+    pause(1).await;
+    let receipt = cluster.get(at, &format!("{PRODUCTION}/receipts")).await;
+    let absent = &receipt["absent"];
+    let clients = absent["clients"].as_array().into_iter().flatten();
+    let named = clients.map(|one| format!("{} {}", one["id"], one["state"]).replace('"', ""));
+    (
+        named.collect(),
+        absent["probably_exited"].as_u64().unwrap_or(0),
+    )
+}
+
+fn isolate(cluster: &Cluster, host: &str, is_isolated: bool) {
+    for at in 0..3 {
+        cluster.network.hole(host, &format!("n{at}"), is_isolated);
+        cluster.network.hole(&format!("n{at}"), host, is_isolated);
+    }
+}
+
+async fn restart(cluster: &mut Cluster, at: usize) {
+    cluster.nodes[at].take().unwrap().shutdown().await;
+    cluster.start_node(at).await;
+}
+
+/// A client that was cut off while its node restarted.
+async fn stranded(cluster: &mut Cluster) -> Client {
+    let web = client(cluster, "web", 1, 1).await;
+    pause(3).await;
+    isolate(cluster, "web", true);
+    restart(cluster, 1).await;
+    pause(15).await;
+    web
+}
+
+fn out_of_contact() -> (Vec<String>, u64) {
+    (vec!["web out-of-contact".into()], 0)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_client_is_named_until_it_returns() {
+    let (mut cluster, ..) = Cluster::upgraded().await;
+    let _web = stranded(&mut cluster).await;
+    for at in 0..3 {
+        assert_eq!(absent(&cluster, at, at as u32 + 1).await, out_of_contact());
+    }
+    let receipt = cluster.get(0, &format!("{PRODUCTION}/receipts")).await;
+    assert_eq!(receipt["complete"], true, "nothing waits for it");
+    isolate(&cluster, "web", false);
+    pause(30).await;
+    assert_eq!(absent(&cluster, 2, 4).await, (vec![], 0));
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_is_remembered_through_a_restart_of_the_whole_cluster() {
+    let (mut cluster, ..) = Cluster::upgraded().await;
+    let _web = stranded(&mut cluster).await;
+    for at in 0..3 {
+        cluster.nodes[at].take().unwrap().shutdown().await;
+    }
+    for at in 0..3 {
+        cluster.start_node(at).await;
+    }
+    pause(15).await;
+    assert_eq!(absent(&cluster, 0, 1).await, out_of_contact());
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_clients_of_a_removed_member_are_out_of_contact() {
+    let (cluster, leader, core) = Cluster::upgraded().await;
+    let lost = (leader + 1) % 3;
+    let _web = client(&cluster, "web", lost, 1).await;
+    let node = cluster.core(lost).await.node();
+    pause(3).await;
+    cluster.network.cut(&format!("n{lost}"), true);
+    let remove = pennon_raft_store::raft::MemberChange::Remove;
+    core.change_member(node, remove, WITHIN).await.unwrap();
+    pause(15).await;
+    assert_eq!(absent(&cluster, leader, 1).await, out_of_contact());
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_goodbye_leaves_the_list_and_a_closed_connection_is_counted_for_ten_minutes() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let polite = client(&cluster, "polite", 1, 1).await;
+    let _killed = client(&cluster, "killed", 2, 2).await;
+    drop(polite);
+    cluster.network.cut("killed", true);
+    pause(1).await;
+    let list = cluster.get(0, &format!("{PRODUCTION}/clients")).await;
+    assert_eq!(
+        (&list["total"], &list["items"][0]["id"]),
+        (&json!(1), &json!("killed"))
+    );
+    pause(15).await;
+    assert_eq!(absent(&cluster, 0, 1).await, (vec![], 1));
+    pause(600).await;
+    assert_eq!(absent(&cluster, 0, 2).await, (vec![], 0));
+    cluster.stop().await;
+}
