@@ -146,6 +146,7 @@ async fn a_browser_adds_no_key_and_no_service() {
         samples,
         [format!("pennon_flag_evaluations_total{{{labels}}} 1")]
     );
+    admin.create("/v1/environments/test", json!({})).await;
     let other = issue(&admin, NewToken::writer(["test"]), json!({})).await;
     assert!(
         !other

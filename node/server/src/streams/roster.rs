@@ -32,7 +32,7 @@ const OVERLAP_MS: u64 = 30_000;
 const EXPIRY_NOTICE_MS: u64 = 7 * 24 * 3_600_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Contact {
+pub(crate) enum ClientState {
     Rejected,
     OutOfContact,
     ProbablyExited,
@@ -42,7 +42,7 @@ pub(crate) enum Contact {
     Left,
 }
 
-impl Contact {
+impl ClientState {
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Rejected => "rejected",
@@ -70,7 +70,7 @@ pub(crate) struct Listed<'a> {
     pub(crate) environment: &'a EnvironmentKey,
     pub(crate) id: &'a str,
     pub(crate) node: &'a str,
-    pub(crate) contact: Contact,
+    pub(crate) contact: ClientState,
     pub(crate) seen_ms: u64,
     pub(crate) may_be_fresh: bool,
     pub(crate) version: Version,
@@ -246,25 +246,27 @@ impl Roster {
             let seen_ms = table.seen_ms(session);
             let age_ms = now_ms.saturating_sub(seen_ms);
             let contact = match session.presence {
-                Presence::Left => Contact::Left,
+                Presence::Left => ClientState::Left,
                 Presence::Closed | Presence::Remote if age_ms > BRIEFLY_MS => continue,
-                Presence::Closed => Contact::ProbablyExited,
+                Presence::Closed => ClientState::ProbablyExited,
                 _ if age_ms > self.retention_ms.max(REFRESH_MS) => continue,
                 presence if !is_accepted(&session.profile.credential, &view, now_ms) => {
                     match presence {
                         // Its requests fail, so it serves nothing old.
                         Presence::Remote => continue,
-                        _ => Contact::Rejected,
+                        _ => ClientState::Rejected,
                     }
                 }
-                Presence::Remote => Contact::Remote,
-                Presence::Streaming if running.contains(&session.run) => Contact::Streaming,
-                Presence::Polling if age_ms <= bound_ms + REFRESH_MS => Contact::Polling,
-                Presence::Streaming | Presence::Polling | Presence::Silent => Contact::OutOfContact,
+                Presence::Remote => ClientState::Remote,
+                Presence::Streaming if running.contains(&session.run) => ClientState::Streaming,
+                Presence::Polling if age_ms <= bound_ms + REFRESH_MS => ClientState::Polling,
+                Presence::Streaming | Presence::Polling | Presence::Silent => {
+                    ClientState::OutOfContact
+                }
             };
             let contact = match contact.is_missed() && table.is_replaced(key, session) {
                 true if age_ms > BRIEFLY_MS || !client.has_instance() => continue,
-                true => Contact::ProbablyExited,
+                true => ClientState::ProbablyExited,
                 false => contact,
             };
             visit(Listed {

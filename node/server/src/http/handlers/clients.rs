@@ -23,7 +23,7 @@ use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::peer::compat::ClientKey;
 use crate::streams::delivery::{Delivery, Lag};
-use crate::streams::roster::{Contact, Credential, Listed, Profile};
+use crate::streams::roster::{ClientState, Credential, Listed, Profile};
 use crate::usage::shortened;
 
 pub(crate) const SERVICE: &str = "Pennon-Service";
@@ -141,16 +141,16 @@ pub(super) async fn add_absent(
         }
         let count = match client.contact {
             _ if client.version >= version => return,
-            Contact::Rejected => &mut absent.rejected,
+            ClientState::Rejected => &mut absent.rejected,
             _ if is_named => return,
             // A poller that is no laggard has been silent for the staleness bound.
-            Contact::OutOfContact | Contact::Polling => &mut absent.out_of_contact,
-            Contact::ProbablyExited => &mut absent.probably_exited,
-            Contact::Remote | Contact::Streaming | Contact::Left => return,
+            ClientState::OutOfContact | ClientState::Polling => &mut absent.out_of_contact,
+            ClientState::ProbablyExited => &mut absent.probably_exited,
+            ClientState::Remote | ClientState::Streaming | ClientState::Left => return,
         };
         *count += 1;
-        if client.contact != Contact::ProbablyExited && absent.clients.len() < NAMED_MAX {
-            let contact = client.contact.min(Contact::OutOfContact);
+        if client.contact != ClientState::ProbablyExited && absent.clients.len() < NAMED_MAX {
+            let contact = client.contact.min(ClientState::OutOfContact);
             let client = Listed { contact, ..client };
             absent.clients.push(shown(&view, &client, version));
         }
@@ -165,9 +165,9 @@ struct Goodbyes(BTreeMap<(EnvironmentKey, String), bool>);
 
 impl Goodbyes {
     fn note(&mut self, client: &Listed<'_>) {
-        if client.contact != Contact::Streaming {
+        if client.contact != ClientState::Streaming {
             let key = (client.environment.clone(), client.id.into());
-            *self.0.entry(key).or_insert(true) &= client.contact == Contact::Left;
+            *self.0.entry(key).or_insert(true) &= client.contact == ClientState::Left;
         }
     }
 
@@ -206,7 +206,7 @@ fn shown(view: &Machine, client: &Listed<'_>, changed_at: Version) -> api::Clien
         version: client.version.get(),
         lag: changed_at.get().saturating_sub(client.version.get()),
         environment: Some(client.environment.to_string()),
-        last_seen_at: (client.contact != Contact::Streaming).then(|| time(client.seen_ms)),
+        last_seen_at: (client.contact != ClientState::Streaming).then(|| time(client.seen_ms)),
         service: service.clone(),
         host: host.clone().filter(|_| client.contact.is_live()),
         language: library.map(|(language, _)| language.into()),
@@ -241,9 +241,9 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         let is_present = present.contains(client.id)
             && (client.may_be_fresh || !answering.contains(client.node));
         match client.contact {
-            Contact::Left => {}
-            Contact::Rejected | Contact::Remote => others.push((client.contact, status())),
-            Contact::Streaming | Contact::Polling => {
+            ClientState::Left => {}
+            ClientState::Rejected | ClientState::Remote => others.push((client.contact, status())),
+            ClientState::Streaming | ClientState::Polling => {
                 drop(details.insert(client.id.to_owned(), status()))
             }
             _ if is_present => drop(details.entry(client.id.to_owned()).or_insert_with(status)),

@@ -21,7 +21,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
-use crate::streams::roster::Contact;
+use crate::streams::roster::ClientState;
 use crate::usage::retirement::is_served;
 use crate::usage::{REPORT_DELAY_MS, Selection, Summary, shortened};
 use crate::usage_ledger::{HOUR_MS, ReadResult, Series, Step, Total};
@@ -170,7 +170,8 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
 fn exits(core: &Core, environment: &EnvironmentKey) -> Option<String> {
     let mut count = 0;
     core.roster.list_unchecked(|client| {
-        let has_exited = client.contact == Contact::ProbablyExited && client.profile.reports_counts;
+        let has_exited =
+            client.contact == ClientState::ProbablyExited && client.profile.reports_counts;
         count += usize::from(has_exited && client.environment == environment);
     });
     (count > 0).then(|| {

@@ -20,7 +20,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
-use crate::streams::roster::Contact;
+use crate::streams::roster::ClientState;
 use crate::usage::{Gathered, REPORT_DELAY_MS, Selection};
 
 const PERIOD_DEFAULT: Duration = Duration::from_hours(30 * 24);
@@ -125,7 +125,10 @@ async fn gather(core: &Core, environment: &EnvironmentKey, from: u64) -> (Gather
 fn has_reporting_client(core: &Core, environment: &EnvironmentKey) -> bool {
     let mut has_one = false;
     core.roster.list_unchecked(|client| {
-        let evaluates = matches!(client.contact, Contact::Streaming | Contact::Polling);
+        let evaluates = matches!(
+            client.contact,
+            ClientState::Streaming | ClientState::Polling
+        );
         has_one |= evaluates && client.environment == environment;
     });
     has_one
