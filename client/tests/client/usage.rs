@@ -151,9 +151,11 @@ async fn close(client: Client, requests: &mut Requests) -> Received {
         let mut results = Vec::new();
         for event in body["events"].as_array().unwrap() {
             results.push(json!({"id": event["id"], "outcome": "accepted"}));
-            received.exposures.push(
-                json!({"flag": event["flag"], "variant": event["variant"], "subject_key": event["subject_key"]}),
-            );
+            received.exposures.push(json!({
+                "flag": event["flag"],
+                "variant": event["variant"],
+                "subject_key": event["subject_key"],
+            }));
         }
         request.json(200, &[], &json!({"results": results}).to_string());
     }

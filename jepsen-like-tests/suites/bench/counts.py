@@ -61,14 +61,18 @@ def main() -> None:
             part = keys[start : start + 500]
             cluster.write(*(put("flag", key, BOOLEAN) for key in part))
             cluster.write(*(put("policy", key, ON) for key in part))
-        reports = [report(n, options.reads, options.flags) for n in range(options.services)]
+        reports = [
+            report(n, options.reads, options.flags) for n in range(options.services)
+        ]
         pid = cluster.running["n1"].process.pid
         began, cpu, memory = time.monotonic(), cpu_seconds(pid), resident_mib(pid)
         for _ in range(options.minutes):
             send_minute(cluster, reports, options.clients)
         seconds = time.monotonic() - began
         print(f"{options.minutes * options.clients} reports in {seconds:.0f} s")
-        print(f"{(cpu_seconds(pid) - cpu) / seconds:.3f} cores, with the idle node's own")
+        print(
+            f"{(cpu_seconds(pid) - cpu) / seconds:.3f} cores, with the idle node's own"
+        )
         print(f"{resident_mib(pid) - memory} MiB more resident memory")
         for path in ("flags/team.flag-0/usage", "usage"):
             began = time.monotonic()

@@ -35,5 +35,7 @@ def test_counts_are_exact_or_short_by_a_stated_gap(tmp_path, connect, how):
         assert len(crash) == (how == "kill")
         assert len(crash) + len(lost) == len(gaps), gaps
         # The first query has made the node save what it had.
-        assert total <= 1234 and (total + sum(lost) >= 1234 or (crash and total >= 1000))
+        assert total <= 1234 and (
+            total + sum(lost) >= 1234 or (crash and total >= 1000)
+        )
         assert cluster.call("environments/production/clients")["others"] == []

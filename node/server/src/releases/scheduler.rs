@@ -93,12 +93,18 @@ async fn action_for(
     if is_held && !rechecks {
         return None;
     }
-    match retired.check(&core.usage, &view, &Caller::Operator).await.refusal {
+    match retired
+        .check(&core.usage, &view, &Caller::Operator)
+        .await
+        .refusal
+    {
         None => Some(PendingAction::Apply(None)),
         Some(_) if is_held => None,
         // Not the refusal itself, which names services that a reader of this change may not see.
         Some(_) => Some(PendingAction::Hold(
-            "it retires a flag that was read within 24 hours, which the setting protect_read_flags forbids".into(),
+            "it retires a flag that was read within 24 hours, \
+             which the setting protect_read_flags forbids"
+                .into(),
         )),
     }
 }

@@ -90,7 +90,8 @@ impl Gathered {
             });
         let unclosed = self.summary.unclosed.iter().map(|head| {
             format!(
-                "counts that node {} received after {} and before it stopped or lost contact are missing",
+                "counts that node {} received after {} \
+                 and before it stopped or lost contact are missing",
                 head.node,
                 minute(head.until_ms)
             )

@@ -353,8 +353,14 @@ async fn strands_clients(asking: &Asking, backup: &Machine) -> Result<bool, Fail
     }
     let can_skip = cluster.feature_level >= KILL_SWITCHES;
     asking.terminal.note(match can_skip {
-        true => format!("the backup is of cluster {old}; the restore raises the version so that its clients accept this cluster"),
-        false => format!("warning: clients of cluster {old} reject this cluster's versions; upgrade all nodes and restore again"),
+        true => format!(
+            "the backup is of cluster {old}; \
+             the restore raises the version so that its clients accept this cluster"
+        ),
+        false => format!(
+            "warning: clients of cluster {old} reject this cluster's versions; \
+             upgrade all nodes and restore again"
+        ),
     });
     Ok(can_skip)
 }

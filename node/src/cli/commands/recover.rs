@@ -173,13 +173,15 @@ impl RecoverCommand {
                 "Nothing is fenced without --replace. Unless this is a drill, make sure that no node of the old cluster starts again. Then"
             }
         };
+        terminal.line(old_nodes)?;
         terminal.line(format!(
-            "\
-{old_nodes}
-  pennon serve --name {} --data {} …                   at an address that clients use
-  pennon serve --learner --join PEER --data NEW --name …   each additional node, with an empty directory
-  pennon cluster add NAME                                  promote it once it has caught up
-With autopilot, start each additional node with its usual command line instead.",
+            "  pennon serve --name {} --data {} …                   \
+             at an address that clients use\n  \
+             pennon serve --learner --join PEER --data NEW --name …   \
+             each additional node, with an empty directory\n  \
+             pennon cluster add NAME                                  \
+             promote it once it has caught up\n\
+             With autopilot, start each additional node with its usual command line instead.",
             self.name,
             self.data.display()
         ))

@@ -278,17 +278,22 @@ pub(crate) async fn prometheus(call: Call) -> Result<Answer, Problem> {
         .map(|(environment, counter)| (environment.clone(), counter.ledger.clone()))
         .collect::<Vec<_>>();
     let text = core.compute(move || {
-        let mut text = format!("# HELP {NAME} Evaluations that were reported to this node or made by it.\n# TYPE {NAME} counter\n");
+        let mut text = format!(
+            "# HELP {NAME} Evaluations that were reported to this node or made by it.\n\
+             # TYPE {NAME} counter\n"
+        );
         for (environment, ledger) in ledgers {
             for (service, totals) in &ledger.totals {
                 for (position, total) in totals {
                     let series = &ledger.series[*position as usize];
-                    let [service, flag, name] = [service, &series.flag, &series.name].map(|text| label(text));
+                    let [service, flag, name] =
+                        [service, &series.flag, &series.name].map(|text| label(text));
                     let result = series.result.as_str();
                     // Writing to a string cannot fail.
                     let _ = writeln!(
                         text,
-                        r#"{NAME}{{environment="{environment}",flag="{flag}",result="{result}",name="{name}",service_name="{service}"}} {}"#,
+                        "{NAME}{{environment=\"{environment}\",flag=\"{flag}\",\
+                         result=\"{result}\",name=\"{name}\",service_name=\"{service}\"}} {}",
                         total.count
                     );
                 }

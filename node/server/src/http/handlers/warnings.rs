@@ -81,7 +81,8 @@ pub(super) fn evicted_events(core: &Core, write: &RequestedWrite) -> Option<Warn
     let limit = given.unwrap_or(store.default_budget().events);
     (limit < usage.budget.events && limit < usage.retained).then(|| {
         Code::DeletesEvents.warning(format!(
-            "{environment} has {} events, and a limit of {limit} evicts whole periods, which can be all of them; no backup restores them",
+            "{environment} has {} events, and a limit of {limit} evicts whole periods, \
+             which can be all of them; no backup restores them",
             usage.retained
         ))
     })
