@@ -11,8 +11,9 @@ use std::time::Duration;
 use pennon_client::{Client, Freshness, Subject};
 use rand::RngExt;
 use rand::rngs::StdRng;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::Site;
 use super::pairs::{PAIRS, key};
@@ -26,6 +27,8 @@ pub(super) const SUBJECTS: usize = 12;
 const BURST: usize = 3;
 /// A node that has served a client for so long has saved it in its roster, or passed it on.
 const KNOWN_AFTER: Duration = Duration::from_secs(5);
+/// A long-lived process loses its network for good after this time, and goes on evaluating.
+const STRANDED_AFTER: Duration = Duration::from_secs(15);
 /// Longest wait for a client that was dropped to let go of its cache.
 const LET_GO_MAX: Duration = Duration::from_secs(20);
 
@@ -88,8 +91,16 @@ impl Application {
 
     /// One process's life.
     async fn live(&mut self, lives: Duration) -> Result<()> {
-        let ways = self.site.ways[self.client as usize].iter();
-        let urls: Vec<String> = ways.map(|way| format!("http://{way}")).collect();
+        let mut ways = self.site.ways[self.client as usize].clone();
+        let mut relays = JoinSet::new();
+        if lives > 2 * STRANDED_AFTER {
+            for way in &mut ways {
+                let listener = TcpListener::bind("127.0.0.1:0").await?;
+                let target = std::mem::replace(way, listener.local_addr()?.to_string());
+                relays.spawn(timeout(STRANDED_AFTER, relay(listener, target)));
+            }
+        }
+        let urls: Vec<String> = ways.iter().map(|way| format!("http://{way}")).collect();
         // Shared with a concurrent application, and reused after each restart.
         let id = format!("application-{}", self.client / 2);
         let client = Client::builder(urls)
@@ -144,6 +155,18 @@ impl Application {
                 .map(|age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX)),
             known,
         }));
+    }
+}
+
+/// Forwards connections. Dropping it closes them.
+async fn relay(listener: TcpListener, target: String) {
+    let mut connections = JoinSet::new();
+    while let Ok((mut near, _)) = listener.accept().await {
+        let target = target.clone();
+        connections.spawn(async move {
+            let mut far = TcpStream::connect(target).await?;
+            tokio::io::copy_bidirectional(&mut near, &mut far).await
+        });
     }
 }
 
