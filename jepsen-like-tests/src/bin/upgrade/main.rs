@@ -170,6 +170,8 @@ async fn upgrade(
         let away = began.elapsed();
         let last = at + 1 == NODES;
         if !last {
+            // First the upgraded node leads two older ones, then the last older node leads two upgraded ones.
+            make_leader(cluster, if at == 0 { 0 } else { NODES - 1 }).await?;
             work(recorder, between).await?;
         }
         let now = level(cluster, at).await?;
@@ -198,6 +200,23 @@ async fn upgrade(
     work(recorder, between).await?;
     approvals.check(cluster).await?;
     events.check(cluster).await
+}
+
+async fn make_leader(cluster: &Cluster, at: usize) -> Result<()> {
+    let name = format!("n{}", at + 1);
+    let transfer = format!("/v1/cluster:transfer-leader?to={name}");
+    let leads = async || {
+        let status = send(cluster, at, Call::get("/v1/cluster")).await;
+        let status = status.map_err(|why| why.to_string())?;
+        let mut members = status["members"].as_array().into_iter().flatten();
+        if members.any(|one| one["name"] == *name && one["role"] == "leader") {
+            return Ok(());
+        }
+        let response = send(cluster, at, Call::post(&transfer, &json!({}))).await;
+        Err(format!("{response:?}"))
+    };
+    until("the chosen leader", STEP_MAX, leads).await?;
+    tool::print(format!("{name} leads"))
 }
 
 /// The feature level that a binary prints with `--version`.
