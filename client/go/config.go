@@ -70,7 +70,7 @@ type Config struct {
 	ClientID string
 	// Service names this program in usage reports. The default is OTEL_SERVICE_NAME, or else the executable's name.
 	Service string
-	// Host names this machine in the list of clients. The default is PENNON_HOST, or else the host name.
+	// Host is the attribute $host, and names this machine in the list of clients. The default is PENNON_HOST, or else the host name.
 	Host string
 
 	// Token is a server token. It takes precedence over TokenFile.

@@ -145,7 +145,7 @@ func (f *Flags) AllFlags(subject Subject) map[string]Details {
 		}
 		d := f.beforeDecision(held, node, now)
 		if d.Reason != ReasonStale {
-			decision, _ := node.Evaluate(eval.Subject(subject), &f.shared.Env, nil)
+			decision, _ := node.Evaluate(eval.Subject(subject), f.shared.Env(held), nil)
 			d.describe(node, decision)
 		}
 		all[node.Name()] = d
@@ -249,7 +249,7 @@ func (d *Details) describe(node *eval.Node, decision eval.Decision) {
 // read evaluates a flag, counts the result, and records the exposures unless it is an error. fits may be nil.
 func (f *Flags) read(held *session.Held, node *eval.Node, subject Subject, record recording, fits func(Value) bool) (eval.Decision, usage.Result) {
 	var prerequisites assignments
-	decision, problem := node.Evaluate(eval.Subject(subject), &f.shared.Env, prerequisites.add)
+	decision, problem := node.Evaluate(eval.Subject(subject), f.shared.Env(held), prerequisites.add)
 	result := resultOf(Value{decision.Variant}, fits)
 	if f.shared.Counts.Add(node.Reads(decision.Variant).With(result, problem)) && result.IsError() {
 		f.shared.WarnOfDefault(node.Name(), result)
@@ -258,7 +258,7 @@ func (f *Flags) read(held *session.Held, node *eval.Node, subject Subject, recor
 	if !record.due || result.IsError() || !isExposed && prerequisites.count == 0 {
 		return decision, result
 	}
-	valid, env := eval.Subject{Key: host.Valid(subject.Key), Attributes: subject.Attributes}, &f.shared.Env
+	valid, env := eval.Subject{Key: host.Valid(subject.Key), Attributes: subject.Attributes}, f.shared.Env(held)
 	expose := func(node *eval.Node, decision eval.Decision) {
 		f.shared.Recorder.Expose(node, decision, valid, env, held.Version, clock.Now())
 	}

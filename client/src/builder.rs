@@ -280,7 +280,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the host that nodes list this client with. The default is `PENNON_HOST`, or else the host name.
+    /// Sets the attribute `$host`, and the host that nodes list this client with. The default is `PENNON_HOST`, or else the host name.
     pub fn host(mut self, host: impl Into<String>) -> ClientBuilder {
         self.host = Some(host.into());
         self
@@ -488,7 +488,8 @@ impl ClientBuilder {
         Ok(endpoints)
     }
 
-    fn origin(&self) -> Origin {
+    /// The service and the host.
+    fn names(&self) -> [Option<String>; 2] {
         let name = |option: &Option<String>, variable, default: fn() -> Option<String>| {
             // A seeded client sends the same bytes on every host.
             let defaults = self
@@ -503,7 +504,7 @@ impl ClientBuilder {
         };
         let service = name(&self.service, "OTEL_SERVICE_NAME", program_name);
         let host = name(&self.host, "PENNON_HOST", || Some(host_name()));
-        Origin::new(self.language, service.as_deref(), host.as_deref())
+        [service, host]
     }
 
     fn driver(
@@ -514,7 +515,8 @@ impl ClientBuilder {
         client_id: String,
         seed: u64,
     ) -> Driver {
-        let origin = self.origin();
+        let [service, host] = self.names();
+        let origin = Origin::new(self.language, service.as_deref(), host.as_deref());
         let environment = identity.environment.clone();
         let name = environment.to_string();
         let application = identity.application.clone();
@@ -549,6 +551,9 @@ impl ClientBuilder {
             dice(self.seed),
             Arc::clone(&self.clock),
         );
+        if let Some(host) = &host {
+            exposures.recorder().supply_host(host);
+        }
         let first = Report {
             // The list is not empty, and the session chose from it.
             endpoint: endpoints[session.endpoint()].clone(),

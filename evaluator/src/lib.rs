@@ -117,7 +117,7 @@ pub use model::config::{
     Application, Environment, FlagConfig, OnStale, Setting, UnknownSetting, ValueType,
 };
 pub use model::document;
-pub use model::extended::{Extended, NOW};
+pub use model::extended::{Extended, HOST, NOW};
 pub use model::fault::{FAULTS_MAX, Fault, compact as compact_json, parse as parse_json};
 pub use model::ids::{
     ApplicationKey, EnvironmentKey, ExperimentKey, FlagKey, KEY_LEN_MAX, KeyError, LayerKey,

@@ -374,7 +374,9 @@ impl<'a> Page<'a> {
         (outcome.at, outcome.freshness) = held.judge_by(self.terms.clock); // I5
         let mut fault = FirstFault::default();
         let clock = || self.terms.clock.unix_ms();
-        let (decision, hash) = snapshot.decide_for_counting(flag, subject, &clock, &mut fault);
+        let supplied = self.supplied(held);
+        let (decision, hash) =
+            snapshot.decide_for_counting(flag, subject, supplied, &clock, &mut fault);
         outcome.decision = decision;
         if self.gives_default(held, decision, outcome.freshness) {
             outcome.reason = Reason::Stale;
@@ -415,7 +417,13 @@ impl<'a> Page<'a> {
             let unix_ms = page.terms.clock.unix_ms();
             held.snapshot.flags().map(move |flag| {
                 let flag = flag.as_str();
-                let decision = held.snapshot.decide_unreported(flag, subject, &|| unix_ms);
+                let (decision, _) = held.snapshot.decide_for_counting(
+                    flag,
+                    subject,
+                    page.supplied(held),
+                    &|| unix_ms,
+                    &mut FirstFault::default(),
+                );
                 let reason = match page.gives_default(held, decision, freshness) {
                     true => Reason::Stale,
                     false => Reason::Decided(decision.reason()),
@@ -480,6 +488,13 @@ impl<'a> Page<'a> {
         self.held.map(|held| held.snapshot.version())
     }
 
+    /// A cached snapshot gets no `$host`: its canary rule may be what crashed the previous process.
+    #[inline]
+    fn supplied(&self, held: &Held) -> Option<&'a Subject> {
+        let supplied = self.terms.exposures.supplied();
+        supplied.filter(|_| held.is_confirmed())
+    }
+
     #[inline]
     fn gives_default(&self, held: &Held, decision: Decision, freshness: Freshness) -> bool {
         if freshness == Freshness::Fresh {
@@ -495,5 +510,58 @@ impl std::fmt::Debug for Page<'_> {
         f.debug_struct("Page")
             .field("version", &self.version())
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pennon_evaluator::{AgeBound, ConfigSnapshot, HOST};
+
+    use super::*;
+    use crate::exposures::Exposures;
+    use crate::snapshot::held::{Restored, Source};
+    use crate::states::{environment, state, version};
+
+    #[derive(Debug)]
+    struct Stopped;
+
+    impl Clock for Stopped {
+        fn now(&self) -> Duration {
+            Duration::ZERO
+        }
+    }
+
+    #[test]
+    fn the_host_is_supplied_once_a_node_confirms_the_snapshot_unless_the_caller_has_one() {
+        let flag = r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
+        let policy = r#"{"enabled":true,"default":{"variant":"off"},"rules":[
+            {"when":[{"attribute":"$host","op":"in","values":["web-1"]}],"serve":{"variant":"on"}}]}"#;
+        let states = vec![state("f", flag, policy, 1)];
+        let snapshot = ConfigSnapshot::new(environment(), version(1), states).unwrap();
+        let cached = Restored {
+            snapshot: Snapshot::load(&snapshot).unwrap(),
+            cluster_id: None,
+            bound: Duration::from_secs(10),
+            source: Source::Cache,
+            written: None,
+        };
+        let (exposures, _queue) = Recorder::new(Exposures::Off, Arc::new(Stopped));
+        exposures.supply_host("web-1");
+        let terms = Terms {
+            clock: &Stopped,
+            policy: StalePolicy::ServeLastGood,
+            exposures: &exposures,
+        };
+        let (mut held, ada) = (Held::restored(cached, None), Subject::new("ada"));
+        assert!(!Page::new(Some(&held), terms).is_enabled("f", &ada));
+        held.set_proof(AgeBound::new(
+            Duration::ZERO,
+            Duration::ZERO,
+            Duration::ZERO,
+        ));
+        let page = Page::new(Some(&held), terms);
+        assert!(page.is_enabled("f", &ada));
+        assert_eq!(page.all_flags(&ada).next().unwrap().1.variant(), Some("on"));
+        assert!(!page.is_enabled("f", &ada.with(HOST, "web-2")));
     }
 }

@@ -19,13 +19,14 @@ mod queue;
 mod tests;
 pub mod uploads;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
-use pennon_evaluator::{Decision, Snapshot, Subject, Version};
+use pennon_evaluator::{Decision, HOST, Snapshot, Subject, Version};
 use serde::Serialize;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -37,7 +38,7 @@ use self::queue::{Producer, Slot};
 use self::uploads::{Settled, Uploads};
 use crate::platform::clock::Clock;
 use crate::platform::process::Process;
-use crate::usage::Counts;
+use crate::usage::{Counts, shortened};
 
 /// For how long the same exposure is not recorded again: subject, flag, variant, experiment, unit and the version
 /// at which the flag, or what it uses, last changed. It is shorter where there are more than some
@@ -127,6 +128,8 @@ pub struct Recorder {
     mode: Exposures,
     /// Whether nodes take exposures, as far as is known.
     taken: AtomicBool,
+    /// Has the attribute `$host`.
+    host: OnceLock<Subject>,
     /// Made for the first exposure, because most clients have none.
     lately: OnceLock<Lately>,
     queue: Producer,
@@ -166,6 +169,7 @@ impl Recorder {
             counts: Counts::default(),
             mode,
             taken: AtomicBool::new(true),
+            host: OnceLock::new(),
             lately: OnceLock::new(),
             clock,
             queue,
@@ -186,6 +190,27 @@ impl Recorder {
     #[inline]
     pub fn counts(&self) -> &Counts {
         &self.counts
+    }
+
+    /// Sets the value of `$host` for subjects without one. It is cut like the name that nodes are told.
+    pub fn supply_host(&self, host: &str) {
+        let with_host = || Subject::new("").with(HOST, shortened(host));
+        self.host.get_or_init(with_host);
+    }
+
+    #[inline]
+    pub(crate) fn supplied(&self) -> Option<&Subject> {
+        self.host.get()
+    }
+
+    /// The subject with what is supplied, since an experiment may bucket or break down by that.
+    fn completed<'a>(&self, subject: &'a Subject) -> Cow<'a, Subject> {
+        match self.supplied().and_then(|one| one.attribute(HOST)) {
+            Some(host) if subject.attribute(HOST).is_none() => {
+                Cow::Owned(subject.clone().with(HOST, host.clone()))
+            }
+            _ => Cow::Borrowed(subject),
+        }
     }
 
     /// Records what an evaluation asks for. `now` may be a quick reading.
@@ -214,7 +239,8 @@ impl Recorder {
         now: Duration,
     ) {
         let mut record = |prerequisite| self.record_one(on, prerequisite, subject, now);
-        on.prerequisite_exposures(decision, subject, &|| self.clock.unix_ms(), &mut record);
+        let clock = || self.clock.unix_ms();
+        on.prerequisite_exposures_with(decision, subject, self.supplied(), &clock, &mut record);
     }
 
     /// Queues one exposure, if it was not recorded lately.
@@ -240,7 +266,7 @@ impl Recorder {
             return;
         };
         if lately.note(hash, now)
-            && let Some(event) = event(on, decision, subject)
+            && let Some(event) = event(on, decision, &self.completed(subject))
         {
             self.push(slot, Event::Exposure(event));
         }

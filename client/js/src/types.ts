@@ -20,7 +20,7 @@ export interface CommonOptions {
   clientId?: string;
   /** The service that evaluation counts are reported for. The default is `OTEL_SERVICE_NAME`, or else the program's name. */
   service?: string;
-  /** The host that nodes list this client with. The default is `PENNON_HOST`, or else the host name. */
+  /** The attribute `$host`, and the host that nodes list this client with. The default is `PENNON_HOST`, or else the host name. */
   host?: string;
   /** A snapshot to start from: a cache file, or the body of `GET …/snapshot`. */
   bootstrap?: string | Uint8Array;

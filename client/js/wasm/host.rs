@@ -61,6 +61,9 @@ fn reply(host: &mut Option<Host>, message: &[u8], payload: &[u8]) -> Result<Valu
     };
     match (message, &mut host.connection) {
         (Message::Connect { settings }, connection) => {
+            if let Some(name) = &settings.host {
+                flags.recorder.supply_host(name);
+            }
             *connection = Some(Connection::new(*settings)?);
         }
         (Message::Pin { pin }, _) => flags.pins.extend(before.clone().map(|held| (pin, held))),

@@ -142,17 +142,18 @@ impl Snapshot {
             return decision;
         }
         match slot.found(number) {
-            Some(found) => decide(&self.table, &found, subject, clock, &mut ()),
+            Some(found) => decide(&self.table, &found, subject, None, clock, &mut ()),
             None => Decision::NOT_FOUND,
         }
     }
 }
 
-/// Decides a flag that was found in the table.
+/// Decides a flag that was found in the table. The attributes of `supplied` stand in for those that the subject lacks.
 pub(crate) fn decide<T: Trace>(
     table: &Table,
     found: &FoundFlag<'_>,
     subject: &Subject,
+    supplied: Option<&Subject>,
     clock: &dyn Fn() -> Option<u64>,
     trace: &mut T,
 ) -> Decision {
@@ -164,6 +165,7 @@ pub(crate) fn decide<T: Trace>(
         (true, false) => Decider {
             table,
             subject,
+            supplied,
             clock,
             now_ms: None,
             memo: None,
@@ -171,7 +173,7 @@ pub(crate) fn decide<T: Trace>(
             trace,
         }
         .flag(number, slot, flag),
-        (true, true) => decide_heavy(table, found, subject, clock, trace),
+        (true, true) => decide_heavy(table, found, subject, supplied, clock, trace),
     };
     decision.of_slot(number)
 }
@@ -182,6 +184,7 @@ fn decide_heavy<T: Trace>(
     table: &Table,
     found: &FoundFlag<'_>,
     subject: &Subject,
+    supplied: Option<&Subject>,
     clock: &dyn Fn() -> Option<u64>,
     trace: &mut T,
 ) -> Decision {
@@ -190,6 +193,7 @@ fn decide_heavy<T: Trace>(
     Decider {
         table,
         subject,
+        supplied,
         clock,
         now_ms: None,
         memo: Some(&mut memo),
@@ -205,6 +209,7 @@ fn decide_heavy<T: Trace>(
 struct Decider<'a, T> {
     table: &'a Table,
     subject: &'a Subject,
+    supplied: Option<&'a Subject>,
     memo: Option<&'a mut Memo>,
     trace: &'a mut T,
     clock: &'a dyn Fn() -> Option<u64>,
@@ -246,13 +251,21 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// The subject key, if a missing attribute is named as its alias.
+    /// What stands in for a missing attribute: the subject key under its alias, or a supplied attribute.
     #[cold]
-    fn alias(&self, number: u32, subject: &'a Subject) -> Option<AttributeRef<'a>> {
-        let name = self.texts.get(self.operands.get(number as usize)?.name);
-        subject
-            .is_key(name)
-            .then(|| AttributeRef::One(ScalarRef::String(subject.key_ref())))
+    fn stand_in(
+        &self,
+        number: u32,
+        subject: &'a Subject,
+        supplied: Option<&'a Subject>,
+    ) -> Option<AttributeRef<'a>> {
+        let operand = self.operands.get(number as usize)?;
+        let name = self.texts.get(operand.name);
+        if subject.is_key(name) {
+            return Some(AttributeRef::One(ScalarRef::String(subject.key_ref())));
+        }
+        let supplied = supplied?;
+        Some(supplied.entry(supplied.find(name, operand.hash)?)?.borrow())
     }
 
     #[cold]
@@ -400,7 +413,7 @@ impl<'a, T: Trace> Decider<'a, T> {
     fn split(&mut self, split: &Split, frame: &mut Frame<'a>) -> Decision {
         let bucket = match &split.custom {
             None => self.bucket(split.by, split.salt, split.total, frame),
-            Some(custom) => custom.bucket(self.subject, split.total),
+            Some(custom) => custom.bucket(self.subject, self.supplied, split.total),
         };
         self.trace.bucket(bucket);
         let Some(bucket) = bucket else {
@@ -467,7 +480,7 @@ impl<'a, T: Trace> Decider<'a, T> {
             }
             Operand::Attribute(number) => match frame.attribute(number, self.subject) {
                 Some(entry) => Some(entry.borrow()),
-                None => frame.alias(number, self.subject),
+                None => frame.stand_in(number, self.subject, self.supplied),
             },
         }
     }
@@ -593,7 +606,7 @@ impl<'a, T: Trace> Decider<'a, T> {
     fn within(&mut self, share: &Share, frame: &mut Frame<'a>) -> bool {
         let bucket = match &share.custom {
             None => self.bucket(share.by, share.salt, share.of, frame),
-            Some(custom) => custom.bucket(self.subject, share.of),
+            Some(custom) => custom.bucket(self.subject, self.supplied, share.of),
         };
         self.trace.bucket(bucket);
         if bucket.is_none() {

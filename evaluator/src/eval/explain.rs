@@ -255,7 +255,7 @@ impl Snapshot {
         let mut recorder = Recorder::new(&self.table, subject);
         let found = self.table.find_flag(flag);
         let decision =
-            found.map(|found| decide(&self.table, &found, subject, &|| None, &mut recorder)); // I7
+            found.map(|found| decide(&self.table, &found, subject, None, &|| None, &mut recorder)); // I7
         let (steps, truncated) = recorder.finish();
         Explanation {
             evaluation: self.answer(decision.unwrap_or(Decision::NOT_FOUND)),

@@ -93,10 +93,30 @@ impl Snapshot {
         clock: &dyn Fn() -> Option<u64>,
         each: &mut dyn FnMut(Decision),
     ) {
+        self.prerequisite_exposures_with(decision, subject, None, clock, each);
+    }
+
+    /// As [`Snapshot::prerequisite_exposures`], for a decision with supplied attributes.
+    #[doc(hidden)]
+    pub fn prerequisite_exposures_with(
+        &self,
+        decision: Decision,
+        subject: &Subject,
+        supplied: Option<&Subject>,
+        clock: &dyn Fn() -> Option<u64>,
+        each: &mut dyn FnMut(Decision),
+    ) {
         if decision.has_prerequisite_exposure()
             && let Some(found) = self.table.found(decision.slot())
         {
-            decide(&self.table, &found, subject, clock, &mut Listener(each));
+            decide(
+                &self.table,
+                &found,
+                subject,
+                supplied,
+                clock,
+                &mut Listener(each),
+            );
         }
     }
 }
@@ -118,7 +138,7 @@ fn with_unit<T>(flag: &Flag, split: &Split, subject: &Subject, with: fn(&str) ->
         Operand::SubjectKey => SUBJECT_KEY,
         Operand::Attribute(number) => flag.texts.get(flag.operands.get(number as usize)?.name),
     };
-    bucketing_value(subject, first, options, |_, text, _| with(text))
+    bucketing_value(subject, None, first, options, |_, text, _| with(text))
 }
 
 fn bounded_unit(text: &str) -> String {

@@ -63,18 +63,20 @@ impl Snapshot {
         clock: &dyn Fn() -> Option<u64>,
     ) -> (Decision, Option<AttributeFault<'_>>) {
         let mut first = FirstFault::default();
-        let (decision, _) = self.decide_for_counting(flag, subject, clock, &mut first);
+        let (decision, _) = self.decide_for_counting(flag, subject, None, clock, &mut first);
         (decision, self.name_fault(&first))
     }
 
     /// Also returns a hash of the key and the names of the variants, if the snapshot knows the key. Together with
-    /// [`Decision::variant_index`], it identifies a variant in every snapshot of this process.
+    /// [`Decision::variant_index`], it identifies a variant in every snapshot of this process. The attributes of `supplied`
+    /// stand in for those that the subject lacks.
     #[doc(hidden)]
     #[inline(always)]
     pub fn decide_for_counting(
         &self,
         flag: &str,
         subject: &Subject,
+        supplied: Option<&Subject>,
         clock: &dyn Fn() -> Option<u64>,
         first: &mut FirstFault,
     ) -> (Decision, Option<u64>) {
@@ -86,7 +88,7 @@ impl Snapshot {
         }
         match slot.found(number) {
             Some(found) => (
-                decide(&self.table, &found, subject, clock, first),
+                decide(&self.table, &found, subject, supplied, clock, first),
                 Some(slot.names_hash),
             ),
             None => (Decision::NOT_FOUND, None),

@@ -22,6 +22,9 @@ use crate::operators::scheme::Scheme;
 
 /// The attribute that holds the current time, in Unix milliseconds.
 pub const NOW: &str = "$now";
+
+/// The attribute that server clients set to their host, unless the caller does.
+pub const HOST: &str = "$host";
 /// In place of a rule's position: the policy's default.
 pub(crate) const DEFAULT: u32 = u32::MAX;
 

@@ -75,6 +75,7 @@ pub struct Held {
     /// The process that received the proof.
     process: Process,
     proof: AgeBound,
+    is_confirmed: bool,
     /// The staleness bound of the environment.
     environment_bound: Duration,
     bound: Duration,
@@ -96,6 +97,7 @@ impl Held {
             cluster_id: Some(cluster_id),
             source: Source::Node,
             proof,
+            is_confirmed: true,
             environment_bound,
             bound: environment_bound,
             fresh_until: None,
@@ -112,6 +114,7 @@ impl Held {
             cluster_id: restored.cluster_id,
             source: restored.source,
             proof: AgeBound::new(Duration::ZERO, Duration::ZERO, AGE_UNKNOWN), // I5
+            is_confirmed: false,
             environment_bound: restored.bound,
             bound: restored.bound,
             fresh_until: None,
@@ -147,6 +150,12 @@ impl Held {
         }
     }
 
+    /// Whether a node has sent or confirmed it.
+    #[inline]
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.is_confirmed
+    }
+
     /// Whether a node proved this state fresh to the process that the caller was forked from.
     #[inline]
     pub fn is_inherited(&self) -> bool {
@@ -160,6 +169,7 @@ impl Held {
 
     pub fn set_proof(&mut self, proof: AgeBound) {
         self.proof = proof;
+        self.is_confirmed = true;
         self.process = Process::default();
         self.fresh_until = proof.fresh_until(self.bound);
     }

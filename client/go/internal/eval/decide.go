@@ -20,6 +20,8 @@ type Env struct {
 	NowMillis func() int64
 	// Unusable receives the name of an attribute that was ignored.
 	Unusable func(name string)
+	// Host is $host for a subject without one, unless it is empty.
+	Host string
 }
 
 // Reason says which step of the evaluation order gave the result.

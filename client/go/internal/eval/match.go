@@ -104,6 +104,9 @@ func (e *evaluation) attribute(a *attribute) (value host.Value, list any) {
 	if a.isAlias && e.Key != "" {
 		return host.OfText(e.Key), nil
 	}
+	if a.name == "$host" && e.env.Host != "" {
+		return host.OfText(e.env.Host), nil
+	}
 	return value, list
 }
 

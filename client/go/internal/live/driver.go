@@ -69,6 +69,7 @@ type report struct {
 
 // Start reads the cache and begins to connect.
 func Start(settings Settings, shared *Shared) *Driver {
+	shared.envWithHost.Host = usage.Cut(settings.Host)
 	d := &Driver{
 		shared:    shared,
 		transport: transport.New(settings.Settings),

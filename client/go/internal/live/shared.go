@@ -29,11 +29,11 @@ type Status struct {
 // Shared is read without a lock.
 type Shared struct {
 	Held     atomic.Pointer[session.Held] // nil before the first snapshot
-	Env      eval.Env
 	Recorder *events.Recorder
 	Counts   *usage.Counts
 	Logger   *slog.Logger
 
+	env, envWithHost eval.Env
 	loggedAttributes loggedNames
 	loggedFlags      loggedNames
 
@@ -45,11 +45,21 @@ type Shared struct {
 // NewShared starts without a snapshot.
 func NewShared(capacity int, logger *slog.Logger) *Shared {
 	s := &Shared{Recorder: events.NewRecorder(capacity), Counts: usage.NewCounts(), Logger: logger}
-	s.Env = eval.Env{NowMillis: func() int64 { return time.Now().UnixMilli() }, Unusable: s.warnOfAttribute}
+	s.env = eval.Env{NowMillis: func() int64 { return time.Now().UnixMilli() }, Unusable: s.warnOfAttribute}
+	s.envWithHost = s.env
 	s.loggedAttributes.Store(&map[string]bool{})
 	s.loggedFlags.Store(&map[string]bool{})
 	s.Status.Store(&Status{})
 	return s
+}
+
+// Env returns what evaluations on a snapshot need. A cached one gets no $host: its canary rule may be what crashed the
+// previous process.
+func (s *Shared) Env(held *session.Held) *eval.Env {
+	if held.IsConfirmed() {
+		return &s.envWithHost
+	}
+	return &s.env
 }
 
 // WarnOfDefault logs, once per flag, that an error gave the caller its default.

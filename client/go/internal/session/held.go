@@ -59,8 +59,11 @@ func Fixed(snapshot *eval.Snapshot, isFresh bool, now time.Duration) *Held {
 
 // Age returns an upper bound on the snapshot's age. It is not known for a cache or bootstrap data.
 func (h *Held) Age(now time.Duration) (age time.Duration, isKnown bool) {
-	return h.proof.age(now), h.proof.freshAge != ageUnknown
+	return h.proof.age(now), h.IsConfirmed()
 }
+
+// IsConfirmed reports whether a node has sent or confirmed the snapshot.
+func (h *Held) IsConfirmed() bool { return h.proof.freshAge != ageUnknown }
 
 // IsFresh reports whether the age is within the staleness bound.
 func (h *Held) IsFresh(now time.Duration) bool { return h.proof.age(now) <= h.bound }

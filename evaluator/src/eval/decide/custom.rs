@@ -133,6 +133,7 @@ fn text_passes(test: &Test, options: &ClauseOptions, text: &str, texts: &Texts) 
 /// Calls `with` on the first usable bucketing attribute: its name, its text, and whether it is an integer.
 pub(crate) fn bucketing_value<T>(
     subject: &Subject,
+    supplied: Option<&Subject>,
     first: &str,
     options: &RolloutOptions,
     with: impl Fn(&str, &str, bool) -> T,
@@ -144,7 +145,7 @@ pub(crate) fn bucketing_value<T>(
             if subject.is_key(name) {
                 return (!subject.key().is_empty()).then(|| with(name, subject.key(), false));
             }
-            let entry = subject.named(name)?;
+            let entry = subject.named(name).or_else(|| supplied?.named(name))?;
             match entry.borrow() {
                 // Other vendors hash an empty attribute like any other.
                 AttributeRef::One(ScalarRef::String(TextRef { text, .. })) => (!text.is_empty()
@@ -157,9 +158,15 @@ pub(crate) fn bucketing_value<T>(
 
 impl Bucketing {
     #[inline(never)]
-    pub(super) fn bucket(&self, subject: &Subject, total: u32) -> Option<u32> {
+    pub(super) fn bucket(
+        &self,
+        subject: &Subject,
+        supplied: Option<&Subject>,
+        total: u32,
+    ) -> Option<u32> {
         bucketing_value(
             subject,
+            supplied,
             &self.by,
             &self.options,
             |_, text, is_integer| match is_integer {

@@ -453,6 +453,7 @@ impl Trace for Recorder<'_> {
                 };
                 let (by, input) = bucketing_value(
                     recorder.subject,
+                    None,
                     &step.bucket_by,
                     options,
                     |name, text, _| (name.to_owned(), format!("{salt}{text}")),

@@ -32,6 +32,7 @@ import pennon.internal.session.Clock;
 import pennon.internal.session.Event;
 import pennon.internal.session.Nanos;
 import pennon.internal.session.Session;
+import pennon.internal.usage.Counts;
 
 /**
  * The options of a {@link Client}. {@link #connect} and {@link #start} validate them and throw
@@ -113,8 +114,8 @@ public final class ClientBuilder {
   }
 
   /**
-   * Names this machine in the list of clients. The default is {@code PENNON_HOST}, or else the host
-   * name.
+   * Sets the attribute {@code $host}, and names this machine in the list of clients. The default is
+   * {@code PENNON_HOST}, or else the host name.
    */
   public ClientBuilder host(String name) {
     host = Objects.requireNonNull(name, "host");
@@ -251,7 +252,7 @@ public final class ClientBuilder {
     Event.Restored restored =
         bootstrap == null ? null : new CacheFormat(environment, application).bootstrap(bootstrap);
     Clock clock = new Clock();
-    Recorder recorder = new Recorder(exposures, exposureCapacity);
+    Recorder recorder = new Recorder(exposures, exposureCapacity, Counts.cut(config.host()));
     Current current = new Current(Executors.newCachedThreadPool(Threads.named("callback")));
     LiveBackend backend = new LiveBackend(config, clock, current, recorder);
     backend.start(restored);

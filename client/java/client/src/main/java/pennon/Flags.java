@@ -132,7 +132,7 @@ public abstract class Flags {
     for (Node node : held.snapshot().flags()) {
       if (!node.isArchived()) {
         Evaluation evaluation =
-            new Evaluation(held.snapshot(), attributes(subject), () -> unixMillis);
+            new Evaluation(held.snapshot(), attributes(subject, held), () -> unixMillis);
         Outcome outcome =
             isDefaultWhenStale(node) && !held.isFresh(now)
                 ? Outcome.STALE
@@ -162,7 +162,7 @@ public abstract class Flags {
       return null;
     }
     Evaluation evaluation =
-        new Evaluation(held.snapshot(), attributes(subject), clock.wallMillis());
+        new Evaluation(held.snapshot(), attributes(subject, held), clock.wallMillis());
     return read(held, node, evaluation, fits, false).value();
   }
 
@@ -184,7 +184,7 @@ public abstract class Flags {
       return new Details(Outcome.NOT_FOUND, -1, null, held, now);
     }
     Evaluation evaluation =
-        new Evaluation(held.snapshot(), attributes(subject), clock.wallMillis());
+        new Evaluation(held.snapshot(), attributes(subject, held), clock.wallMillis());
     Outcome outcome = read(held, node, evaluation, fits, isExposureForced);
     return new Details(outcome, evaluation.bucket(), node, held, now);
   }
@@ -226,6 +226,11 @@ public abstract class Flags {
 
   private boolean isDefaultWhenStale(Node node) {
     return stalePolicy == StalePolicy.RETURN_DEFAULT || (node != null && node.isDefaultWhenStale());
+  }
+
+  /** A cached snapshot gets no host: its canary rule may be what crashed the previous process. */
+  private Attributes attributes(Subject subject, Held held) {
+    return attributes(subject).on(held.isConfirmed() ? recorder.host() : null);
   }
 
   static Attributes attributes(Subject subject) {

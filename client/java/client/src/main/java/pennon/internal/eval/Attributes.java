@@ -22,11 +22,25 @@ public final class Attributes {
   /** The fields of nested records by dotted name, or null. */
   private final Map<String, Object> nested;
 
+  /** The value of {@code $host} unless it is an attribute, or null. */
+  private final String host;
+
   Attributes(String key, Object[] entries, int length, Map<String, Object> nested) {
+    this(key, entries, length, nested, null);
+  }
+
+  private Attributes(
+      String key, Object[] entries, int length, Map<String, Object> nested, String host) {
+    this.host = host;
     this.key = key;
     this.entries = entries;
     this.length = length;
     this.nested = nested;
+  }
+
+  /** The same subject in a process on this host. */
+  public Attributes on(String host) {
+    return new Attributes(key, entries, length, nested, host);
   }
 
   public String key() {
@@ -41,6 +55,9 @@ public final class Attributes {
       if (found.hashCode() == hash && found.equals(name)) {
         return entries[at + 1];
       }
+    }
+    if (name.equals("$host")) {
+      return host;
     }
     return nested == null ? null : nested.get(name);
   }

@@ -34,6 +34,7 @@ public final class Recorder {
   public record Queued(Object event, long unixMillis, int chars) {}
 
   private final ExposureMode mode;
+  private final String host;
   private final int capacity;
   private final long charsMax;
   private final int fillingSize;
@@ -51,10 +52,20 @@ public final class Recorder {
   private volatile boolean isWoken;
 
   public Recorder(ExposureMode mode, int capacity) {
+    this(mode, capacity, null);
+  }
+
+  public Recorder(ExposureMode mode, int capacity, String host) {
+    this.host = host;
     this.mode = mode;
     this.capacity = capacity;
     charsMax = Math.max(CHARS_MIN, (long) capacity * CHARS_PER_EVENT);
     fillingSize = Math.max(1, Math.min(Uploads.BATCH_EVENTS_MAX, capacity / 2));
+  }
+
+  /** The value of {@code $host} for subjects without one, or null. */
+  public String host() {
+    return host;
   }
 
   /** Records the exposures that an evaluation asks for, or with {@code isForced} in any case. */

@@ -26,6 +26,11 @@ public record Held(
     return age == Nanos.NEVER ? null : Duration.ofNanos(age);
   }
 
+  /** Whether a node has sent or confirmed it. */
+  public boolean isConfirmed() {
+    return proof.ageThen() != Nanos.NEVER;
+  }
+
   public boolean isBlocked() {
     return !snapshot.blocked().isEmpty();
   }
