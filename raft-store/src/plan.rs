@@ -31,6 +31,7 @@ mod rebuilt;
 mod roles;
 mod rule_shares;
 mod tokens;
+mod value_schemas;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -640,6 +641,7 @@ impl Draft {
                 config.check_within(limits).map_err(invalid)?;
                 if !restores {
                     bounds::check_nesting(&config).map_err(invalid)?;
+                    value_schemas::check(value).map_err(invalid)?;
                 }
                 match self.salt_of(object).filter(|was| *was != config.salt) {
                     Some(was) if !restores => Err(invalid(vec![salt_fault(&was)])),
@@ -815,7 +817,11 @@ impl Decided {
         let objects = self.writes.iter().map(|write| &write.object);
         objects.filter(|object| {
             let kind = object.stored_kind();
-            self.is_action || matches!(kind, Kind::Experiment | Kind::Pending | Kind::KillSwitch)
+            self.is_action
+                || matches!(
+                    kind,
+                    Kind::Experiment | Kind::Pending | Kind::KillSwitch | Kind::Alert
+                )
         })
     }
 

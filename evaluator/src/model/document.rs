@@ -84,6 +84,9 @@ pub struct Flag {
     /// The last day on which it should exist, as `YYYY-MM-DD` in UTC.
     #[serde(skip_serializing_if = "is_default")]
     pub remove_by: Option<String>,
+    /// A JSON Schema for the values of its variants. The cluster checks it, and it is in no compiled state.
+    #[serde(skip_serializing_if = "is_default")]
+    pub schema: Option<Value>,
 }
 
 /// The type of a flag's variants.
@@ -295,6 +298,11 @@ impl Flag {
     /// Whether a variant's value is null, which serves the default in the caller's code.
     pub fn is_caller_default(&self, variant: &str) -> bool {
         self.variants.get(variant).is_some_and(Value::is_null)
+    }
+
+    /// Whether it is a number flag whose values are all whole, so that callers can read it as an integer.
+    pub fn is_integer(&self) -> bool {
+        self.value_type == FlagType::Number && !self.variants.values().any(Value::is_f64)
     }
 
     /// The variant for subjects who do not get the feature. It is the off variant, unless that serves the caller's

@@ -8,7 +8,9 @@ use serde_json::Value;
 
 use super::Machine;
 use crate::model::command::{Kind, ObjectId};
-use crate::model::values::{KillSwitch, Obstacle, PendingChange, PendingState, StoredValue};
+use crate::model::values::{
+    AlertRecord, KillSwitch, Obstacle, PendingChange, PendingState, StoredValue,
+};
 
 type Users = OrdMap<ObjectId, OrdSet<(ObjectId, Arc<str>)>>;
 
@@ -125,6 +127,15 @@ impl Machine {
                 ..KillSwitch::default()
             }),
         )
+    }
+
+    /// The alerts that have disabled a policy.
+    pub fn alert_record(&self, policy: &ObjectId) -> AlertRecord {
+        let found = self.object(&policy.sibling(Kind::Alert));
+        // Only the leader writes it. If it were unreadable, an alert must still be able to disable.
+        found
+            .and_then(|found| AlertRecord::parse(&found.value).ok())
+            .unwrap_or_default()
     }
 
     pub(crate) fn has_kill_switches(&self) -> bool {

@@ -3,9 +3,9 @@
 //! A rollout owns one rule and, unless that rule has clauses, the default. The rule is new, or replaces the split that the
 //! rollout continues. Individual targets and other rules stay editable.
 
-use pennon_evaluator::document::{Flag, Policy, Rollout, Rule, Serve};
+use pennon_evaluator::document::{Clause, Flag, Policy, Rollout, Rule, Serve};
 use pennon_evaluator::ranges::{Ranges, gcd, rebalanced};
-use pennon_evaluator::{Experiment, Fault, Layer, SUBJECT_KEY, WEIGHT_SUM_MAX};
+use pennon_evaluator::{Experiment, Fault, HOST, Layer, Op, SUBJECT_KEY, WEIGHT_SUM_MAX};
 
 use super::values::{Ramp, require};
 
@@ -18,6 +18,8 @@ pub(crate) struct Course<'a> {
     /// Of its rule and its experiment.
     pub(crate) name: String,
     pub(crate) before: Option<Policy>,
+    /// The hosts that get the variant during the canary step.
+    pub(crate) hosts: &'a [String],
 }
 
 /// The circumstances in which a rollout is taken back.
@@ -31,6 +33,9 @@ pub(crate) struct TakenBack {
 /// Sets the fields of a rollout that follow from the flag and its policy.
 pub(crate) fn prepare(ramp: &mut Ramp, flag: &Flag, policy: Option<&Policy>) -> Result<(), Fault> {
     ramp.from_percent = None;
+    if ramp.canary.is_some() && !ramp.is_canary_step(0) {
+        ramp.steps.insert(0, 0.0);
+    }
     let enabled = policy.filter(|policy| policy.enabled);
     let place = match (enabled, &ramp.rule) {
         (Some(policy), Some(name)) => Some(
@@ -101,6 +106,11 @@ fn continue_split(
     policy: &Policy,
     place: Option<usize>,
 ) -> Result<(), Fault> {
+    require(
+        ramp.canary.is_none(),
+        "/canary",
+        "the flag already has a split, which reaches every host; serve one variant to all subjects first",
+    )?;
     let rule = place.map(|at| &policy.rules[at]);
     let serve = rule.map_or(&policy.default, |rule| &rule.serve);
     let split = serve.rollout().filter(|_| rule.is_none_or(is_split));
@@ -296,6 +306,14 @@ impl Course<'_> {
 
     /// The rule and the default that it owns at a step, counted from 0.
     fn owned(&self, step: usize) -> (Option<Rule>, Option<Serve>) {
+        if self.ramp.is_canary_step(step) {
+            let hosts = self.hosts.iter().map(|host| host.as_str().into()).collect();
+            let when = vec![Clause::new(Some(HOST), Op::In, hosts)];
+            let mut rule = Rule::new(when, Serve::Variant(self.ramp.variant.clone()));
+            rule.id = Some(self.name.clone());
+            let control = Serve::Variant(self.ramp.control.clone());
+            return ((!self.hosts.is_empty()).then_some(rule), Some(control));
+        }
         let targeted = self.replaced().filter(|rule| !rule.when.is_empty());
         if self.ramp.steps[step] >= 100.0 {
             let variant = Serve::Variant(self.ramp.variant.clone());
@@ -324,6 +342,11 @@ impl Course<'_> {
         if let Some(default) = default {
             policy.default = default;
         }
+    }
+
+    /// Changes the hosts of the canary step from those of `earlier` to its own.
+    pub(crate) fn move_canary(&self, earlier: &Self, policy: &mut Policy) {
+        replace_rule(policy, earlier.owned(0).0.as_ref(), self.owned(0).0);
     }
 
     /// Whether the policy, if it is enabled, still serves this step.

@@ -12,10 +12,10 @@ use pennon_evaluator::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::level::{AUTOPILOT, EXPERIMENTS, KILL_SWITCHES, RELEASES};
+use super::level::{AUTOPILOT, CANARIES, EXPERIMENTS, KILL_SWITCHES, RELEASES};
 use super::values::{
-    AutopilotConfig, EventRetention, ExperimentConfig, KillSwitch, MemberRecord, Metric,
-    PendingChange, Predecessor, StoredValue, Webhook,
+    AlertRecord, AutopilotConfig, EventRetention, ExperimentConfig, KillSwitch, MemberRecord,
+    Metric, PendingChange, Predecessor, StoredValue, Webhook,
 };
 
 /// One row of the table.
@@ -177,6 +177,14 @@ object_kinds! {
         check_key: check_cluster_id,
         check_value: |_, json| Predecessor::parse(json).map(drop),
     },
+    /// The alerts that have disabled the policy with the same key.
+    Alert => KindSpec {
+        name: "alert",
+        scoped: true,
+        level: CANARIES,
+        check_key: check_key::<FlagKey>,
+        check_value: |_, json| AlertRecord::parse(json).map(drop),
+    },
 }
 
 impl Kind {
@@ -195,6 +203,7 @@ impl Kind {
                 | Self::Webhook
                 | Self::KillSwitch
                 | Self::Predecessor
+                | Self::Alert
         )
     }
 

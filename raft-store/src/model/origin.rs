@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::command::Origin;
 use super::compat;
+use super::values::AlertFiring;
 use crate::storage::tail::{Field, SEPARATOR};
 
 const APPROVAL: Field<Approval> = Field::new("approval");
@@ -13,6 +14,7 @@ const AGREED: Field<Vec<u32>> = Field::new("agreed");
 const HOLD: Field<bool> = Field::new("hold");
 const BASE: Field<u64> = Field::new("base");
 const RESTORE: Field<bool> = Field::new("restore");
+const ALERTS: Field<Vec<AlertFiring>> = Field::new("alerts");
 
 /// The characters that end a stated reason.
 const REASON_ENDS: [char; 2] = [SEPARATOR, compat::APPROVAL];
@@ -105,6 +107,16 @@ impl Origin {
     /// See [`Self::base`].
     pub fn set_base(&mut self, version: u64) {
         self.set(&BASE, &version);
+    }
+
+    /// The alerts for which it disables flags. The planner refuses it if all of them have done so before.
+    pub fn alerts(&self) -> Option<Vec<AlertFiring>> {
+        ALERTS.read(self.reason.as_deref()?)
+    }
+
+    /// See [`Self::alerts`].
+    pub fn set_alerts(&mut self, firings: Vec<AlertFiring>) {
+        self.set(&ALERTS, &firings);
     }
 
     /// Of a restore: whether this change set is its last.

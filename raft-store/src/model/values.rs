@@ -1,6 +1,8 @@
 //! Stored values that only nodes read. One serde type gives each its parser and its JSON Schema.
 
+mod alert;
 mod autopilot;
+mod canary;
 mod experiment;
 mod guard;
 mod kill_switch;
@@ -18,8 +20,8 @@ use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 
 pub use self::{
-    autopilot::*, experiment::*, guard::*, kill_switch::*, metric::*, pending::*, pending_write::*,
-    predecessor::*, ramp::*, retention::*, sums::*, webhook::*,
+    alert::*, autopilot::*, canary::*, experiment::*, guard::*, kill_switch::*, metric::*,
+    pending::*, pending_write::*, predecessor::*, ramp::*, retention::*, sums::*, webhook::*,
 };
 
 /// The value of an object kind.

@@ -137,6 +137,7 @@ impl<'a> Forecast<'a> {
                 ramp: &ramp,
                 name: course.name.clone(),
                 before: policy.clone(),
+                hosts: &[],
             };
             if !now.starts_like(&course) {
                 return None;

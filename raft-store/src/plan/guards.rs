@@ -20,10 +20,11 @@ pub(super) fn check(
             continue;
         }
         let mut open = draft.machine.unfinished().filter(|(key, change)| {
-            change.state.is_open()
-                && authority
-                    .pending
-                    .is_none_or(|(own, _)| own.key() != &***key)
+            // A shortcut takes a step in the name of its rollout.
+            let is_own = |(id, own): (&ObjectId, &PendingChange)| {
+                own.shortcut.as_ref().map_or(id.key(), |one| &one.rollout) == &***key
+            };
+            change.state.is_open() && !authority.pending.is_some_and(is_own)
         });
         if let Some((key, _)) = open.find(|(_, change)| reads(change, object)) {
             let why = format!("the {object} guards rollout {key}; abort that, or wait for its end");

@@ -1,6 +1,6 @@
 //! What a change set does to other pending changes, in the same entry (I13).
 //!
-//! A kill switch, a rollback or the revocation of the author suspends them. A conflicting write or a closed window makes
+//! A kill switch, a rollback, an edit of a tested value or the revocation of the author suspends them. A conflicting write or a closed window makes
 //! them lapse. `rebinding` then finds those that would no longer do what they showed.
 
 mod rebinding;
@@ -58,6 +58,7 @@ pub(super) fn update(
         others.lapse_conflicting(object, *value);
         if object.stored_kind() == Kind::Flag {
             others.leave_project(object, *value);
+            others.edit_tested_value(object, *value);
         }
     }
     let own_objects = Vec::from_iter(own.into_iter().flat_map(PendingChange::objects));
@@ -284,6 +285,27 @@ impl<'a> Others<'a> {
                     // Its other flags are still disabled.
                     change.writes.retain(|write| !write.is_of(&policy));
                     other.record("changed", why.as_str());
+                }
+            });
+        }
+    }
+
+    /// Suspends the rollouts of a variant whose value changes, because their evidence is about the old one.
+    fn edit_tested_value(&mut self, flag: &ObjectId, value: Option<&str>) {
+        let machine = &self.draft.machine;
+        let sides =
+            LazyCell::new(|| [machine.object(flag).map(|found| &*found.value), value].map(parsed));
+        for environment in machine.environments().filter(|_| value.is_some()) {
+            let policy = ObjectId::policy(environment.clone(), flag.key_arc());
+            self.each_on(&policy, |other| {
+                let tested = other
+                    .change
+                    .started_rollout()
+                    .map(|ramp| ramp.variant.clone());
+                let is_edited =
+                    |name: &String| sides[0]["variants"][name] != sides[1]["variants"][name];
+                if let Some(variant) = tested.filter(is_edited) {
+                    other.interrupt(&format!("the value of variant {variant} was edited"));
                 }
             });
         }

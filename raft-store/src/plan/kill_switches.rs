@@ -1,4 +1,4 @@
-//! Writes the records of disables, and checks every write that would undo one (I14).
+//! Writes the records of disables and of their alerts, and checks every write that would undo one (I14).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -119,13 +119,18 @@ pub(super) fn update(
     check_not_forged(decided)?;
     let own = authority.pending.map(|(_, change)| change);
     let values = decided.values();
-    let mut records = Vec::new();
+    let deleted = values
+        .iter()
+        .filter(|(object, value)| object.stored_kind() == Kind::Policy && value.is_none());
+    let alerted = deleted.map(|(policy, _)| policy.sibling(Kind::Alert));
+    let alerted = alerted.filter(|record| machine.object(record).is_some());
+    let mut records = Vec::from_iter(alerted.map(|record| (record, None)));
     for lifted in lifted(machine, &values) {
         if !machine.features().has(Planted::IgnoresKillSwitch) {
             check(&lifted, &request.origin, own, decided)?;
         }
         if matches!(lifted.lift, Lift::Enables | Lift::Deletes) {
-            records.push((lifted.policy, None));
+            records.push((lifted.policy.sibling(Kind::KillSwitch), None));
         }
     }
     let disabled = match own {
@@ -144,12 +149,20 @@ pub(super) fn update(
                 .and_then(|text| is_enabled(&text)),
             Some(false)
         );
+        if let Some(firings) = request.origin.alerts() {
+            let mut record = machine.alert_record(&policy);
+            if !record.add(firings) {
+                let why = format!("these alerts have already disabled the {policy}");
+                return Err(Rejection::WrongState(policy, why).into());
+            }
+            records.push((policy.sibling(Kind::Alert), Some(json!(record))));
+        }
         let record = record(draft, &request.origin, &policy);
-        records.push((policy, Some(json!(record).to_string().into())));
+        records.push((policy.sibling(Kind::KillSwitch), Some(json!(record))));
     }
-    let writes = records.into_iter().map(|(policy, value)| Write {
-        object: policy.sibling(Kind::KillSwitch),
-        value,
+    let writes = records.into_iter().map(|(object, value)| Write {
+        object,
+        value: value.map(|value| value.to_string().into()),
         expected: Expected::Any,
     });
     decided.writes.extend(writes);
@@ -158,7 +171,9 @@ pub(super) fn update(
 
 fn check_not_forged(decided: &Decided) -> Result<(), Refusal> {
     let mut objects = decided.writes.iter().map(|write| &write.object);
-    let Some(object) = objects.find(|object| object.stored_kind() == Kind::KillSwitch) else {
+    let Some(object) =
+        objects.find(|object| matches!(object.stored_kind(), Kind::KillSwitch | Kind::Alert))
+    else {
         return Ok(());
     };
     let message = "a kill switch cannot be edited; disable or enable the flag";

@@ -7,11 +7,12 @@ use super::approvals::parsed;
 use super::{Decided, Draft, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId, Refusal, Write};
-use crate::model::level::{ANALYSIS, GUARDS, IMPORT_RECORDS, PROJECTS, SERVER_ONLY};
+use crate::model::level::{ANALYSIS, CANARIES, GUARDS, IMPORT_RECORDS, PROJECTS, SERVER_ONLY};
 use crate::model::values::{Metric, StoredValue};
 
 /// The feature level of each field that is not in the first form of its object. An older node cannot read it even as null.
-const FIELDS: [(Kind, &str, u32); 19] = [
+const FIELDS: [(Kind, &str, u32); 20] = [
+    (Kind::Flag, "schema", CANARIES),
     (Kind::Flag, "project", PROJECTS),
     (Kind::Flag, "owner", PROJECTS),
     (Kind::Flag, "remove_by", PROJECTS),
@@ -37,7 +38,7 @@ pub(super) fn check(draft: &Draft, decided: &Decided) -> Result<(), Refused> {
     for Write { object, value, .. } in &decided.writes {
         let is_checked = match object.stored_kind() {
             Kind::Metric | Kind::Experiment => true,
-            Kind::Flag => draft.machine.level() < PROJECTS,
+            Kind::Flag => draft.machine.level() < CANARIES,
             // Segments can be large, so only one that may name a new field is parsed.
             Kind::Policy | Kind::Segment => {
                 let hints = [IMPORTED, "off_variant", "project", "\\u"];

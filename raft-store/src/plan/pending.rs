@@ -3,6 +3,7 @@
 //! A step and the record that it was applied are one change set, and only an active change takes a step. So each step
 //! happens once, after its approval and before any cancellation or suspension, whichever node leads.
 
+mod canary;
 mod creation;
 pub(super) mod members;
 mod shortcuts;
@@ -292,6 +293,18 @@ impl Transition<'_> {
                 self.record_with_reason("paused");
             }
             (PendingAction::Resume(author), Paused | Suspended) => self.resume(author)?,
+            (PendingAction::Canary(action), _) if state.is_open() => {
+                return self.move_canary(action);
+            }
+            (PendingAction::Apply(_), Active)
+                if self
+                    .change
+                    .canary
+                    .as_ref()
+                    .is_some_and(|one| one.is_waiting) =>
+            {
+                return Err(self.blocked("waits for its canary".into()));
+            }
             (PendingAction::Apply(evidence), Active) => {
                 self.change.evidence = evidence;
                 return self.apply();
@@ -381,6 +394,10 @@ impl Transition<'_> {
                 .authors
                 .retain(|earlier| earlier.id != author.id);
             self.change.authors.push(author);
+            let is_canary_step = self.change.is_at_canary();
+            if let Some(canary) = &mut self.change.canary {
+                canary.start_over(is_canary_step, self.draft.time_ms);
+            }
         }
         let due_ms = self.change.at_ms.unwrap_or(self.change.due_ms);
         if self.change.is_missed(due_ms, self.draft.time_ms) {

@@ -1,6 +1,7 @@
 //! Approvals, schedules and rollouts, as the leader decides them (I13).
 
 mod approvals;
+mod canaries;
 mod kill_switches;
 mod rollouts;
 mod schedules;

@@ -19,7 +19,7 @@ use crate::operators::scheme::Scheme;
 
 const BUCKET_BY_MAX: usize = 8;
 const OWNER_LEN_MAX: usize = 255;
-const FLAG_FIELDS: [&str; 15] = [
+const FLAG_FIELDS: [&str; 16] = [
     "key",
     "type",
     "variants",
@@ -34,6 +34,7 @@ const FLAG_FIELDS: [&str; 15] = [
     "project",
     "owner",
     "remove_by",
+    "schema",
     IMPORTED,
 ];
 const CLAUSE_FIELDS: [&str; 9] = [
@@ -93,6 +94,10 @@ impl Format {
             project: self.label(&fields, "project", project_error, faults),
             owner: self.label(&fields, "owner", owner_error, faults),
             remove_by: self.label(&fields, "remove_by", date_error, faults),
+            schema: fields
+                .optional("schema")
+                .filter(|_| self == Self::Two)
+                .cloned(),
             value_type: value_type?,
             variants: variants?,
             off_variant: off_variant?,

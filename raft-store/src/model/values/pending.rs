@@ -9,7 +9,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Metric, PendingOp, PendingWrite, Ramp, StoredValue, parse_with_pointers, require};
+use super::{
+    Canary, CanaryAction, Metric, PendingOp, PendingWrite, Ramp, StoredValue, parse_with_pointers,
+    require,
+};
 use crate::model::command::{Expected, ObjectId};
 use crate::model::course::{Course, TakenBack};
 use crate::model::request::{Operation, RequestedWrite};
@@ -40,6 +43,9 @@ pub struct PendingChange {
     /// The steps, if it is a rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Ramp>,
+    /// The hosts and services of its canary, once it has started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<Canary>,
     /// What it does to a running rollout, if it advances or ends one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shortcut: Option<Shortcut>,
@@ -180,7 +186,7 @@ impl Obstacle {
 #[non_exhaustive]
 pub struct PendingEvent {
     /// requested, scheduled, changed, approved, overridden, step, applied, held, blind, recovered, paused, resumed,
-    /// suspended, lapsed, cancelled, rolled_back or receipt.
+    /// suspended, lapsed, cancelled, rolled_back, receipt, served or withdrawn.
     pub event: String,
     /// The leader's time, in Unix milliseconds.
     pub at_ms: u64,
@@ -254,6 +260,8 @@ pub enum PendingAction {
     Idle(Option<String>),
     /// Stores the consecutive failures of each guard, for the next leader.
     Count(Vec<u32>),
+    /// Follows from the processes that read the flag.
+    Canary(CanaryAction),
 }
 
 impl PendingAction {
@@ -341,8 +349,21 @@ impl PendingChange {
         self.state.is_open() && self.rollout.as_ref().is_some_and(is_last)
     }
 
+    /// Whether the latest step of its rollout is the canary step.
+    pub fn is_at_canary(&self) -> bool {
+        self.started_rollout()
+            .is_some_and(|ramp| ramp.is_canary_step(self.step - 1))
+    }
+
+    /// The latest step of its rollout for people: `25%` or `canary`.
+    pub fn step_name(&self) -> Option<String> {
+        self.started_rollout()?.step_name(self.step - 1)
+    }
+
     pub(crate) fn course(&self) -> Option<Course<'_>> {
+        let serving = self.canary.as_ref().filter(|canary| canary.is_serving);
         Some(Course {
+            hosts: serving.map_or(&[], |canary| &canary.hosts),
             ramp: self.rollout.as_ref()?,
             name: self.rule_name(),
             before: Policy::from_json(&self.writes.first()?.before).ok(),

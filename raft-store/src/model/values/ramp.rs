@@ -2,23 +2,24 @@
 
 use std::collections::BTreeSet;
 
-use pennon_evaluator::Fault;
 use pennon_evaluator::document::Rule;
+use pennon_evaluator::{Fault, HOST};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{RolloutGuard, StoredValue, require};
-use crate::model::level::{GUARDS, RELEASES};
+use crate::model::level::{CANARIES, GUARDS, RELEASES};
 
 const STEPS_MAX: usize = 20;
 const GUARDS_MAX: usize = 10;
+const CANARY_HOSTS_MAX: u32 = 100;
 
 /// Serves a variant to a growing percentage of subjects.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Ramp {
-    /// Increasing percentages, with up to two decimals.
+    /// Increasing percentages, with up to two decimals. The cluster puts a canary step before them, as 0.
     pub steps: Vec<f64>,
     /// The time between two steps.
     pub every_seconds: u32,
@@ -58,6 +59,9 @@ pub struct Ramp {
     /// The percentage of the split that it continues. The cluster sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_percent: Option<f64>,
+    /// Serves the variant on this many hosts first, and watches the processes that read the flag at every step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<u32>,
 }
 
 impl StoredValue for Ramp {
@@ -66,9 +70,16 @@ impl StoredValue for Ramp {
             (0.01..=100.0).contains(step) && (step * 100.0 - (step * 100.0).round()).abs() < 1e-6
         };
         require(
-            (1..=STEPS_MAX).contains(&self.steps.len())
-                && self.steps.iter().all(is_exact)
-                && self.steps.is_sorted_by(|a, b| a < b),
+            self.canary
+                .is_none_or(|count| (1..=CANARY_HOSTS_MAX).contains(&count)),
+            "/canary",
+            format!("must be 1 to {CANARY_HOSTS_MAX} hosts"),
+        )?;
+        let steps = self.percentages();
+        require(
+            (1..=STEPS_MAX).contains(&steps.len())
+                && steps.iter().all(is_exact)
+                && steps.is_sorted_by(|a, b| a < b),
             "/steps",
             format!(
                 "must be 1 to {STEPS_MAX} increasing percentages from 0.01 to 100, with up to two decimals"
@@ -84,6 +95,24 @@ impl StoredValue for Ramp {
 }
 
 impl Ramp {
+    /// Whether the step with this index serves the variant on canary hosts.
+    pub fn is_canary_step(&self, index: usize) -> bool {
+        self.canary.is_some() && self.steps.get(index) == Some(&0.0) && index == 0
+    }
+
+    /// The steps without the canary step.
+    pub fn percentages(&self) -> &[f64] {
+        &self.steps[usize::from(self.is_canary_step(0))..]
+    }
+
+    /// The step with this index for people: `25%` or `canary`.
+    pub fn step_name(&self, index: usize) -> Option<String> {
+        match self.is_canary_step(index) {
+            true => Some("canary".into()),
+            false => self.steps.get(index).map(|percent| format!("{percent}%")),
+        }
+    }
+
     fn check_guards(&self) -> Result<(), Fault> {
         self.short_guards().try_for_each(|guard| guard.check())?;
         for (at, guard) in self.guards.iter().enumerate() {
@@ -104,7 +133,7 @@ impl Ramp {
             "needs a metric",
         )?;
         require(
-            metrics.is_empty() || self.steps[0] < 100.0,
+            metrics.is_empty() || self.percentages()[0] < 100.0,
             "/steps",
             "a metric needs a control group, so the first step must be below 100",
         )?;
@@ -151,13 +180,16 @@ impl Ramp {
         self.all_guards().any(|guard| guard.query.is_some())
     }
 
-    /// Whether it has a guard.
+    /// Whether it has a guard or a canary.
     pub fn is_guarded(&self) -> bool {
-        self.all_guards().next().is_some()
+        self.canary.is_some() || self.all_guards().next().is_some()
     }
 
     /// The feature level at which all nodes can read it.
     pub fn level(&self) -> u32 {
+        if self.canary.is_some() {
+            return CANARIES;
+        }
         let is_released = self.guards.is_empty()
             && self.short_guards().count() < self.steps.len().min(2)
             && self.failures.is_none()
@@ -173,7 +205,10 @@ impl Ramp {
         let rollout = rule.serve.rollout();
         let salt = rollout.and_then(|one| one.bucketing.salt.as_deref());
         let name = salt.and_then(|salt| salt.strip_prefix("experiment="));
-        name.is_some_and(Self::is_name)
+        let is_on_hosts =
+            matches!(&rule.when[..], [only] if only.attribute.as_deref() == Some(HOST));
+        let canary = rule.id.as_deref().filter(|_| is_on_hosts);
+        name.or(canary).is_some_and(Self::is_name)
     }
 
     /// Whether it has the form of [`PendingChange::rule_name`](super::PendingChange::rule_name).

@@ -14,6 +14,8 @@ use crate::plan::binding::{Binding, bound_effect};
 use crate::plan::forecast::Forecast;
 use crate::plan::{Draft, flag_of, roles, rule_shares};
 
+const CHOOSING: &str = "waiting for clients to report which hosts read the flag";
+
 impl Transition<'_> {
     /// What each write would do now, or else the object of a conflict.
     fn effects(&self) -> Result<Vec<PendingEffect>, ObjectId> {
@@ -68,23 +70,15 @@ impl Transition<'_> {
         if change.only_disables() && !is_new {
             writes.retain(exists);
         }
-        if let (Some(ramp), Some(policy), 0) =
-            (&change.rollout, change.objects().next(), change.step)
-            && let Some(environment) = policy.environment().filter(|_| !ramp.metrics().is_empty())
-        {
-            let config = json!({
-                "flag": policy.key(),
-                "control": ramp.control,
-                "metrics": ramp.metrics(),
-                "min_subjects": ramp.min_subjects,
-                "description": format!("The guard of rollout {}", self.id.key()),
-            });
-            let object = ObjectId::experiment(environment.clone(), change.rule_name());
-            writes.push(RequestedWrite {
-                expected: Expected::Absent,
-                ..put(object, &config)
-            });
-        }
+        let advanced = match &change.shortcut {
+            None => Some((self.id.key(), change)),
+            Some(shortcut) if shortcut.keeps => None,
+            Some(shortcut) => {
+                let rollout = self.draft.machine.pending(&shortcut.rollout);
+                rollout.map(|rollout| (shortcut.rollout.as_str(), &**rollout))
+            }
+        };
+        writes.extend(advanced.and_then(|(key, rollout)| guard_experiment(key, rollout)));
         writes
     }
 
@@ -127,7 +121,7 @@ impl Transition<'_> {
     }
 
     /// Changes its state if it may not run after all.
-    fn check_permission(&mut self, effects: &[PendingEffect]) {
+    pub(super) fn check_permission(&mut self, effects: &[PendingEffect]) {
         let machine = &self.draft.machine;
         self.note_gates();
         if self.change.needs_approval
@@ -216,11 +210,19 @@ impl Transition<'_> {
         }
         (self.change.held, self.change.blind) = (None, None);
         self.change.is_idle = false;
+        if self
+            .change
+            .rollout
+            .as_ref()
+            .is_some_and(|ramp| ramp.canary.is_some())
+        {
+            let is_canary_step = self.change.is_at_canary();
+            let canary = self.change.canary.get_or_insert_default();
+            canary.begin_step(is_canary_step, self.draft.time_ms);
+            self.change.held = is_canary_step.then(|| CHOOSING.into());
+        }
         let (step, ramp) = (self.change.step, self.change.rollout.as_ref());
-        let percent = ramp.and_then(|ramp| ramp.steps.get(step.checked_sub(1)?));
-        let percent = percent
-            .map(|percent| format!("{percent}%"))
-            .unwrap_or_default();
+        let percent = self.change.step_name().unwrap_or_default();
         // An older leader would take a step beyond the last.
         let watches =
             ramp.is_some_and(|ramp| ramp.is_guarded()) && self.draft.machine.level() >= GUARDS;
@@ -278,6 +280,27 @@ impl Transition<'_> {
     }
 }
 
+/// Creates the experiment of a rollout's metrics, if its next step is the first with a percentage.
+fn guard_experiment(key: &str, change: &PendingChange) -> Option<RequestedWrite> {
+    let ramp = change.rollout.as_ref()?;
+    if ramp.metrics().is_empty() || change.step != usize::from(ramp.is_canary_step(0)) {
+        return None;
+    }
+    let policy = change.objects().next()?;
+    let config = json!({
+        "flag": policy.key(),
+        "control": ramp.control,
+        "metrics": ramp.metrics(),
+        "min_subjects": ramp.min_subjects,
+        "description": format!("The guard of rollout {key}"),
+    });
+    let object = ObjectId::experiment(policy.environment()?.clone(), change.rule_name());
+    Some(RequestedWrite {
+        expected: Expected::Absent,
+        ..put(object, &config)
+    })
+}
+
 pub(in crate::plan) fn why_inapplicable(draft: &Draft, key: &str) -> Option<String> {
     let change = draft
         .machine
@@ -297,7 +320,7 @@ pub(in crate::plan) fn why_inapplicable(draft: &Draft, key: &str) -> Option<Stri
     trial.obstacle().map(explained)
 }
 
-fn explained(rejection: Rejection) -> String {
+pub(super) fn explained(rejection: Rejection) -> String {
     let refusal = match rejection {
         Rejection::ApprovalRequired(_, why)
         | Rejection::WrongState(_, why)

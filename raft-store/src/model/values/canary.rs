@@ -1,0 +1,121 @@
+//! The first step of a rollout on a few named hosts, and what a rollout remembers about the processes that read its flag.
+
+use pennon_evaluator::Fault;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::require;
+
+/// The canary of a rollout that has started.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Canary {
+    /// The services whose processes are watched.
+    pub services: Vec<String>,
+    /// The hosts of the latest attempt.
+    pub hosts: Vec<String>,
+    /// The hosts of all attempts.
+    pub exposed: Vec<String>,
+    /// Whether the rollout's rule serves the variant on those hosts now.
+    pub is_serving: bool,
+    /// Whether the step waits for hosts, and so cannot end.
+    pub is_waiting: bool,
+    /// When the current attempt or step began, in Unix milliseconds.
+    pub since_ms: u64,
+    /// When the variant was last withdrawn, in Unix milliseconds.
+    pub withdrawn_ms: u64,
+    /// How often the variant was served.
+    pub attempts: u32,
+    /// How many attempts before the latest one failed.
+    pub failures: u32,
+}
+
+/// What the leader does about a canary.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+#[non_exhaustive]
+pub enum CanaryAction {
+    /// Also watches these services.
+    Watch(Vec<String>),
+    /// Begins an attempt on these hosts, after so many failures.
+    Serve { hosts: Vec<String>, failures: u32 },
+    /// Stops serving the variant, for this reason.
+    Withdraw(String),
+    /// Holds the step, for this reason.
+    Wait(String),
+    /// Ends that hold, for this reason.
+    Proceed(String),
+    /// Leaves the decision to a person, for this reason.
+    Suspend(String),
+}
+
+impl Canary {
+    /// The name under which it is reported among the guards.
+    pub const GUARD: &str = "canary";
+    /// After a wave of exits, a step is watched for its interval again, but for no longer than this.
+    const REWATCH_MAX_MS: u64 = 3_600_000;
+
+    /// Begins a step. The canary step waits for its hosts first.
+    pub fn begin_step(&mut self, is_canary_step: bool, now_ms: u64) {
+        self.is_serving = false;
+        self.is_waiting = is_canary_step;
+        self.since_ms = now_ms;
+    }
+
+    /// Forgets what happened before a person resumed a suspended rollout.
+    pub fn start_over(&mut self, is_canary_step: bool, now_ms: u64) {
+        self.exposed.clone_from(&self.hosts);
+        self.attempts = u32::from(self.is_serving);
+        self.failures = 0;
+        self.is_waiting = is_canary_step;
+        self.since_ms = now_ms;
+    }
+
+    /// Applies an action. `count` is the number of hosts that the rollout asks for.
+    ///
+    /// # Errors
+    /// The action would expose too many hosts.
+    pub fn take(&mut self, action: &CanaryAction, count: u32, now_ms: u64) -> Result<(), Fault> {
+        match action {
+            CanaryAction::Watch(services) => extend(&mut self.services, services),
+            CanaryAction::Serve { hosts, failures } => {
+                let count = count as usize;
+                extend(&mut self.exposed, hosts);
+                require(
+                    (1..=count).contains(&hosts.len()) && self.exposed.len() <= 2 * count,
+                    "/canary",
+                    format!("at most {count} hosts at once, and {} in all", 2 * count),
+                )?;
+                self.hosts.clone_from(hosts);
+                self.attempts += 1;
+                self.failures = *failures;
+                self.is_serving = true;
+                self.is_waiting = true;
+                self.since_ms = now_ms;
+            }
+            CanaryAction::Withdraw(_) => {
+                self.is_serving = false;
+                self.is_waiting = true;
+                self.withdrawn_ms = now_ms;
+            }
+            CanaryAction::Wait(_) => self.is_waiting = true,
+            CanaryAction::Proceed(_) => self.is_waiting = false,
+            CanaryAction::Suspend(_) => {}
+        }
+        Ok(())
+    }
+
+    /// How long the step must still last when a hold ends. Daily deploys must not keep a long step from ever ending.
+    pub fn remaining_ms(&self, every_ms: u64) -> u64 {
+        match self.is_serving {
+            true => every_ms,
+            false => every_ms.min(Self::REWATCH_MAX_MS),
+        }
+    }
+}
+
+fn extend(names: &mut Vec<String>, more: &[String]) {
+    names.extend_from_slice(more);
+    names.sort();
+    names.dedup();
+}

@@ -1,0 +1,88 @@
+//! Serves the variant of a rollout on its canary hosts, withdraws it, and holds steps while processes end.
+
+use pennon_evaluator::document::{Document, Policy};
+
+use super::steps::explained;
+use super::{Decision, Transition, invalid, put};
+use crate::model::values::{CanaryAction, PendingChange, PendingState};
+use crate::plan::approvals::Approved;
+use crate::plan::forecast::Forecast;
+
+impl Transition<'_> {
+    pub(super) fn move_canary(mut self, action: CanaryAction) -> Decision {
+        let is_allowed = match action {
+            CanaryAction::Watch(_) => true,
+            CanaryAction::Withdraw(_) => self.change.is_at_canary(),
+            CanaryAction::Serve { .. } if !self.change.is_at_canary() => false,
+            _ => self.change.state == PendingState::Active,
+        };
+        if is_allowed && matches!(action, CanaryAction::Serve { .. }) {
+            self.check_permission(&[]);
+            if self.change.state != PendingState::Active {
+                return self.save();
+            }
+        }
+        let (earlier, now_ms) = (self.change.clone(), self.draft.time_ms);
+        let (true, Some(ramp), Some(canary)) =
+            (is_allowed, &earlier.rollout, &mut self.change.canary)
+        else {
+            return Err(self.blocked("has no canary that allows this now".into()));
+        };
+        canary
+            .take(&action, ramp.canary.unwrap_or(0), now_ms)
+            .map_err(invalid)?;
+        let remaining_ms = canary.remaining_ms(u64::from(ramp.every_seconds) * 1_000);
+        match action {
+            CanaryAction::Watch(_) => {}
+            CanaryAction::Wait(why) => self.hold(why),
+            CanaryAction::Suspend(why) => self.suspend(why),
+            CanaryAction::Proceed(why) => {
+                self.change.held = None;
+                self.change.due_ms = self.change.due_ms.max(now_ms + remaining_ms);
+                self.record("recovered", why);
+            }
+            CanaryAction::Serve { hosts, .. } => {
+                self.record("served", hosts.join(", "));
+                return self.rewrite_rule(earlier);
+            }
+            CanaryAction::Withdraw(why) => {
+                self.record("withdrawn", why.as_str());
+                if self.change.state == PendingState::Active {
+                    self.hold(format!("the variant is withdrawn: {why}"));
+                }
+                return self.rewrite_rule(earlier);
+            }
+        }
+        self.save()
+    }
+
+    /// The rollout's approval covers this, and a withdrawal needs none.
+    fn rewrite_rule(mut self, earlier: PendingChange) -> Decision {
+        let (Some(object), Some(old), Some(new)) = (
+            earlier.objects().next(),
+            earlier.course(),
+            self.change.course(),
+        ) else {
+            return self.save();
+        };
+        let machine = &self.draft.machine;
+        let written = Forecast {
+            machine,
+            object: &object,
+        }
+        .stored();
+        let mut policy =
+            Policy::from_json(&written).map_err(|_| self.blocked("has no policy".into()))?;
+        new.move_canary(&old, &mut policy);
+        let write = put(object, &policy.to_json_like(&written));
+        self.decide(vec![write], Approved::Everywhere, false)
+            .or_else(|refused| {
+                self.change = earlier.clone();
+                self.suspend(format!(
+                    "its rule cannot be written: {}",
+                    explained(refused.rejection)
+                ));
+                self.save()
+            })
+    }
+}

@@ -1,0 +1,202 @@
+//! Checks the values of a flag against its JSON Schema.
+//!
+//! This runs in the leader's Writer, so the work is bounded before it starts: at worst, every part of the schema is applied
+//! to every part of a value.
+
+use jsonschema::{PatternOptions, ValidationError};
+use pennon_evaluator::Fault;
+use pennon_evaluator::document::{Document, Flag};
+use serde_json::Value;
+
+const SCHEMA_LEN_MAX: usize = 64 << 10;
+/// With its references expanded.
+const SCHEMA_WEIGHT_MAX: usize = 10_000;
+const DEPTH_MAX: usize = 64;
+/// A pattern must also be compiled.
+const PATTERN_WEIGHT: usize = 50;
+const PATTERN_SIZE_MAX: usize = 1 << 20;
+/// The weight of the schema times that of the values.
+const WORK_MAX: usize = 20_000_000;
+const FAULTS_MAX: usize = 10;
+const MESSAGE_LEN_MAX: usize = 300;
+
+/// A variant that is null serves the caller's default, and is not checked.
+pub(super) fn check(definition: &str) -> Result<(), Vec<Fault>> {
+    if !definition.contains("schema") && !definition.contains("\\u") {
+        return Ok(());
+    }
+    let flag = Flag::parse(definition)?;
+    let Some(schema) = &flag.schema else {
+        return Ok(());
+    };
+    let invalid = |message: String| vec![Fault::new("/schema", message)];
+    let len = schema.to_string().len();
+    if len > SCHEMA_LEN_MAX {
+        return Err(invalid(format!(
+            "a schema must be at most {SCHEMA_LEN_MAX} bytes, not {len}"
+        )));
+    }
+    let weight = schema_weight(schema, schema, 0).map_err(|why| invalid(why.to_string()))?;
+    let values: usize = flag.variants.values().map(value_weight).sum();
+    if weight.saturating_mul(values) > WORK_MAX {
+        return Err(invalid(
+            "the schema and the values together are too large to check".into(),
+        ));
+    }
+    let validator = jsonschema::options()
+        .offline()
+        .with_pattern_options(PatternOptions::regex().size_limit(PATTERN_SIZE_MAX))
+        .should_validate_formats(true)
+        .build(schema)
+        .map_err(|error| vec![located("/schema", "invalid JSON Schema", &error)])?;
+    let mut faults = Vec::new();
+    for (name, value) in flag.variants.iter().filter(|(_, value)| !value.is_null()) {
+        let variant = format!("/variants/{}", name.replace('~', "~0").replace('/', "~1"));
+        let errors = validator.iter_errors(value).take(FAULTS_MAX - faults.len());
+        faults.extend(errors.map(|error| located(&variant, "violates the schema", &error)));
+    }
+    match faults.is_empty() {
+        true => Ok(()),
+        false => Err(faults),
+    }
+}
+
+fn located(within: &str, what: &str, error: &ValidationError<'_>) -> Fault {
+    let mut why = error.to_string();
+    if why.len() > MESSAGE_LEN_MAX {
+        why = format!("{:.MESSAGE_LEN_MAX$}", error.masked().to_string());
+    }
+    Fault::new(
+        format!("{within}{}", error.instance_path()),
+        format!("{what}: {why}"),
+    )
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Unbounded {
+    #[error(
+        "{0} is not supported: a reference must be a $ref to a part of this schema, such as #/$defs/name"
+    )]
+    Reference(String),
+    #[error("a schema must not refer to itself, or be more than {DEPTH_MAX} levels deep")]
+    Depth,
+    #[error("with its references expanded, the schema is too large")]
+    Weight,
+}
+
+/// It does not tell keywords from data, and so can only overestimate.
+fn schema_weight(root: &Value, part: &Value, depth: usize) -> Result<usize, Unbounded> {
+    if depth > DEPTH_MAX {
+        return Err(Unbounded::Depth);
+    }
+    let mut weight = 1;
+    let mut add = |more: usize| {
+        weight += more;
+        (weight <= SCHEMA_WEIGHT_MAX)
+            .then_some(())
+            .ok_or(Unbounded::Weight)
+    };
+    for item in part.as_array().into_iter().flatten() {
+        add(schema_weight(root, item, depth + 1)?)?;
+    }
+    // These two evaluate their neighbors a second time.
+    let repeats = ["unevaluatedProperties", "unevaluatedItems"].iter();
+    let factor = 1 + repeats.filter(|name| part.get(name).is_some()).count();
+    for (name, value) in part.as_object().into_iter().flatten() {
+        let own = match (name.as_str(), value) {
+            ("$ref", Value::String(reference)) => {
+                let target = reference.strip_prefix('#').and_then(|at| root.pointer(at));
+                let target =
+                    target.ok_or_else(|| Unbounded::Reference(format!("{reference:.100?}")))?;
+                schema_weight(root, target, depth + 1)?
+            }
+            ("$id", Value::String(_)) if depth == 0 => 0,
+            ("$id" | "$dynamicRef" | "$recursiveRef", Value::String(_)) => {
+                return Err(Unbounded::Reference(name.clone()));
+            }
+            ("pattern", Value::String(_)) => PATTERN_WEIGHT,
+            ("patternProperties", Value::Object(patterns)) => {
+                PATTERN_WEIGHT * patterns.len() + schema_weight(root, value, depth + 1)?
+            }
+            _ => schema_weight(root, value, depth + 1)?,
+        };
+        add(factor * own)?;
+    }
+    Ok(weight)
+}
+
+fn value_weight(value: &Value) -> usize {
+    1 + match value {
+        Value::String(text) => text.len() / 64,
+        Value::Array(items) => items.iter().map(value_weight).sum(),
+        Value::Object(fields) => fields.values().map(value_weight).sum(),
+        _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn faults(schema: Value, value: Value) -> String {
+        let variants = json!({"a/b": value, "unset": null});
+        let flag =
+            json!({"type": "json", "variants": variants, "off_variant": "unset", "schema": schema});
+        let faults = check(&flag.to_string()).err().unwrap_or_default();
+        Vec::from_iter(
+            faults
+                .iter()
+                .map(|one| format!("{} {}", one.pointer, one.message)),
+        )
+        .join("\n")
+    }
+
+    #[test]
+    fn a_fault_points_to_the_field() {
+        let schema = json!({
+            "$id": "https://example.com/pool.json",
+            "properties": {"size": {"$ref": "#/$defs/size"}, "admin": {"format": "email"}},
+            "$defs": {"size": {"type": "integer"}},
+        });
+        assert_eq!(faults(schema.clone(), json!({"size": 2})), "");
+        assert_eq!(
+            faults(schema.clone(), json!({"size": "2"})),
+            r#"/variants/a~1b/size violates the schema: "2" is not of type "integer""#
+        );
+        assert!(faults(schema, json!({"admin": "ada"})).starts_with("/variants/a~1b/admin "));
+    }
+
+    #[test]
+    fn a_schema_that_is_invalid_remote_or_unbounded_is_refused() {
+        let doubling = (0..30).map(|n| {
+            let next = json!({"$ref": format!("#/$defs/{}", n + 1)});
+            (n.to_string(), json!({"allOf": [next, next]}))
+        });
+        let mut doubling = serde_json::Map::from_iter(doubling.skip(14));
+        doubling.insert("30".into(), json!({}));
+        for (schema, expected) in [
+            (json!({"type": "int"}), "/schema/type invalid JSON Schema"),
+            (json!({"pattern": "(?=a)"}), "invalid JSON Schema"),
+            (
+                json!({"$schema": "https://example.com/meta"}),
+                "invalid JSON Schema",
+            ),
+            (
+                json!({"$ref": "https://example.com/a.json"}),
+                "not supported",
+            ),
+            (json!({"$ref": "file:///etc/passwd"}), "not supported"),
+            (json!({"items": {"$id": "other"}}), "not supported"),
+            (json!({"items": {"$ref": "#"}}), "refer to itself"),
+            (json!({"$defs": doubling}), "too large"),
+            (json!({"title": "x".repeat(SCHEMA_LEN_MAX)}), "at most"),
+        ] {
+            let found = faults(schema, json!("a"));
+            assert!(found.contains(expected), "{expected}: {found}");
+        }
+        let wide = json!({"items": {"allOf": vec![json!({}); 5_000]}});
+        assert!(faults(wide, json!(vec![0; 5_000])).contains("too large to check"));
+    }
+}
