@@ -10,6 +10,7 @@
 
 mod autopilot;
 mod away;
+mod canaries;
 mod clocks;
 mod counts;
 mod ended;

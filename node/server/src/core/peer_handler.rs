@@ -55,6 +55,7 @@ impl Handler for Core {
             UsageCall => usage,
             UsageCountsCall => usage_counts,
             RosterCall => roster,
+            HostReadsCall => host_reads,
             WebhookQueueCall => webhook_queue,
             HoldCall => hold,
             MissedCall => missed,
@@ -248,6 +249,10 @@ async fn usage_counts(core: &Core, call: UsageCountsCall) -> Served<UsageCountsC
 
 async fn roster(core: &Core, call: RosterCall) -> Served<RosterCall> {
     Ok(Some(core.roster.serve(&call)))
+}
+
+async fn host_reads(core: &Core, call: HostReadsCall) -> Served<HostReadsCall> {
+    Ok(Some(core.usage.hosts.of(&call.rollout)))
 }
 
 async fn webhook_queue(core: &Core, call: WebhookQueueCall) -> Served<WebhookQueueCall> {

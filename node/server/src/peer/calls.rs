@@ -3,6 +3,7 @@
 //! A request is the cluster's id and then the call, in bincode, so the order of fields is part of the wire format.
 //! Any request or response may end with a [`Tail`], which is sent only from feature level 11.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,7 +21,7 @@ use super::messages::{
     PieceReply, Reign, Roll, Said, SpaceReport, Stalls, Succession, Tally, TallyQuery, Vitals,
     WriteReply,
 };
-use super::sessions::Changes;
+use super::sessions::{Changes, HostReads, Reader};
 use crate::usage_ledger::{Known, LedgerNews, Update};
 
 /// How a call travels.
@@ -142,6 +143,8 @@ calls! {
     "roll", Http: RollCall { known: Option<u64> } -> Option<Roll>;
     /// What changed in the roster after a revision of one of the peer's runs. The response names its present run.
     "roster", Bulk: RosterCall { run: u64, revision: u64 } -> Option<(u64, Changes)>;
+    /// Who has told the peer that it reads the flag of a rollout with a canary.
+    "host-reads", Bulk: HostReadsCall { rollout: String } -> Option<BTreeMap<Reader, HostReads>>;
 }
 
 // Events and side records. A response of `None` means that the peer's store is unavailable.

@@ -83,3 +83,26 @@ pub(crate) struct Changes {
     pub(crate) revision: u64,
     pub(crate) has_more: bool,
 }
+
+/// The processes of one service on one host.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Reader {
+    pub(crate) service: String,
+    pub(crate) host: String,
+}
+
+/// When a reader last reported a read of a rollout's flag, its variant and a wrong type. Zero means never.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HostReads {
+    pub(crate) read_ms: u64,
+    pub(crate) served_ms: u64,
+    pub(crate) wrong_type_ms: u64,
+}
+
+impl HostReads {
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.read_ms = self.read_ms.max(other.read_ms);
+        self.served_ms = self.served_ms.max(other.served_ms);
+        self.wrong_type_ms = self.wrong_type_ms.max(other.wrong_type_ms);
+    }
+}

@@ -191,6 +191,22 @@ fn counts_and_rosters_are_frozen() {
     };
     frozen("usage-counts-reply", &Some(news));
 
+    let rollout = "production-7".into();
+    frozen("host-reads", &(cluster(), HostReadsCall { rollout }));
+    let reader = super::sessions::Reader {
+        service: "shop".into(),
+        host: "web-1".into(),
+    };
+    let reads = super::sessions::HostReads {
+        read_ms: 3,
+        served_ms: 2,
+        wrong_type_ms: 1,
+    };
+    frozen(
+        "host-reads-reply",
+        &Some(std::collections::BTreeMap::from([(reader, reads)])),
+    );
+
     frozen(
         "roster",
         &(

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use pennon_raft_store::values::{PendingChange, RolloutGuard};
 use serde_json::Value;
 
-use super::Prometheus;
+use super::{Prometheus, canary};
 use crate::core::Core;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,10 +73,11 @@ impl Reading {
     }
 }
 
-/// Reads each guard of a rollout, metrics first. These have nothing to say before the first step.
+/// Reads the metrics of a rollout, its queries, and last its canary. Only queries say anything before the first step.
 pub(crate) async fn read(
     core: &Core,
     prometheus: Option<&Prometheus>,
+    key: &str,
     change: &PendingChange,
 ) -> Vec<Reading> {
     let guards = Vec::from_iter(change.rollout.iter().flat_map(|ramp| ramp.all_guards()));
@@ -84,6 +85,7 @@ pub(crate) async fn read(
     let queries = join_all(queries.map(|guard| read_query(core, prometheus, guard)));
     let (mut readings, queries) = tokio::join!(samples::read(core, change), queries);
     readings.extend(queries);
+    readings.extend(canary::read(core, key, change).await);
     readings
 }
 

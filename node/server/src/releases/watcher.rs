@@ -14,9 +14,9 @@ use pennon_raft_store::values::{
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::Integrations;
 use super::guard::{self, GuardVerdict, Reading};
 use super::scheduler::{Entry, TICK};
+use super::{Integrations, canary};
 use crate::core::Core;
 
 const RECEIPT_WAIT: Duration = Duration::from_secs(10);
@@ -104,7 +104,10 @@ fn decide(
     let is_news = |stored: &Option<String>, now: &Option<String>| {
         stored.is_some() != now.is_some() || stored != now && may_refresh
     };
-    let is_live = moment.is_enabled && moment.unreached.is_none();
+    let canary_waits = change.canary.as_ref().is_some_and(|one| one.is_waiting);
+    // Until its canaries serve the variant, a query about the variant has no samples.
+    let is_served = !(canary_waits && change.is_at_canary());
+    let is_live = moment.is_enabled && moment.unreached.is_none() && is_served;
     let live_ms = since("step").map(|ms| {
         since("recovered")
             .filter(|_| change.blind.is_none())
@@ -127,20 +130,24 @@ fn decide(
     if idle.is_some() != change.is_idle || idle.is_some() && idle != change.held {
         return Some(PendingAction::Idle(idle));
     }
-    if !moment.is_due {
+    if !moment.is_due && !canary_waits {
         return None;
     }
     // Before the first step, the variant's series do not exist.
     let is_fine = |verdict| matches!(verdict, Safe | Skipped) || verdict == NoData && !is_started;
-    let held = idle.or_else(|| sentence(readings, |verdict| !is_fine(verdict)));
+    let held = match canary_waits {
+        true => Some(change.held.clone()?),
+        false => idle.or_else(|| sentence(readings, |verdict| !is_fine(verdict))),
+    };
     let Some(why) = held.clone() else {
         let summary = sentence(readings, |_| is_started);
         return Some(PendingAction::Apply(
             summary.map(|summary| evidence(summary, readings)),
         ));
     };
-    if let (Some(seconds), Some(held_ms), Some(_)) =
-        (ramp.hold_max_seconds, since("held"), &change.held)
+    // A canary step is held from its start.
+    let held_ms = [since("held"), since("step")].into_iter().flatten().min();
+    if let (Some(seconds), Some(held_ms), Some(_)) = (ramp.hold_max_seconds, held_ms, &change.held)
         && held_ms >= u64::from(seconds) * 1_000
     {
         let limit = humantime::format_duration(Duration::from_secs(seconds.into()));
@@ -177,8 +184,13 @@ pub(super) fn is_watched(change: &PendingChange, now_ms: u64) -> bool {
         .is_some_and(|ramp| change.step > 0 || is_due && ramp.has_query())
 }
 
-/// Follows a rollout. Its guards also watch while it is paused or suspended.
+/// Follows a rollout. Its guards and its canary also watch while it is paused or suspended.
 pub(super) async fn watch(core: Arc<Core>, integrations: Arc<Integrations>, key: Arc<str>) {
+    let guards = follow_guards(core.clone(), integrations, key.clone());
+    tokio::join!(guards, canary::watch(&core, &key));
+}
+
+async fn follow_guards(core: Arc<Core>, integrations: Arc<Integrations>, key: Arc<str>) {
     let (mut waiting, mut next_check, mut was_due) = ((0, Instant::now()), Instant::now(), false);
     while let Some(entry) = Entry::read(&core.view(), &key)
         && let Some(ramp) = &entry.change.rollout
@@ -199,7 +211,8 @@ pub(super) async fn watch(core: Arc<Core>, integrations: Arc<Integrations>, key:
         } else if is_due && change.held.is_none() && change.is_missed(change.due_ms, now_ms) {
             entry.act(&core, PendingAction::Miss).await;
         } else if Instant::now() >= next_check || (is_due && !was_due) {
-            let mut readings = guard::read(&core, integrations.prometheus.as_ref(), change).await;
+            let mut readings =
+                guard::read(&core, integrations.prometheus.as_ref(), &key, change).await;
             next_check = Instant::now()
                 + (every / 10).clamp(Duration::from_secs(1), Duration::from_secs(30));
             if change.step > 0 {

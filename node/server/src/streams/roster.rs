@@ -205,13 +205,33 @@ impl Roster {
     }
 
     /// Notes a goodbye. Without an instance it could be that of another process.
-    pub(crate) fn leaves(&self, key: &Key, host: Option<String>) {
-        if key.1.has_instance() {
-            let profile = Profile {
-                host,
-                ..Profile::default()
-            };
-            self.begin(key, Presence::Left, Version::ZERO, profile);
+    pub(crate) fn leaves(&self, key: &Key, profile: Profile) {
+        if !key.1.has_instance() {
+            return;
+        }
+        let now_ms = self.sharing.time_ms();
+        let mut table = self.table();
+        let session = Session {
+            run: self.run,
+            began_ms: table.get(key).map_or(now_ms, |known| known.began_ms),
+            seen_ms: now_ms,
+            presence: Presence::Left,
+            version: Version::ZERO,
+            profile,
+        };
+        table.put(key.clone(), session);
+    }
+
+    /// Visits the latest session of every process in an environment, also of those that are no longer listed, with the
+    /// time at which it was last known to be there.
+    pub(crate) fn sessions(
+        &self,
+        environment: &EnvironmentKey,
+        mut visit: impl FnMut(&Session, u64),
+    ) {
+        let table = self.current_table();
+        for (_, session) in table.sessions().filter(|(key, _)| key.0 == *environment) {
+            visit(session, table.seen_ms(session));
         }
     }
 

@@ -15,15 +15,18 @@ use tokio::time::timeout;
 
 use self::counts::Counts;
 pub(crate) use self::gathered::{Gathered, describe_readers, minute};
+use self::hosts::Hosts;
 pub(crate) use self::summary::{Selection, Summary};
 use crate::clock::Clock;
 use crate::exposures::sharing::Sharing;
-use crate::peer::calls::UsageCall;
+use crate::peer::calls::{HostReadsCall, UsageCall};
+use crate::peer::sessions::{HostReads, Reader};
 use crate::usage_ledger::{ReadResult, Series, Total};
 
 mod archive;
 mod counts;
 mod gathered;
+mod hosts;
 pub(crate) mod retirement;
 mod summary;
 
@@ -42,6 +45,7 @@ const NAME_LEN_MAX: usize = 128;
 pub(crate) struct Usage {
     sharing: Arc<Sharing>,
     pub(crate) counts: Counts,
+    pub(crate) hosts: Hosts,
     environments: Mutex<BTreeMap<String, Record>>,
     /// What is on disk, once that was read.
     saved: tokio::sync::Mutex<Option<BTreeMap<String, LastUsed>>>,
@@ -64,6 +68,7 @@ impl Usage {
     pub(crate) fn new(sharing: Arc<Sharing>, node_name: String, run: u64) -> Self {
         Self {
             counts: Counts::new(sharing.clone(), node_name, run),
+            hosts: Hosts::default(),
             sharing,
             environments: Mutex::default(),
             saved: tokio::sync::Mutex::default(),
@@ -247,6 +252,32 @@ impl Usage {
         gathered.used = self.with(name, |record, _| record.used.clone());
         gathered.add_counted_reads();
         gathered
+    }
+
+    /// Who reads the flag of a rollout with a canary, as far as the members answer in time.
+    pub(crate) async fn readers(
+        &self,
+        rollout: &str,
+        within: Duration,
+    ) -> BTreeMap<Reader, HostReads> {
+        let members = self.other_members();
+        let asked = members.iter().map(|member| {
+            let rollout = rollout.into();
+            timeout(
+                within,
+                self.sharing
+                    .ask_exposures(member, HostReadsCall { rollout }),
+            )
+        });
+        let answers = join_all(asked)
+            .await
+            .into_iter()
+            .filter_map(|answer| answer.ok()?);
+        let mut readers = self.hosts.of(rollout);
+        for (reader, reads) in answers.flatten() {
+            readers.entry(reader).or_default().merge(reads);
+        }
+        readers
     }
 
     /// Saves the records that advanced by more than `precision_ms`.

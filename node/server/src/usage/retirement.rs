@@ -90,7 +90,11 @@ impl Retirements {
             (Kind::Policy, None) => "deletion of its policy",
             (Kind::Flag, Some(value)) => match old().zip(Flag::from_json(value).ok()) {
                 Some((old, new)) if new.archived && !old.archived => "archive",
-                Some((old, new)) if new.value_type != old.value_type => "change of type",
+                Some((old, new))
+                    if (new.value_type, new.is_integer()) != (old.value_type, old.is_integer()) =>
+                {
+                    "change of type"
+                }
                 _ => return,
             },
             _ => return,

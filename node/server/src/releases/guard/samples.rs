@@ -59,6 +59,12 @@ pub(super) async fn read(core: &Core, change: &PendingChange) -> Vec<Reading> {
                 .map(|key| Reading::new(key, verdict, why)),
         )
     };
+    if change.is_at_canary() {
+        return for_each(
+            GuardVerdict::Skipped,
+            "hosts are no random sample, so metrics apply from the next step",
+        );
+    }
     if ramp.steps[change.step - 1] >= 100.0 {
         return for_each(
             GuardVerdict::Skipped,

@@ -61,7 +61,11 @@ impl Roster {
         loop {
             let (run, revision) = copied().get(&member.id).copied().unwrap_or_default();
             let call = RosterCall { run, revision };
-            let (run, changes) = self.sharing.ask_exposures(&member.member, call).await?;
+            let (run, mut changes) = self.sharing.ask_exposures(&member.member, call).await?;
+            // Its streams are alive now, also if its clock is behind.
+            if let Some(own) = changes.runs.get_mut(&run) {
+                own.alive_ms = own.alive_ms.max(self.sharing.time_ms());
+            }
             let (revision, has_more) = (changes.revision, changes.has_more);
             self.table().merge(changes);
             copied().insert(member.id, (run, revision));

@@ -1,0 +1,135 @@
+//! Watches the processes that read the flag of a rollout with a canary. `judge` decides, and the planner enforces the limits.
+
+mod fleet;
+mod judge;
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pennon_editing::releases::reach::unreached;
+use pennon_editing::stored::document;
+use pennon_evaluator::document::Policy;
+use pennon_raft_store::values::{
+    Canary, CanaryAction, Evidence, PendingAction, PendingChange, PendingState,
+};
+use serde_json::json;
+use tokio::time::sleep;
+
+use self::fleet::{Fleet, Process};
+use self::judge::{CanaryVerdict, Situation};
+use super::guard::{GuardVerdict, Reading};
+use super::scheduler::Entry;
+use crate::core::Core;
+use crate::peer::sessions::Reader;
+
+const ROUND: Duration = Duration::from_secs(1);
+/// A reason to wait that has only changed its words is rewritten no more often.
+const REWRITE_MS: u64 = 10_000;
+
+/// `None` unless the rollout has a canary and has started.
+async fn judge_now(core: &Core, key: &str, change: &PendingChange) -> Option<CanaryVerdict> {
+    let (ramp, canary) = change.rollout.as_ref().zip(change.canary.as_ref())?;
+    let (view, policy) = (core.view(), change.objects().next()?);
+    let is_enabled = document::<Policy>(&view, &policy).is_some_and(|policy| policy.enabled);
+    if !is_enabled || unreached(&view, &policy).is_some() {
+        return Some(CanaryVerdict::Unsure("no subject gets the flag".into()));
+    }
+    let (readers, ()) = tokio::join!(core.usage.readers(key, ROUND), core.roster.refresh_all());
+    let mut fleet = Fleet::new(core.sharing.time_ms(), readers);
+    core.roster
+        .sessions(policy.environment()?, |session, seen_ms| {
+            let profile = &session.profile;
+            if let (Some(service), Some(host), true) =
+                (&profile.service, &profile.host, profile.reports_counts)
+            {
+                let reader = Reader {
+                    service: service.clone(),
+                    host: host.clone(),
+                };
+                fleet.add(
+                    reader,
+                    Process {
+                        began_ms: session.began_ms,
+                        seen_ms,
+                        presence: session.presence,
+                    },
+                );
+            }
+        });
+    let situation = Situation {
+        canary,
+        count: ramp.canary? as usize,
+        every_ms: u64::from(ramp.every_seconds) * 1_000,
+        is_canary_step: change.is_at_canary(),
+        fleet: &fleet,
+    };
+    Some(situation.judge())
+}
+
+/// The canary among the guards. It is read before every step, so that no step passes an exit that the watcher has not seen yet.
+pub(super) async fn read(core: &Core, key: &str, change: &PendingChange) -> Option<Reading> {
+    let (verdict, text) = match judge_now(core, key, change).await? {
+        CanaryVerdict::Quiet(text) => (GuardVerdict::Safe, text),
+        CanaryVerdict::Unsure(text) => (GuardVerdict::Waiting, text),
+        CanaryVerdict::Harm(text) => (GuardVerdict::Harm, text),
+        CanaryVerdict::Act(action) => match action {
+            CanaryAction::Withdraw(text)
+            | CanaryAction::Wait(text)
+            | CanaryAction::Proceed(text)
+            | CanaryAction::Suspend(text) => (GuardVerdict::Waiting, text),
+            _ => (GuardVerdict::Waiting, "choosing hosts".into()),
+        },
+    };
+    Some(Reading::new(Canary::GUARD, verdict, text))
+}
+
+/// Checks every second, apart from the guards, whose queries may take long.
+pub(super) async fn watch(core: &Core, key: &Arc<str>) {
+    while let Some(entry) = Entry::read(&core.view(), key)
+        && entry
+            .change
+            .rollout
+            .as_ref()
+            .is_some_and(|ramp| ramp.canary.is_some())
+        && entry.change.state.is_open()
+    {
+        let verdict = judge_now(core, key, &entry.change).await;
+        let may_rewrite = core.sharing.time_ms().abs_diff(entry.updated_ms) >= REWRITE_MS;
+        if let Some(action) = verdict.and_then(|one| action_for(one, &entry.change, may_rewrite)) {
+            entry.act(core, action).await;
+        }
+        sleep(ROUND).await;
+    }
+}
+
+/// A rollout that is paused or suspended only protects itself.
+fn action_for(
+    verdict: CanaryVerdict,
+    change: &PendingChange,
+    may_rewrite: bool,
+) -> Option<PendingAction> {
+    let action = match verdict {
+        CanaryVerdict::Quiet(_) | CanaryVerdict::Unsure(_) => return None,
+        CanaryVerdict::Harm(why) => {
+            return Some(PendingAction::RollBack(Evidence {
+                summary: format!("{}: {why}", Canary::GUARD),
+                details: json!({"guards": [{"guard": Canary::GUARD, "verdict": "regression", "text": why}]}),
+            }));
+        }
+        CanaryVerdict::Act(action) => action,
+    };
+    let is_needed = match &action {
+        CanaryAction::Watch(_) | CanaryAction::Withdraw(_) => true,
+        _ if change.state != PendingState::Active => false,
+        CanaryAction::Wait(why) => match (&change.held, change.canary.as_ref()?.is_waiting) {
+            (Some(stored), true) => stored != why && may_rewrite,
+            _ => true,
+        },
+        _ => true,
+    };
+    is_needed.then_some(PendingAction::Canary(action))
+}

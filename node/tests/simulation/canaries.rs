@@ -1,0 +1,114 @@
+//! Rollouts with a canary, with real clients that crash on the variant or do not.
+
+use pennon_client::{Client, Subject};
+
+use super::*;
+
+const HOSTS: [&str; 4] = ["web-1", "web-2", "web-3", "web-4"];
+const PRODUCTION: &str = "/v1/environments/production";
+
+/// Four processes that read the flag `risky` every second, and are restarted if they crash.
+struct Service {
+    cluster: Cluster,
+    clients: Vec<Client>,
+    starts: u64,
+    rollout: String,
+    /// The hosts that got the variant, in order.
+    exposed: Vec<&'static str>,
+}
+
+impl Service {
+    async fn with_rollout() -> Self {
+        let (cluster, ..) = Cluster::upgraded().await;
+        let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
+        let changes = json!([{"op": "put", "kind": "flag", "key": "risky", "value": flag}]);
+        cluster.post(0, "/v1/changes", changes).await;
+        let ramp = json!({"steps": [100], "every_seconds": 70, "canary": 1});
+        let started = cluster
+            .post(0, &format!("{PRODUCTION}/flags/risky:rollout"), ramp)
+            .await;
+        let rollout = format!(
+            "/v1/pending-changes/{}",
+            started["pending"].as_str().unwrap()
+        );
+        let mut service = Self {
+            cluster,
+            clients: Vec::new(),
+            starts: 0,
+            rollout,
+            exposed: Vec::new(),
+        };
+        for host in HOSTS {
+            let client = service.start(host).await;
+            service.clients.push(client);
+        }
+        service
+    }
+
+    async fn start(&mut self, host: &str) -> Client {
+        self.starts += 1;
+        let builder = Client::builder((0..3).map(|at| format!("http://{}", api(at))))
+            .environment("production")
+            .service("shop")
+            .host(host)
+            .connector(ClientNetwork(self.cluster.network.at(host)))
+            .clock(ClientClock(TokioClock::start()))
+            .seed(self.starts);
+        builder.connect().await.unwrap()
+    }
+
+    /// Runs until the timeline has this event, and returns its events so far.
+    async fn run_until(&mut self, event: &str, crashes: bool) -> String {
+        let mut events = String::new();
+        for _ in 0..600 {
+            for (at, host) in HOSTS.into_iter().enumerate() {
+                if !self.clients[at].is_enabled("risky", &Subject::new("ada")) {
+                    continue;
+                }
+                if !self.exposed.contains(&host) {
+                    self.exposed.push(host);
+                }
+                if crashes {
+                    self.clients[at] = self.start(host).await;
+                }
+            }
+            pause(2).await;
+            let leader = self.cluster.leader().await;
+            let change = self.cluster.get(leader, &self.rollout).await;
+            let timeline = change["value"]["timeline"].as_array().unwrap().iter();
+            events = Vec::from_iter(timeline.map(|one| one["event"].as_str().unwrap())).join(" ");
+            if events.contains(event) {
+                return events;
+            }
+        }
+        panic!("no {event} in {events}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_variant_that_crashes_its_canary_twice_is_rolled_back() {
+    let mut service = Service::with_rollout().await;
+    let events = service.run_until("rolled_back", true).await;
+    assert_eq!(events.matches("served").count(), 2, "{events}");
+    assert_eq!(service.exposed.len(), 1);
+    service.cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_healthy_variant_passes_through_a_failover_and_a_crash_loop_then_rolls_back() {
+    let mut service = Service::with_rollout().await;
+    service.run_until("recovered", false).await;
+    assert_eq!(service.exposed.len(), 1);
+    let leader = service.cluster.leader().await;
+    service.cluster.nodes[leader]
+        .take()
+        .unwrap()
+        .shutdown()
+        .await;
+    service.cluster.start_node(leader).await;
+    let events = service.run_until("recovered step", false).await;
+    assert!(!events.contains("withdrawn"), "{events}");
+    let events = service.run_until("rolled_back", true).await;
+    assert!(events.contains("step held rolled_back"), "{events}");
+    service.cluster.stop().await;
+}
