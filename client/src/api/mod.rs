@@ -13,6 +13,7 @@
 #[macro_use]
 mod macros;
 
+mod alerts;
 mod cluster;
 mod delivery;
 mod descriptions;
@@ -38,7 +39,7 @@ mod usage;
 mod values;
 
 pub use self::{
-    cluster::*, delivery::*, descriptions::*, evaluation::*, events::*, experiments::*,
+    alerts::*, cluster::*, delivery::*, descriptions::*, evaluation::*, events::*, experiments::*,
     exposures::*, history::*, import::*, objects::*, operation::*, outlines::*, preview::*,
     problems::*, releases::*, requests::*, usage::*, values::*,
 };

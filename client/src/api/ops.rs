@@ -71,6 +71,9 @@ operations! {
     /// Disables several flags in one version.
     DisableFlags "disableFlags": Write Post "/v1/environments/{environment}/flags:disable"
         new(environment: &str; flags: FlagSelection) -> ChangesWritten { hold: bool };
+    /// Disables the flags that the firing alerts of a notification name.
+    PostAlerts "postAlerts": Write Post "/v1/environments/{environment}/alerts"
+        new(environment: &str; notification: AlertNotification) -> AlertResults;
     /// Applies a list of [`Change`]s atomically, such as [`Preview::changes`].
     PostChanges "postChanges": Write Post "/v1/changes"
         new(; changes: Value as "ChangeSet") -> ChangesWritten {
@@ -134,6 +137,9 @@ operations! {
     /// Finds the flags that are overdue, unused or fully rolled out, across all environments.
     ListCleanup "listCleanup": Read Get "/v1/cleanup"
         new() -> CleanupList { period: Duration, project: &'a str, owner: &'a str };
+    /// Gets the flag manifest for the OpenFeature CLI.
+    GetManifest "getManifest": Read Get "/v1/manifest"
+        new() -> FlagManifest { project: &'a str, owner: &'a str };
     /// Lists clients with their version and lag.
     ListClients "listClients": Read Get "/v1/environments/{environment}/clients"
         new(environment: &str) -> ClientList;

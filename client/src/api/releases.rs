@@ -40,13 +40,13 @@ api_types! {
 
     /// What the guards of a rollout see now.
     struct GuardStatuses {
-        /// Metrics, then queries. Empty unless it is an open rollout.
+        /// Metrics, queries, then the canary. Empty unless it is an open rollout.
         items: Vec<GuardStatus>,
     }
 
     /// What one guard sees.
     struct GuardStatus {
-        /// Its metric or its query.
+        /// Its metric, its query, or `canary`.
         guard: String,
         /// Whether it allows the next step.
         verdict: String [extend("enum" = ["safe", "skipped", "waiting", "no_data", "blind", "regression"])],

@@ -34,6 +34,8 @@ api_types! {
         owner?: String,
         /// The last day on which it should exist, in UTC.
         remove_by?: String [pattern("^[0-9]{4}-[0-9]{2}-[0-9]{2}$")],
+        /// A JSON Schema that every value but null must satisfy.
+        schema?: Value,
         /// The bucketing salt. Defaults to the key and cannot change.
         salt?: String,
         /// Whether a stale client serves the last known value or the default in the code.
@@ -44,6 +46,12 @@ api_types! {
         track?: bool,
         /// Written by imports: the source, and hashes of what was last imported. Keep it when you edit the object.
         imported?: Value,
+    }
+
+    /// The input of the OpenFeature CLI, which generates typed accessors.
+    struct FlagManifest {
+        /// By key: `flagType`, `defaultValue` and `description`.
+        flags: Map<String, Value>,
     }
 
     /// An environment.

@@ -53,6 +53,7 @@ fn serve_alike(view: &Machine, mut old: Flag, new: Flag) -> bool {
     old.remove_by.clone_from(&new.remove_by);
     old.description.clone_from(&new.description);
     old.tags.clone_from(&new.tags);
+    old.schema.clone_from(&new.schema);
     old.track = new.track;
     has_same_applications && old == new
 }

@@ -5,8 +5,8 @@
 
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{
-    AutopilotConfig, EventRetention, ExperimentConfig, KillSwitch, Metric, PendingChange,
-    Predecessor, Webhook,
+    AlertRecord, AutopilotConfig, EventRetention, ExperimentConfig, KillSwitch, Metric,
+    PendingChange, Predecessor, Webhook,
 };
 use schemars::{Schema, SchemaGenerator};
 
@@ -232,6 +232,18 @@ pub static KINDS: [KindSpec; Kind::ALL.len()] = [
         exported: false,
         command: "predecessor",
         about: "Manage the earlier clusters that this one was restored or recovered from",
+    },
+    KindSpec {
+        kind: Kind::Alert,
+        plural: "alerts",
+        key_parameter: "flag",
+        schema: "AlertRecord",
+        generate: Some(SchemaGenerator::subschema_for::<AlertRecord>),
+        value_len_max: 0,
+        access: Access::Actions,
+        exported: false,
+        command: "alert",
+        about: "Show which flags alerts have disabled",
     },
 ];
 

@@ -20,6 +20,7 @@ pub mod lifecycle;
 pub mod limits;
 pub mod lint;
 pub mod managed;
+pub mod manifest;
 pub mod openfeature;
 pub mod present;
 pub mod projects;

@@ -1,11 +1,12 @@
 //! The warnings of a change set. Drafts, dry runs, responses to writes and pending changes all get them here.
 
 pub mod consequences;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pennon_evaluator::document::{is_enabled, with_enabled};
+use pennon_evaluator::document::{Document, Flag, is_enabled, with_enabled};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, FlagKey, SegmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
@@ -15,7 +16,7 @@ use pennon_raft_store::values::{ExperimentConfig, StoredValue};
 
 use crate::caller::Caller;
 use crate::lint::{self, Objects};
-use crate::{bookkeeping, managed, projects};
+use crate::{bookkeeping, managed, projects, stored};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -205,13 +206,37 @@ impl ChangeSet<'_> {
                     write.rollout = write
                         .rollout
                         .or_else(|| managed::rollout(objects.view, object));
-                    let own = write.warnings(&objects).into_iter();
+                    let of_values = self.edited_values(&write).into_iter().flatten();
+                    let own = write.warnings(&objects).into_iter().chain(of_values);
                     found.extend(own.map(|warning| self.named(index, warning)));
                 }
                 _ => {}
             }
         }
         found
+    }
+
+    /// What an edit of a flag's values means for the code that reads them.
+    fn edited_values(&self, write: &lint::Write<'_>) -> Option<Vec<Warning>> {
+        let previous = write
+            .previous
+            .filter(|_| write.object.stored_kind() == Kind::Flag)?;
+        let (old, new) = Flag::parse(previous)
+            .ok()
+            .zip(Flag::parse(write.value).ok())?;
+        let key = write.object.key();
+        let environments = self
+            .before
+            .environments()
+            .filter(|_| old.variants != new.variants);
+        let policies = environments.filter_map(|environment| {
+            let policy = ObjectId::policy(environment.clone(), key);
+            let visible =
+                stored::document(self.before, &policy).filter(|_| self.caller.may_see(&policy)); // I12
+            Some((environment.as_str(), visible?))
+        });
+        let served = values::served(key, &old, &new, &Vec::from_iter(policies));
+        Some([values::shapes(&old, &new), served].concat())
     }
 
     fn named(&self, index: usize, mut warning: Warning) -> Warning {

@@ -9,6 +9,7 @@
 )]
 
 mod access;
+mod alerts;
 mod applications;
 mod backup;
 mod cleanup;
@@ -44,5 +45,6 @@ mod settings;
 mod stream;
 mod support;
 mod surface;
+mod values;
 mod verdicts;
 mod warnings;

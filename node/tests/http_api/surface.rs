@@ -41,6 +41,7 @@ async fn every_route_answers_as_documented() {
         "/v1/environments/prod",
         "/v1/environments/prod/history",
         "/v1/audit",
+        "/v1/manifest",
         "/v1/environments/prod/policies",
         "/v1/environments/prod/policies/a",
         "/v1/environments/prod/policies/a/history",
@@ -91,6 +92,7 @@ async fn every_route_answers_as_documented() {
     crate::import::exercise(&api).await;
     crate::releases::exercise(&api).await;
     crate::kill_switch::exercise(&api).await;
+    crate::alerts::exercise(&api).await;
     let exposures = "/v1/environments/prod/exposures";
     api.post(exposures, json!({"events": []})).await.ok();
     for path in [exposures.to_owned(), format!("{exposures}/counts")] {

@@ -24,6 +24,7 @@ pub fn definitions() -> Map<String, Value> {
     settings.definitions_path = "/components/schemas".into();
     let mut generator = settings.into_generator();
     for register in [
+        super::alerts::register,
         super::cluster::register,
         super::delivery::register,
         super::evaluation::register,

@@ -170,16 +170,16 @@ fn experiment(owner: &Owner) -> Option<FlagActivity> {
 fn progress(change: &PendingChange) -> String {
     let state = change.state.words();
     if let Some(ramp) = change.started_rollout() {
-        let (variant, percent) = (name(&ramp.variant), ramp.steps[change.step - 1]);
+        let (variant, step) = (name(&ramp.variant), change.step_name().unwrap_or_default());
         let hindrance = match change.state {
-            PendingState::Lapsed => return format!("Lapsed: rollout of {variant} at {percent}%"),
+            PendingState::Lapsed => return format!("Lapsed: rollout of {variant} at {step}"),
             _ if change.blind.is_some() => ", and its guard is blind".into(),
             PendingState::Active if change.held.is_none() => String::new(),
             PendingState::Active if change.is_idle => ", held".into(),
             PendingState::Active => ", held by its guard".into(),
             _ => format!(", {state}"),
         };
-        return format!("Rolling out {variant}: {percent}%{hindrance}");
+        return format!("Rolling out {variant}: {step}{hindrance}");
     }
     let time = change
         .at_ms

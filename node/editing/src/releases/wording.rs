@@ -16,7 +16,7 @@ fn duration(seconds: u32) -> String {
 
 /// What it serves, and when it rolls back.
 pub fn plan(ramp: &Ramp, definitions: &BTreeMap<String, Metric>) -> Vec<String> {
-    let steps = Vec::from_iter(ramp.steps.iter().map(|step| format!("{step}%"))).join(", ");
+    let steps = Vec::from_iter(ramp.percentages().iter().map(|step| format!("{step}%"))).join(", ");
     let by = ramp
         .bucket_by
         .as_ref()
@@ -27,6 +27,10 @@ pub fn plan(ramp: &Ramp, definitions: &BTreeMap<String, Metric>) -> Vec<String> 
         ramp.control,
         duration(ramp.every_seconds)
     )];
+    lines.extend(ramp.canary.map(|count| {
+        let hosts = if count == 1 { "host" } else { "hosts" };
+        format!("Serve it on {count} canary {hosts} first; roll back if processes keep ending")
+    }));
     lines.extend(ramp.from_percent.map(|percent| {
         let rule = ramp
             .rule
@@ -47,6 +51,8 @@ pub fn plan(ramp: &Ramp, definitions: &BTreeMap<String, Metric>) -> Vec<String> 
     } else if ramp.steps.last() == Some(&100.0) && !ramp.metrics().is_empty() {
         let rest = if ramp.has_query() {
             "only queries apply"
+        } else if ramp.canary.is_some() {
+            "only exits of processes count"
         } else {
             "no guard applies"
         };
@@ -101,7 +107,7 @@ fn rule(ramp: &Ramp, definitions: &BTreeMap<String, Metric>, guard: &RolloutGuar
 /// Where a rollout that starts from this policy is less safe or less complete than it looks.
 pub(super) fn warnings(ramp: &Ramp, before: Option<&Policy>) -> Vec<Warning> {
     let mut messages = Vec::new();
-    let first = ramp.steps[0] - ramp.from_percent.unwrap_or(0.0);
+    let first = ramp.percentages()[0] - ramp.from_percent.unwrap_or(0.0);
     for guard in ramp.all_guards() {
         if let (Some(key), Tolerance::Relative(loss)) = (&guard.metric, guard.tolerance())
             && first > 100.0 * loss + 1e-9

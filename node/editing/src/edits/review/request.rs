@@ -47,8 +47,10 @@ impl Editor {
             .any(|object| object.stored_kind() == Kind::Pending);
         for Write { object, .. } in &run.writes {
             let kind = object.stored_kind();
-            let is_implied = matches!(kind, Kind::Pending | Kind::Experiment | Kind::KillSwitch)
-                && !asked.contains(object);
+            let is_implied = matches!(
+                kind,
+                Kind::Pending | Kind::Experiment | Kind::KillSwitch | Kind::Alert
+            ) && !asked.contains(object);
             if kind == Kind::Pending && std::mem::take(&mut is_action) {
                 self.add_pending(&mut preview, after, object);
             } else if !is_implied && self.caller.may_see(object) {

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 pub(crate) use pennon_client::api::Verb;
+use pennon_client::api::{Operation, ops};
 
 use pennon_editing::kinds::KindSpec;
 
@@ -211,7 +212,7 @@ impl Route {
 
     /// Whether it is a kill switch.
     pub(crate) fn disables(&self) -> bool {
-        self.path.ends_with(":disable")
+        self.path.ends_with(":disable") || self.operation == ops::PostAlerts::SPEC.id
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
-use pennon_evaluator::EnvironmentKey;
+use pennon_evaluator::{EnvironmentKey, HOST};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
@@ -21,6 +21,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
+use crate::peer::sessions::Reader;
 use crate::streams::roster::ClientState;
 use crate::usage::retirement::is_served;
 use crate::usage::{REPORT_DELAY_MS, Selection, Summary, shortened};
@@ -45,7 +46,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     if let Some(id) = report.client.filter(|_| report.closing == Some(true)) {
         let client = stream::evaluator(&call, &shortened_id(id))?;
         core.roster
-            .leaves(&(read.key.clone(), client), profile.host.clone());
+            .leaves(&(read.key.clone(), client), profile.clone());
     }
     core.usage
         .note(&read.key, report.flags.iter().map(String::as_str));
@@ -65,8 +66,21 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         (series, entry.count)
     });
     let service = clients::service(&profile);
-    core.usage
-        .count(&read.key, &service, counts.chain(lost).collect());
+    let counts = Vec::from_iter(counts.chain(lost));
+    if let Some(host) = profile.host {
+        let reader = Reader {
+            service: service.clone(),
+            host,
+        };
+        core.usage.hosts.note(
+            &read.view,
+            &read.key,
+            &reader,
+            &counts,
+            core.sharing.time_ms(),
+        );
+    }
+    core.usage.count(&read.key, &service, counts);
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
 
@@ -208,7 +222,8 @@ pub(super) fn mistakes(
     for (series, services) in summary
         .totals
         .iter()
-        .filter(|(one, _)| one.result.is_mistake())
+        // A caller without a host is meant to get the control of a canary.
+        .filter(|(one, _)| one.result.is_mistake() && one.name != HOST)
     {
         let flag = series.flag.as_str();
         let objects = [

@@ -283,9 +283,17 @@ async fn answer<T: Serialize>(
 fn read_subject(call: &Call) -> Result<(Subject, Option<Vec<String>>), Problem> {
     let limits = *call.core()?.view().limits();
     let mut body = json::parse(&well_formed(&call.body))?;
+    drop_browser_host(call, body.get_mut("attributes"));
     let ignored = convert(&mut body).into_names();
     let subject = subject(body, &limits).map_err(|faults| Problem::faults(&faults))?;
     Ok((subject, ignored))
+}
+
+/// Anybody can have a browser token, so it must not be able to enter a canary.
+pub(super) fn drop_browser_host(call: &Call, attributes: Option<&mut Value>) {
+    if let Some(Value::Object(attributes)) = attributes.filter(|_| !call.caller.may_see_rules()) {
+        attributes.shift_remove(pennon_evaluator::HOST);
+    }
 }
 
 /// Decides for somebody on a snapshot that is fresh enough.

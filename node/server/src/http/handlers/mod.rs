@@ -1,6 +1,7 @@
 //! Request handlers, one file per resource. `objects` and `history` serve every object kind.
 
-pub(super) mod audit;
+pub(crate) mod alerts;
+pub(crate) mod audit;
 pub(super) mod backup;
 pub(super) mod changes;
 pub(crate) mod clients;

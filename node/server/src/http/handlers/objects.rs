@@ -104,7 +104,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let (core, caller) = (call.core()?, call.caller.clone());
     let filter = flag_filter(&call);
     let is_release_0_2 = compat::is_release_0_2(&call);
-    let trims_rollouts = is_release_0_2 && kind == Kind::Pending;
+    let rollout_fields = compat::RolloutFields::of(&call).filter(|_| kind == Kind::Pending);
     // That release expects only configurations in the list of autopilots.
     let omitted = is_release_0_2.then(MemberRecord::object);
     let text = core
@@ -119,13 +119,25 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
                 &view,
                 objects.filter(|(id, found)| caller.may_see_value(id, Some(&found.value))),
                 limit,
-                trims_rollouts,
+                rollout_fields,
             ) // I12
         })
         .await;
     Ok(Answer::json(
         decided,
         text.map_err(|why| Problem::internal(&why))?,
+    ))
+}
+
+pub(crate) async fn manifest(call: Call) -> Result<Answer, Problem> {
+    let read = read::global(&call, Consistency::Linearizable).await?;
+    let (view, filter) = (read.view, flag_filter(&call));
+    let text = call
+        .core()?
+        .compute(move || json::text(&pennon_editing::manifest::of(&view, &filter)));
+    Ok(Answer::json(
+        read.decided,
+        text.await.map_err(|why| Problem::internal(&why))?,
     ))
 }
 
@@ -149,7 +161,7 @@ fn page<'a>(
     view: &View,
     mut objects: impl Iterator<Item = (&'a ObjectId, &'a Arc<Object>)>,
     limit: usize,
-    trims_rollouts: bool,
+    rollout_fields: Option<compat::RolloutFields>,
 ) -> String {
     let mut text = String::from("{\"items\":[");
     let mut last = None;
@@ -162,7 +174,7 @@ fn page<'a>(
             pennon_editing::secrets::redact(Kind::Webhook, &mut webhook.value);
             text += &json::text(&webhook);
         } else {
-            let trimmed = trims_rollouts.then(|| compat::listed_rollout(object));
+            let trimmed = rollout_fields.map(|fields| fields.listed(object));
             write_object(
                 &mut text,
                 id.key(),

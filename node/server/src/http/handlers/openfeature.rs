@@ -141,7 +141,9 @@ async fn decided<T: Send + 'static>(
     call: &Call,
     decide: impl FnOnce(Asked<'_>, Option<String>) -> T + Send + 'static,
 ) -> Result<(Decided, T), Problem> {
-    let body = json::parse(&well_formed(&call.body)).map_err(|why| coded(why, "PARSE_ERROR"))?;
+    let mut body =
+        json::parse(&well_formed(&call.body)).map_err(|why| coded(why, "PARSE_ERROR"))?;
+    evaluate::drop_browser_host(call, body.get_mut("context"));
     let limits = *call.core()?.view().limits();
     let subject = subject(body, &limits);
     let (subject, ignored) =

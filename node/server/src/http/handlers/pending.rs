@@ -276,8 +276,8 @@ async fn commit(
     .await;
     let view = core.view();
     let mut value = stored::value(&view, &object);
-    if compat::is_release_0_2(call) {
-        compat::trim_rollout(&mut value);
+    if let Some(fields) = compat::RolloutFields::of(call) {
+        fields.trim(&mut value);
     }
     let change = Some(value).filter(|value| view.version() >= decided.version && !value.is_null());
     let caller = call.caller.clone();
@@ -462,12 +462,13 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
 }
 
 pub(crate) async fn guards(call: Call) -> Result<Answer, Problem> {
-    let (read, _, _, change) = find::<PendingChange>(&call).await?;
+    let (read, object, _, change) = find::<PendingChange>(&call).await?;
     let readings = match change.state.is_open() {
         true => {
             guard::read(
                 call.core()?,
                 call.app.integrations.prometheus.as_ref(),
+                object.key(),
                 &change,
             )
             .await

@@ -106,6 +106,16 @@ pub(super) const ROUTES: &[Route] = &[
         )
     },
     Route {
+        query: &[READ, FLAG_FILTER],
+        conditions: Conditions::Nothing,
+        tag: "flags",
+        ..derived(
+            ops::GetManifest::SPEC,
+            "Get the flag manifest, from which the OpenFeature CLI generates typed accessors.",
+            |call| Box::pin(crate::http::handlers::objects::manifest(call)),
+        )
+    },
+    Route {
         query: &[READ, PERIOD],
         conditions: Conditions::Nothing,
         ..derived(

@@ -93,6 +93,17 @@ static OTHER_ROUTES: &[Route] = &[
         .etag(false)
     },
     Route {
+        query: &[TIMEOUT, HOLD],
+        conditions: Conditions::Nothing,
+        ..switch(
+            ops::PostAlerts::SPEC,
+            "Disable the flags of firing alerts, as the webhook of Alertmanager or Grafana.",
+            |call| Box::pin(super::handlers::alerts::post(call)),
+        )
+        .body_max(8 * MIB)
+        .etag(false)
+    },
+    Route {
         query: &[CHANGES, WRITE, DRY_RUN],
         conditions: Conditions::WriteInBody,
         permission: Permission::WriteEach,

@@ -1,0 +1,205 @@
+//! Disables flags for the alerts of Alertmanager and Grafana. The planner tells a repeat from a new firing.
+
+use std::collections::BTreeMap;
+
+use pennon_client::api::{self, AlertResult, NotifiedAlert};
+use pennon_evaluator::{EnvironmentKey, Fault};
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
+use pennon_raft_store::level::CANARIES;
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
+use pennon_raft_store::values::{AlertFiring, AlertRecord};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::preview::invalid;
+use super::{pending, write};
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::{Problem, Slug};
+use crate::http::framework::read::{self, Consistency};
+use crate::usage::shortened;
+use crate::usage_ledger::{ReadResult, Series};
+
+const FLAG_LABEL: &str = "pennon_flag";
+/// Grafana sends these with the labels of a rule that it could not evaluate.
+const WITHOUT_DATA: [&str; 2] = ["DatasourceNoData", "DatasourceError"];
+
+pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
+    let notification: api::AlertNotification =
+        serde_json::from_value(json::parse(&call.body)?).map_err(invalid)?;
+    let read = read::environment(&call, Consistency::Stale, None).await?;
+    // An older leader would take every repeat for new.
+    pending::require_level(&call, CANARIES).await?;
+    let alerts = &notification.alerts;
+    let mut items = Vec::from_iter(alerts.iter().map(screen));
+    let mut by_flag = BTreeMap::<_, Vec<_>>::new();
+    for (at, item) in items
+        .iter()
+        .enumerate()
+        .filter(|(_, item)| item.outcome.is_empty())
+    {
+        by_flag
+            .entry(item.flag.clone().unwrap_or_default())
+            .or_default()
+            .push(at);
+    }
+    for (flag, places) in by_flag {
+        let own = Vec::from_iter(places.iter().map(|at| &alerts[*at]));
+        let (outcome, detail) = match disable(&call, &read.key, &flag, &own).await {
+            Ok(()) => ("disabled", None),
+            Err(problem) if problem.slug() == Slug::WrongState => ("repeated", None),
+            // The sender repeats the notification, and can be told of its token only this way.
+            Err(problem) if is_about_all(&problem) => return Err(problem),
+            Err(problem) => ("failed", Some(problem.detail().to_owned())),
+        };
+        for at in places {
+            items[at].outcome = outcome.into();
+            items[at].detail.clone_from(&detail);
+        }
+    }
+    let truncated = notification.truncated_alerts.unwrap_or(0);
+    report(&call, &read.key, &items, truncated)?;
+    Ok(Answer::json(
+        read.decided,
+        json::text(&build!(api::AlertResults { items, truncated })),
+    ))
+}
+
+fn is_about_all(problem: &Problem) -> bool {
+    let slug = problem.slug();
+    slug.status().is_server_error()
+        || matches!(
+            slug,
+            Slug::Unauthenticated | Slug::Forbidden | Slug::RateLimited
+        )
+}
+
+fn name(alert: &NotifiedAlert) -> &str {
+    alert
+        .labels
+        .get("alertname")
+        .map_or("without a name", String::as_str)
+}
+
+/// The outcome is empty for an alert that asks for a disable.
+fn screen(alert: &NotifiedAlert) -> AlertResult {
+    let flag = alert.labels.get(FLAG_LABEL).filter(|flag| !flag.is_empty());
+    let (outcome, detail) = match alert.status.as_str() {
+        "resolved" => ("resolved", None),
+        "firing" if WITHOUT_DATA.contains(&name(alert)) => {
+            ("skipped", Some("its query had no data or failed".into()))
+        }
+        "firing" if flag.is_none() => ("skipped", Some(format!("it has no label {FLAG_LABEL}"))),
+        "firing" => match firing(alert) {
+            Some(_) => ("", None),
+            None => (
+                "failed",
+                Some("startsAt must be an RFC 3339 time after 1970".into()),
+            ),
+        },
+        _ => (
+            "failed",
+            Some("its status must be firing or resolved".into()),
+        ),
+    };
+    build!(AlertResult {
+        alert: name(alert).into(),
+        flag: flag.cloned(),
+        outcome: outcome.into(),
+        detail
+    })
+}
+
+/// The fingerprint is computed here, so that it has one length and every sender has one.
+fn firing(alert: &NotifiedAlert) -> Option<AlertFiring> {
+    let started: jiff::Timestamp = alert.starts_at.parse().ok()?;
+    Some(build!(AlertFiring {
+        fingerprint: format!("{:016x}", xxh3_64(json::text(&alert.labels).as_bytes())),
+        started_ms: started.as_millisecond().try_into().ok()?
+    }))
+}
+
+async fn disable(
+    call: &Call,
+    environment: &EnvironmentKey,
+    flag: &str,
+    alerts: &[&NotifiedAlert],
+) -> Result<(), Problem> {
+    let policy =
+        ObjectId::of_kind(Kind::Policy, Some(environment.clone()), flag).map_err(|why| {
+            Problem::faults(&[Fault::new(format!("/labels/{FLAG_LABEL}"), why.to_string())])
+        })?;
+    let record = call.core()?.view().alert_record(&policy);
+    let mut firings = Vec::from_iter(
+        alerts
+            .iter()
+            .filter_map(|alert| Some((firing(alert)?, *alert))),
+    );
+    // New ones first. One more than a record lists is enough, because it then counts all older ones as handled.
+    firings.sort_by_key(|(firing, _)| (record.has(firing), std::cmp::Reverse(firing.started_ms)));
+    firings.truncate(AlertRecord::FIRINGS_MAX + 1);
+    let reason = firings.first().map(|(_, alert)| reason(alert));
+    let mut origin = Origin::new(&write::origin(call)?.actor, reason.as_deref());
+    origin.set_alerts(firings.into_iter().map(|(firing, _)| firing).collect());
+    if call.param("hold") == Some("true") {
+        origin.set_hold();
+    }
+    let write = RequestedWrite::new(policy, Operation::Enable(false), Expected::Any);
+    write::decide(call, Request::new(vec![write], origin), false)
+        .await
+        .map(drop)
+}
+
+fn reason(alert: &NotifiedAlert) -> String {
+    let mut reason = format!("alert {}", name(alert));
+    if let Some(summary) = alert
+        .annotations
+        .as_ref()
+        .and_then(|all| all.get("summary"))
+    {
+        reason = format!("{reason}: {summary}");
+    }
+    reason.truncate(reason.floor_char_boundary(write::REASON_LEN_MAX));
+    reason.replace(char::is_control, " ")
+}
+
+/// Senders do not show the response. So what had no effect is logged, and an unknown flag is also a mistake that `doctor` names.
+fn report(
+    call: &Call,
+    environment: &EnvironmentKey,
+    items: &[AlertResult],
+    truncated: u64,
+) -> Result<(), Problem> {
+    let core = call.core()?;
+    if truncated > 0 {
+        tracing::warn!(
+            truncated,
+            "a notification leaves out alerts, whose flags are not disabled; raise max_alerts"
+        );
+    }
+    let unheeded = items.iter().filter(|item| item.detail.is_some());
+    for item in
+        BTreeMap::from_iter(unheeded.map(|item| ((&item.alert, &item.flag), item))).into_values()
+    {
+        tracing::warn!(
+            alert = item.alert,
+            flag = item.flag,
+            why = item.detail,
+            "an alert disabled no flag"
+        );
+        let is_unknown =
+            |flag: &String| core.view().object(&ObjectId::flag(flag.as_str())).is_none();
+        if let Some(flag) = item.flag.clone().filter(is_unknown) {
+            let series = Series {
+                flag: shortened(flag),
+                ..Series::without_flag(ReadResult::NotFound)
+            };
+            core.usage.count(
+                environment,
+                &shortened(format!("alert {}", item.alert)),
+                vec![(series, 1)],
+            );
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! Alerts that disable flags.
+
+use pennon_client::admin::NewToken;
+use serde_json::{Value, json};
+
+use crate::guards::{admin, issue};
+use crate::support::{Api, Reply, furnished};
+
+const PROD: &str = "/v1/environments/prod";
+const ALERTS: &str = "/v1/environments/prod/alerts";
+
+fn alert(status: &str, name: &str, flag: &str, day: u32) -> Value {
+    json!({
+        "status": status,
+        "labels": {"alertname": name, "pennon_flag": flag},
+        "annotations": {"summary": "5% of requests\nfail"},
+        "startsAt": format!("2026-12-{day:02}T03:09:21.442739372Z"),
+    })
+}
+
+fn outcomes(reply: Reply) -> String {
+    let items = reply.ok().json["items"].take();
+    let items = items.as_array().unwrap().iter();
+    Vec::from_iter(items.map(|item| item["outcome"].as_str().unwrap())).join(" ")
+}
+
+async fn notify(api: &Api, alerts: &[Value]) -> String {
+    outcomes(api.post(ALERTS, json!({"alerts": alerts})).await)
+}
+
+async fn is_enabled(api: &Api) -> bool {
+    api.get(&format!("{PROD}/policies/a")).await.json["value"]["enabled"] == true
+}
+
+async fn enable(api: &Api) {
+    api.post(&format!("{PROD}/flags/a:enable"), json!({}))
+        .await
+        .ok();
+}
+
+/// Calls every route of alerts.
+pub(crate) async fn exercise(api: &Api) {
+    assert_eq!(
+        notify(api, &[alert("firing", "Errors", "a", 1)]).await,
+        "disabled"
+    );
+    for path in ["", "/a", "/a/history"] {
+        api.get(&format!("{ALERTS}{path}")).await.ok();
+    }
+}
+
+#[tokio::test]
+async fn only_a_new_firing_disables_a_flag_that_a_person_has_enabled() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    let firing = [alert("firing", "Errors", "a", 1)];
+    assert_eq!(notify(&api, &firing).await, "disabled");
+    let record = api.get(&format!("{PROD}/kill-switches/a")).await.json;
+    assert_eq!(
+        record["value"]["reason"],
+        "alert Errors: 5% of requests fail"
+    );
+    assert_eq!(
+        notify(&api, &[alert("resolved", "Errors", "a", 1)]).await,
+        "resolved"
+    );
+    assert!(!is_enabled(&api).await);
+    enable(&api).await;
+    assert_eq!(notify(&api, &firing).await, "repeated");
+    assert!(is_enabled(&api).await);
+    assert_eq!(
+        notify(&api, &[alert("firing", "Errors", "a", 2)]).await,
+        "disabled"
+    );
+    assert!(!is_enabled(&api).await);
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_on_call_role_suffices_and_unusable_alerts_do_not_block_the_others() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    api.replace(PROD, json!({"require_approval": true})).await;
+    let admin = admin(&api).await;
+    let roles = json!({"limited_roles": {"prod": ["on-call"]}});
+    let on_call = issue(&admin, NewToken::writer(["prod"]), roles).await;
+    let alerts = [
+        alert("firing", "Errors", "A", 1),
+        alert("firing", "Errors", "no key", 1),
+        alert("firing", "Errors", "", 1),
+        alert("firing", "DatasourceNoData", "b/x:y", 1),
+        alert("firing", "Errors", "a", 1),
+    ];
+    let reply = on_call
+        .send("POST", ALERTS, &[], Some(json!({"alerts": alerts})))
+        .await;
+    assert_eq!(outcomes(reply), "failed failed skipped skipped disabled");
+    let usage = admin.get(&format!("{PROD}/usage")).await.json;
+    let mistakes = usage["mistakes"].as_array().unwrap();
+    assert!(
+        mistakes
+            .iter()
+            .any(|one| one["flag"] == "A" && one["nearest"] == "a"),
+        "{usage}"
+    );
+    node.shutdown().await;
+}
