@@ -246,7 +246,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A guard in {{ $labels.job }} holds a step that is due"
+          summary: "A guard or a canary in {{ $labels.job }} holds a rollout"
           runbook: docs/runbook.md#pennonrolloutheld
 
       - alert: PennonChangeStopped

@@ -8,7 +8,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Releases", "rollout pending experiment metric events"),
     (
         "Checking",
-        "eval explain status watch clients audit kill-switch",
+        "eval explain status watch clients audit kill-switch alert",
     ),
     (
         "Files and migration",

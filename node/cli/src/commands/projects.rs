@@ -63,6 +63,24 @@ pub(crate) struct FilterArgs {
 }
 
 #[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  pennon flag manifest > flags.json && openfeature generate go")]
+pub struct ManifestCommand {
+    #[command(flatten)]
+    filter: FilterArgs,
+}
+
+impl ManifestCommand {
+    pub(crate) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+        let get = ops::GetManifest::new()
+            .project(self.filter.project.as_deref())
+            .owner(self.filter.owner.as_deref());
+        asking.terminal.value(&asking.call(get).await?.json())
+    }
+}
+
+#[derive(Args, Debug)]
 #[command(mut_group("StaleArgs", |stale| stale.conflicts_with_all(["project", "owner", "tag", "search", "state", "long"])))]
 pub struct ListCommand {
     /// Also show each flag's state in this environment

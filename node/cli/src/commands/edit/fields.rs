@@ -7,7 +7,7 @@ use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::{ReviewArgs, draft};
-use crate::commands::objects::flag::read_variant;
+use crate::commands::objects::flag::{read_schema, read_variant};
 use crate::commands::projects::LabelArgs;
 use crate::failure::{Exit, Failure};
 use crate::input::values::set_given;
@@ -15,7 +15,7 @@ use crate::output::terminal::json_name;
 use crate::remote::connection::Asking;
 
 #[derive(Args, Debug)]
-#[group(required = true, args = ["description", "add_tag", "remove_tag", "variant", "remove_variant", "off_variant", "project", "owner", "remove_by"])]
+#[group(required = true, args = ["description", "add_tag", "remove_tag", "variant", "remove_variant", "off_variant", "schema", "project", "owner", "remove_by"])]
 pub struct FlagFields {
     /// New description
     #[arg(long, value_name = "TEXT")]
@@ -26,7 +26,7 @@ pub struct FlagFields {
     /// Remove a tag; may be repeated
     #[arg(long, value_name = "TAG")]
     remove_tag: Vec<String>,
-    /// Add a variant, or change its value; may be repeated
+    /// Add a variant, or change its value; NAME=@./FILE reads it from a file; may be repeated
     #[arg(long, value_name = "NAME=VALUE")]
     variant: Vec<String>,
     /// Remove a variant that no policy uses; may be repeated
@@ -35,6 +35,9 @@ pub struct FlagFields {
     /// Variant served while the flag is off
     #[arg(long, value_name = "NAME")]
     off_variant: Option<String>,
+    /// JSON Schema that every value must satisfy; '' for none
+    #[arg(long, value_name = "FILE")]
+    schema: Option<String>,
     #[command(flatten)]
     labels: LabelArgs,
 }
@@ -60,6 +63,9 @@ impl FlagFields {
         for pair in &self.variant {
             let (name, value) = read_variant(pair, &json_name(&flag.value_type))?;
             flag.variants.insert(name, value);
+        }
+        if let Some(file) = &self.schema {
+            flag.schema = read_schema(file)?;
         }
         self.labels.apply(flag);
         flag.description = self.description.unwrap_or(flag.description.clone());

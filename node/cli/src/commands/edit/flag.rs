@@ -22,7 +22,7 @@ use crate::remote::describe;
 
 #[derive(Debug, Subcommand)]
 pub enum EditVerb {
-    /// Change the description, tags, variants, project or owner of a flag
+    /// Change the description, tags, variants, schema, project or owner of a flag
     Edit {
         #[command(flatten)]
         fields: FlagFields,

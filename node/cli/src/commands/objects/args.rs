@@ -142,12 +142,25 @@ fn kind_command(spec: &KindSpec) -> Command {
                 )
             })
         }
-        Kind::KillSwitch => {
-            let verbs = [
-                ("list", "List the kill switches of an environment"),
-                ("get", "Show who disabled a flag, when and why"),
-                ("history", "Show a flag's earlier kill switches"),
-            ];
+        Kind::KillSwitch | Kind::Alert => {
+            let verbs = match spec.kind {
+                Kind::Alert => [
+                    (
+                        "list",
+                        "List the flags that alerts have disabled in an environment",
+                    ),
+                    (
+                        "get",
+                        "Show the alerts whose repeats no longer disable a flag",
+                    ),
+                    ("history", "Show when alerts disabled a flag"),
+                ],
+                _ => [
+                    ("list", "List the kill switches of an environment"),
+                    ("get", "Show who disabled a flag, when and why"),
+                    ("history", "Show a flag's earlier kill switches"),
+                ],
+            };
             let verb = |(name, about)| Some(generic.find_subcommand(name)?.clone().about(about));
             empty().subcommands(verbs.into_iter().filter_map(verb))
         }
@@ -278,10 +291,12 @@ mod tests {
     #[test]
     fn every_kind_except_tokens_has_the_generic_verbs() {
         let verbs = "list,get k,put k --value {},delete k,history k,diff k,undo k --to 1";
-        for spec in KINDS
-            .iter()
-            .filter(|spec| !matches!(spec.kind, Kind::Token | Kind::Pending | Kind::KillSwitch))
-        {
+        for spec in KINDS.iter().filter(|spec| {
+            !matches!(
+                spec.kind,
+                Kind::Token | Kind::Pending | Kind::KillSwitch | Kind::Alert
+            )
+        }) {
             for verb in verbs.split(',') {
                 let scoped = spec.kind.is_scoped();
                 let scope = if scoped { " -e prod" } else { "" };

@@ -1,5 +1,7 @@
 //! The verbs of `pennon flag`, and `create`.
 
+use std::path::Path;
+
 use clap::{Args, Subcommand};
 
 use pennon_client::api::ObjectName;
@@ -8,7 +10,7 @@ use pennon_raft_store::command::Kind;
 use serde_json::{Map, Value, json};
 
 use crate::commands::edit::flag::EditVerb;
-use crate::commands::projects::{CleanupCommand, LabelArgs};
+use crate::commands::projects::{CleanupCommand, LabelArgs, ManifestCommand};
 use crate::commands::switch::{DisableCommand, EnableCommand};
 use crate::commands::traffic::UsageCommand;
 use crate::commands::write::{self, WriteArgs};
@@ -29,6 +31,8 @@ pub enum FlagVerb {
     Cleanup(CleanupCommand),
     /// Show who gets which variant, and which services read a flag
     Usage(UsageCommand),
+    /// Print the manifest from which the OpenFeature CLI generates typed accessors
+    Manifest(ManifestCommand),
     #[command(flatten)]
     Edit(EditVerb),
 }
@@ -48,13 +52,17 @@ pub struct CreateCommand {
     #[arg(long = "type", value_name = "TYPE", value_parser = ["boolean", "string", "number", "object", "json"], default_value = "boolean")]
     value_type: String,
 
-    /// Variant and its value; may be repeated. Boolean flags default to on=true and off=false
+    /// Variant and its value, or NAME=@./FILE; may be repeated. Boolean flags default to on=true and off=false
     #[arg(long = "variant", value_name = "NAME=VALUE")]
     variants: Vec<String>,
 
     /// Variant served while the flag is off [default: off if there is one, else the first]
     #[arg(long, value_name = "NAME")]
     off_variant: Option<String>,
+
+    /// JSON Schema that every value must satisfy
+    #[arg(long, value_name = "FILE")]
+    schema: Option<String>,
 
     /// Description of the flag
     #[arg(long, value_name = "TEXT")]
@@ -81,6 +89,7 @@ impl FlagVerb {
             Self::Edit(verb) => verb.run(asking).await,
             Self::Cleanup(command) => command.run(asking).await,
             Self::Usage(command) => command.run(asking).await,
+            Self::Manifest(command) => command.run(asking).await,
             Self::Create(command) => {
                 let place = ObjectName::new(Kind::Flag.as_str(), None, &command.key);
                 write::create(asking, &place, &command.value()?, &command.why).await
@@ -91,9 +100,30 @@ impl FlagVerb {
     }
 }
 
-/// Reads `NAME=VALUE` for a flag of a type.
+/// Reads a JSON Schema. The empty path means none.
+pub(crate) fn read_schema(file: &str) -> Result<Option<Value>, Failure> {
+    let file = Some(Path::new(file)).filter(|_| !file.is_empty());
+    file.map(document::read_file).transpose()
+}
+
+fn read_value(file: &Path, value_type: &str) -> Result<Value, Failure> {
+    let (name, text) = document::read_text(file)?;
+    match value_type {
+        "string" => Ok(text.replace("\r\n", "\n").trim_end_matches('\n').into()),
+        _ if document::is_yaml(file) => document::parse(&name, &text),
+        _ => document::json(&text)
+            .map_err(|why| Failure::usage(format!("{name} is not JSON: {why}"))),
+    }
+}
+
+/// Reads `NAME=VALUE` or `NAME=@FILE` for a flag of a type.
 pub(crate) fn read_variant(pair: &str, value_type: &str) -> Result<(String, Value), Failure> {
     let (name, text) = split("--variant", pair)?;
+    // A string such as `@channel` has always been a value, so it must look like a path to be a file.
+    let is_file = |file: &&str| value_type != "string" || file.starts_with("./");
+    if let Some(file) = text.strip_prefix('@').filter(is_file) {
+        return Ok((name.to_owned(), read_value(Path::new(file), value_type)?));
+    }
     let value = match value_type {
         "string" => text.into(),
         _ => document::json(text).map_err(|why| {
@@ -137,6 +167,7 @@ impl CreateCommand {
             off_variant: off,
             description: self.description.clone().unwrap_or_default(),
             tags: self.tags.clone(),
+            schema: read_schema(self.schema.as_deref().unwrap_or_default())?,
             server_only: self.server_only
         });
         self.labels.apply(&mut flag);
@@ -155,6 +186,7 @@ mod tests {
             value_type,
             variants: variants.iter().map(|pair| (*pair).to_owned()).collect(),
             off_variant: None,
+            schema: None,
             description: None,
             tags: vec!["t".into()],
             server_only: false,

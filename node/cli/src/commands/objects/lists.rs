@@ -165,6 +165,11 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
             "RECORD",
             Stored(|item| value::<KillSwitch>(item).to_string().into()),
         )],
+        Kind::Alert => &[
+            VERSION,
+            UPDATED,
+            ("BY", Stored(|item| text(item.updated_by.as_deref()))),
+        ],
         Kind::Policy => &[STATE, VERSION, UPDATED, SERVES, ACTIVITY],
         _ => &[VERSION, UPDATED, ("VALUE", Stored(stored_value))],
     };

@@ -29,9 +29,8 @@ fn time(ms: u64) -> String {
 /// Where it stands, and what comes next.
 fn status(change: &PendingChange) -> String {
     let reached = change
-        .started_rollout()
-        .and_then(|ramp| ramp.steps.get(change.step - 1))
-        .map_or(String::new(), |percent| format!(" at {percent}%"));
+        .step_name()
+        .map_or(String::new(), |step| format!(" at {step}"));
     let status = match (change.state, &change.held) {
         (PendingState::Active, Some(_)) if change.step == 0 => "held before its first step".into(),
         (PendingState::Active, Some(_)) => format!("held{reached}"),

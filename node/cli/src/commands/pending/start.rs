@@ -25,6 +25,9 @@ pub struct StartArgs {
     /// Variant to roll out [default: the other one of two]
     #[arg(long)]
     variant: Option<String>,
+    /// Serve the variant on this many hosts first, and roll back if the processes that read the flag keep ending
+    #[arg(long, value_name = "N", conflicts_with = "rule")]
+    canary: Option<u32>,
     /// Attribute to hash, so that subjects with the same value get the same variant [default: the subject key]
     #[arg(long, value_name = "ATTRIBUTE")]
     bucket_by: Option<String>,
@@ -179,7 +182,8 @@ impl StartArgs {
             failures: self.failures,
             hold_max_seconds: self.hold_max,
             bucket_by: self.bucket_by.clone(),
-            rule: self.rule.clone()
+            rule: self.rule.clone(),
+            canary: self.canary
         });
         match &self.guards()?[..] {
             // Nodes of release 0.2.0 know only the short form.

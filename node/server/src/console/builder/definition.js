@@ -2,7 +2,7 @@
 // The form for a flag definition.
 
 import { h } from '../dom.js';
-import { parse } from '../json.js';
+import { parse, pretty } from '../json.js';
 import { button, checkbox, field, input, option, select, setFault, tagsField } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
 import { labelsIn } from '../ui/filters.js';
@@ -144,6 +144,13 @@ const ownershipFields = (flag, flags) => {
   );
 };
 
+/** @param {Json} flag */
+const schemaField = (flag) => h('details', { open: flag.schema !== undefined }, h('summary', null, 'Schema'), row(
+  input('JSON Schema', flag.schema === undefined ? '' : pretty(flag.schema), (text) => {
+    flag.schema = text.trim() ? valueOf('object', text) : undefined;
+  }, { rows: 6, owner: flag, placeholder: '{"type": "integer", "minimum": 1}' }),
+), hint('A value that violates it cannot be saved.'));
+
 /** @type {(page: Page, key: string) => Promise<HTMLElement>} */
 export const definition = async (page, key) => {
   const flags = await page.store.list('flag');
@@ -163,7 +170,7 @@ export const definition = async (page, key) => {
     const variants = card('Variants', key === '+' ? row(select('Type', flag.type, Object.keys(STARTS), (type) => {
       setType(flag, type);
       redraw();
-    })) : hint('Shared by all environments. If you rename a variant, the policies that use it follow.'), variantFields(flag, redraw));
+    })) : hint('Shared by all environments. If you rename a variant, the policies that use it follow.'), variantFields(flag, redraw), schemaField(flag));
     return key === '+' ? [details, variants] : [variants, details];
   };
   return editor(page, { kind: 'flag', key }, { ...start('boolean'), project }, fields, { followers: (before, after) => variantRenames(page, key, before, after) });

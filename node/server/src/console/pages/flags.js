@@ -1,11 +1,13 @@
 // @ts-check
 // The flag table, with a column per environment.
 
+import { read } from '../api.js';
 import { problem } from '../change.js';
 import { counted, fill, h } from '../dom.js';
+import { pretty } from '../json.js';
 import { sorted } from '../store.js';
 import { bulkSelection } from '../ui/bulk.js';
-import { input } from '../ui/controls.js';
+import { button, input } from '../ui/controls.js';
 import { activityList, describedCells, killSwitch } from '../ui/description.js';
 import { Filters, LABELS, labelsIn } from '../ui/filters.js';
 import { badge, createLink, heading, hint, linkTo, pagedTable, refill, row } from '../ui/layout.js';
@@ -65,6 +67,13 @@ const summaryCell = (env, description) => {
   const text = { on: `Serves: ${summary}`, off: `When on: ${summary}`, archived: 'Archived' }[String(state)];
   return [killSwitch(description, ''), hint(text ?? `No targeting. When on: ${description.default}`), activityList(env, description)];
 };
+
+/** The input of the OpenFeature CLI. It needs the token, so a plain link would not do. */
+async function downloadManifest() {
+  const href = URL.createObjectURL(new Blob([pretty(await read('v1/manifest'))], { type: 'application/json' }));
+  h('a', { href, download: 'flags.json' }).click();
+  URL.revokeObjectURL(href);
+}
 
 /** @param {Page} page */
 export async function flagsPage(page) {
@@ -127,6 +136,6 @@ export async function flagsPage(page) {
   if (others.length > 0) Promise.all(others).then(redraw, (why) => fill(errors, problem(why)));
   return [
     heading('Flags', createLink(page, 'flag')), lackNotice(lackedCreator(page.env), 'Editing flags'),
-    controls, errors, list, selection.bar,
+    controls, errors, list, row(button('Download OpenFeature manifest', downloadManifest)), selection.bar,
   ];
 }

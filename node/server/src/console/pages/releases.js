@@ -130,10 +130,11 @@ function actions(page, { key, value, version }, lacked) {
 }
 
 /** @param {PendingChange} value */
-const progress = ({ rollout, step, state, evidence, receipt }) => [
+const progress = ({ rollout, canary, step, state, evidence, receipt }) => [
   rollout && h('ol', { class: 'ramp', 'aria-label': 'Steps' }, withPlainNumbers(rollout.steps).map((percent, at) => h(
-    'li', { class: at < step && (['rolled_back', 'cancelled'].includes(state) ? 'undone' : 'done'), 'aria-current': at === step - 1 && 'step' }, `${percent}%`,
+    'li', { class: at < step && (['rolled_back', 'cancelled'].includes(state) ? 'undone' : 'done'), 'aria-current': at === step - 1 && 'step' }, percent ? `${percent}%` : 'Canary',
   ))),
+  canary?.is_serving && OPEN.includes(state) && hint(`Canary hosts: ${canary.hosts.join(', ')}`),
   evidence && !OPEN.includes(state) && (state === 'rolled_back' ? notice : hint)(`Guard: ${evidence.summary}`),
   receipt && hint(`${receipt.acknowledged} of ${receipt.connected} clients have the rollback.`, receipt.laggards.length > 0 && ` Lagging: ${receipt.laggards.join(', ')}.`,
     receipt.unreachable_nodes.length > 0 && ` Unreachable nodes: ${receipt.unreachable_nodes.join(', ')}.`),
