@@ -72,8 +72,8 @@ operations! {
     DisableFlags "disableFlags": Write Post "/v1/environments/{environment}/flags:disable"
         new(environment: &str; flags: FlagSelection) -> ChangesWritten { hold: bool };
     /// Disables the flags that the firing alerts of a notification name.
-    PostAlerts "postAlerts": Write Post "/v1/environments/{environment}/alerts"
-        new(environment: &str; notification: AlertNotification) -> AlertResults;
+    PostAlerts "postAlerts": Action Post "/v1/environments/{environment}/alerts"
+        new(environment: &str; notification: AlertNotification) -> AlertResults { hold: bool };
     /// Applies a list of [`Change`]s atomically, such as [`Preview::changes`].
     PostChanges "postChanges": Write Post "/v1/changes"
         new(; changes: Value as "ChangeSet") -> ChangesWritten {

@@ -122,6 +122,7 @@ const NOT_WRITING: &[&str] = &[
     "usage",
     "results",
     "cleanup",
+    "manifest",
     "deliveries",
     "eval",
     "explain",

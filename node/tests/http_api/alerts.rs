@@ -65,6 +65,9 @@ async fn only_a_new_firing_disables_a_flag_that_a_person_has_enabled() {
         "resolved"
     );
     assert!(!is_enabled(&api).await);
+    notify(&api, &[alert("firing", "Latency", "a", 1)]).await;
+    let later = api.get(&format!("{PROD}/kill-switches/a")).await.json;
+    assert_eq!(later["value"]["reason"], record["value"]["reason"]);
     enable(&api).await;
     assert_eq!(notify(&api, &firing).await, "repeated");
     assert!(is_enabled(&api).await);

@@ -97,7 +97,7 @@ async fn a_variant_that_crashes_its_canary_twice_is_rolled_back() {
 #[tokio::test(start_paused = true)]
 async fn a_healthy_variant_passes_through_a_failover_and_a_crash_loop_then_rolls_back() {
     let mut service = Service::with_rollout().await;
-    service.run_until("recovered", false).await;
+    service.run_until("confirmed", false).await;
     assert_eq!(service.exposed.len(), 1);
     let leader = service.cluster.leader().await;
     service.cluster.nodes[leader]
@@ -106,7 +106,7 @@ async fn a_healthy_variant_passes_through_a_failover_and_a_crash_loop_then_rolls
         .shutdown()
         .await;
     service.cluster.start_node(leader).await;
-    let events = service.run_until("recovered step", false).await;
+    let events = service.run_until("confirmed step", false).await;
     assert!(!events.contains("withdrawn"), "{events}");
     let events = service.run_until("rolled_back", true).await;
     assert!(events.contains("step held rolled_back"), "{events}");

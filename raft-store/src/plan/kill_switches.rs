@@ -227,12 +227,16 @@ fn record(draft: &Draft, origin: &Origin, policy: &ObjectId) -> KillSwitch {
         || earlier.as_ref().is_some_and(|earlier| earlier.hold);
     let version = draft.version.get();
     match (earlier, origin.stated_reason()) {
-        // A repetition without a reason must not erase the one that names the incident.
-        (Some(earlier), None) if earlier.reason.is_some() => KillSwitch {
-            version,
-            hold,
-            ..earlier
-        },
+        // Neither a repetition without a reason nor an alert may erase the one that names the incident.
+        (Some(earlier), reason)
+            if earlier.reason.is_some() && (reason.is_none() || origin.alerts().is_some()) =>
+        {
+            KillSwitch {
+                version,
+                hold,
+                ..earlier
+            }
+        }
         (_, reason) => KillSwitch {
             by: origin.actor.to_string(),
             at_ms: draft.time_ms,

@@ -3,7 +3,7 @@
 //! This runs in the leader's Writer, so the work is bounded before it starts: at worst, every part of the schema is applied
 //! to every part of a value.
 
-use jsonschema::{PatternOptions, ValidationError};
+use jsonschema::{Draft, PatternOptions, ValidationError};
 use pennon_evaluator::Fault;
 use pennon_evaluator::document::{Document, Flag};
 use serde_json::Value;
@@ -17,6 +17,8 @@ const PATTERN_WEIGHT: usize = 50;
 const PATTERN_SIZE_MAX: usize = 1 << 20;
 /// The weight of the schema times that of the values.
 const WORK_MAX: usize = 20_000_000;
+/// The standard keywords that check nothing.
+const ANNOTATIONS: &str = "$comment $defs $id $vocabulary default deprecated description examples readOnly title writeOnly";
 const FAULTS_MAX: usize = 10;
 const MESSAGE_LEN_MAX: usize = 300;
 
@@ -47,8 +49,14 @@ pub(super) fn check(definition: &str) -> Result<(), Vec<Fault>> {
         .offline()
         .with_pattern_options(PatternOptions::regex().size_limit(PATTERN_SIZE_MAX))
         .should_validate_formats(true)
+        .should_ignore_unknown_formats(false)
         .build(schema)
         .map_err(|error| vec![located("/schema", "invalid JSON Schema", &error)])?;
+    if let Some(name) = unknown_keyword(Draft::default().detect(schema), schema) {
+        return Err(invalid(format!(
+            "unknown keyword {name:.100?}, which would check nothing; correct it, or begin it with x-"
+        )));
+    }
     let mut faults = Vec::new();
     for (name, value) in flag.variants.iter().filter(|(_, value)| !value.is_null()) {
         let variant = format!("/variants/{}", name.replace('~', "~0").replace('/', "~1"));
@@ -59,6 +67,22 @@ pub(super) fn check(definition: &str) -> Result<(), Vec<Fault>> {
         true => Ok(()),
         false => Err(faults),
     }
+}
+
+/// JSON Schema ignores these, so a typing error would turn a check off.
+fn unknown_keyword(draft: Draft, schema: &Value) -> Option<&str> {
+    let mut names = schema.as_object()?.keys().map(String::as_str);
+    let is_known = |name: &&str| {
+        draft.is_known_keyword(name)
+            || name.starts_with("x-")
+            || ANNOTATIONS.split(' ').any(|one| one == *name)
+    };
+    let below = || {
+        draft
+            .subresources_of(schema)
+            .find_map(|part| unknown_keyword(draft, part))
+    };
+    names.find(|name| !is_known(name)).or_else(below)
 }
 
 fn located(within: &str, what: &str, error: &ValidationError<'_>) -> Fault {
@@ -157,6 +181,8 @@ mod tests {
     fn a_fault_points_to_the_field() {
         let schema = json!({
             "$id": "https://example.com/pool.json",
+            "title": "Pool",
+            "x-owner": {"team": "storage"},
             "properties": {"size": {"$ref": "#/$defs/size"}, "admin": {"format": "email"}},
             "$defs": {"size": {"type": "integer"}},
         });
@@ -178,6 +204,11 @@ mod tests {
         doubling.insert("30".into(), json!({}));
         for (schema, expected) in [
             (json!({"type": "int"}), "/schema/type invalid JSON Schema"),
+            (
+                json!({"properties": {"a": {"maximun": 3}}}),
+                r#"unknown keyword "maximun""#,
+            ),
+            (json!({"format": "url"}), "invalid JSON Schema"),
             (json!({"pattern": "(?=a)"}), "invalid JSON Schema"),
             (
                 json!({"$schema": "https://example.com/meta"}),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use pennon_evaluator::document::{Flag, FlagType, Policy};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, json_kind};
+use pennon_raft_store::values::Ramp;
 use serde_json::Value;
 
 const FIELDS_MAX: usize = 5;
@@ -145,9 +146,11 @@ fn serves(flag: &Flag, policy: &Policy, variant: &str) -> bool {
     if !policy.enabled {
         return policy.off(flag) == variant;
     }
+    // A canary's rule reaches only its hosts.
     let serves = policy
         .rules
         .iter()
+        .filter(|rule| !Ramp::has_written(rule) || rule.serve.rollout().is_some())
         .map(|rule| &rule.serve)
         .chain([&policy.default]);
     let targeted = policy.targets.iter().map(|target| target.variant.as_str());

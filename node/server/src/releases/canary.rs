@@ -81,7 +81,13 @@ pub(super) async fn read(core: &Core, key: &str, change: &PendingChange) -> Opti
             | CanaryAction::Wait(text)
             | CanaryAction::Proceed(text)
             | CanaryAction::Suspend(text) => (GuardVerdict::Waiting, text),
-            _ => (GuardVerdict::Waiting, "choosing hosts".into()),
+            _ if change.state == PendingState::Active => {
+                (GuardVerdict::Waiting, "choosing hosts".into())
+            }
+            _ => (
+                GuardVerdict::Waiting,
+                "it goes on when the rollout is resumed".into(),
+            ),
         },
     };
     Some(Reading::new(Canary::GUARD, verdict, text))

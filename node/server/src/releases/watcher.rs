@@ -145,8 +145,11 @@ fn decide(
             summary.map(|summary| evidence(summary, readings)),
         ));
     };
-    // A canary step is held from its start.
-    let held_ms = [since("held"), since("step")].into_iter().flatten().min();
+    // A canary can be held from the start of its step, or from a resume.
+    let held_ms = ["held", "step", "resumed"]
+        .into_iter()
+        .filter_map(since)
+        .min();
     if let (Some(seconds), Some(held_ms), Some(_)) = (ramp.hold_max_seconds, held_ms, &change.held)
         && held_ms >= u64::from(seconds) * 1_000
     {

@@ -21,6 +21,8 @@ pub struct AlertRecord {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct AlertFiring {
+    /// The name of the alert.
+    pub name: String,
     /// Identifies the labels of the alert.
     pub fingerprint: String,
     /// When it began to fire, by its sender's clock, in Unix milliseconds.
@@ -69,6 +71,7 @@ mod tests {
     fn firing(alert: u64, started_ms: u64) -> AlertFiring {
         let fingerprint = alert.to_string();
         AlertFiring {
+            name: "Errors".into(),
             fingerprint,
             started_ms,
         }

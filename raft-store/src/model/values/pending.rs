@@ -186,7 +186,7 @@ impl Obstacle {
 #[non_exhaustive]
 pub struct PendingEvent {
     /// requested, scheduled, changed, approved, overridden, step, applied, held, blind, recovered, paused, resumed,
-    /// suspended, lapsed, cancelled, rolled_back, receipt, served or withdrawn.
+    /// suspended, lapsed, cancelled, rolled_back, receipt, served, confirmed or withdrawn.
     pub event: String,
     /// The leader's time, in Unix milliseconds.
     pub at_ms: u64,

@@ -39,10 +39,18 @@ impl Transition<'_> {
             CanaryAction::Proceed(why) => {
                 self.change.held = None;
                 self.change.due_ms = self.change.due_ms.max(now_ms + remaining_ms);
-                self.record("recovered", why);
+                let event = if earlier.is_at_canary() {
+                    "confirmed"
+                } else {
+                    "recovered"
+                };
+                self.record(event, why);
             }
             CanaryAction::Serve { hosts, .. } => {
-                self.record("served", hosts.join(", "));
+                let hosts = hosts.join(", ");
+                self.record("served", hosts.as_str());
+                self.change.held =
+                    Some(format!("waiting for {hosts} to report serving the variant"));
                 return self.rewrite_rule(earlier);
             }
             CanaryAction::Withdraw(why) => {

@@ -125,7 +125,7 @@ fn explained(env: &str, mistake: &Mistake) -> (String, String) {
             format!("reads {flag}, which does not exist"),
             match &mistake.nearest {
                 Some(nearest) => format!("Did it mean {nearest}?"),
-                None => "Create the flag, or remove it from the code.".into(),
+                None => "Create the flag, or correct the code or alert that names it.".into(),
             },
         ),
         "wrong_type" => (

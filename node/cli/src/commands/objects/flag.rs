@@ -17,6 +17,7 @@ use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
 use crate::input::document;
 use crate::input::values::split;
+use crate::output::terminal::{Terminal, shown};
 use crate::remote::connection::{Asking, decode};
 
 #[derive(Debug, Subcommand)]
@@ -119,10 +120,23 @@ fn read_value(file: &Path, value_type: &str) -> Result<Value, Failure> {
 /// Reads `NAME=VALUE` or `NAME=@FILE` for a flag of a type.
 pub(crate) fn read_variant(pair: &str, value_type: &str) -> Result<(String, Value), Failure> {
     let (name, text) = split("--variant", pair)?;
-    // A string such as `@channel` has always been a value, so it must look like a path to be a file.
-    let is_file = |file: &&str| value_type != "string" || file.starts_with("./");
-    if let Some(file) = text.strip_prefix('@').filter(is_file) {
-        return Ok((name.to_owned(), read_value(Path::new(file), value_type)?));
+    if let Some(file) = text.strip_prefix('@') {
+        // A string such as `@channel` has always been a value, so it must be the path of a file that exists.
+        let looks_like_path = ["./", "../", "/"]
+            .iter()
+            .any(|start| file.starts_with(start));
+        let exists = Path::new(file).is_file();
+        if value_type != "string" || looks_like_path && exists {
+            return Ok((name.to_owned(), read_value(Path::new(file), value_type)?));
+        }
+        if looks_like_path || exists {
+            let why = if exists {
+                "to read the file, write @./FILE"
+            } else {
+                "there is no such file"
+            };
+            Terminal::aside().note(shown(&format!("warning: {text} is taken as text; {why}")));
+        }
     }
     let value = match value_type {
         "string" => text.into(),
@@ -178,6 +192,38 @@ impl CreateCommand {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_value_is_read_from_a_file_as_people_save_it() {
+        let folder = tempfile::tempdir().unwrap();
+        for (file, text, value_type, expected) in [
+            (
+                "a.json",
+                "\u{feff}{\"size\": 2}\r\n",
+                "object",
+                json!({"size": 2}),
+            ),
+            (
+                "a.yaml",
+                "# pool\r\nsize: 2\r\n",
+                "object",
+                json!({"size": 2}),
+            ),
+            (
+                "a.txt",
+                "\u{feff}two\r\nlines\r\n",
+                "string",
+                json!("two\nlines"),
+            ),
+        ] {
+            let path = folder.path().join(file);
+            std::fs::write(&path, text).unwrap();
+            let pair = format!("v=@{}", path.display());
+            assert_eq!(read_variant(&pair, value_type).unwrap().1, expected);
+        }
+        assert_eq!(read_variant("v=@channel", "string").unwrap().1, "@channel");
+        assert!(read_variant("v=@missing.json", "object").is_err());
+    }
 
     #[test]
     fn a_flag_from_options_is_a_flag_config() {

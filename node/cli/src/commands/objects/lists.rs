@@ -10,7 +10,7 @@ use pennon_editing::edits::list;
 use pennon_editing::present::diff;
 use pennon_evaluator::Setting;
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::values::{ExperimentConfig, KillSwitch};
+use pennon_raft_store::values::{AlertRecord, ExperimentConfig, KillSwitch};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
@@ -165,16 +165,15 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
             "RECORD",
             Stored(|item| value::<KillSwitch>(item).to_string().into()),
         )],
-        Kind::Alert => &[
-            VERSION,
-            UPDATED,
-            ("BY", Stored(|item| text(item.updated_by.as_deref()))),
-        ],
+        Kind::Alert => &[VERSION, UPDATED, ("LATEST ALERT", Stored(latest_alert))],
         Kind::Policy => &[STATE, VERSION, UPDATED, SERVES, ACTIVITY],
         _ => &[VERSION, UPDATED, ("VALUE", Stored(stored_value))],
     };
     let described_in = env.filter(|_| kind == Kind::Policy && asking.terminal.is_table());
-    let heading = described_in.map_or(kind.as_str().to_uppercase(), |_| FLAG.0.into());
+    let heading = match described_in.is_some() || kind == Kind::Alert {
+        true => FLAG.0.into(),
+        false => kind.as_str().to_uppercase(),
+    };
     let columns = [&[(heading.as_str(), FLAG.1)], own].concat();
     let mut listing = Listing::default();
     let mut pages = asking.admin.call_pages(objects(kind, env));
@@ -334,6 +333,11 @@ fn phase(item: &Object) -> Cell {
 pub(crate) fn holder(item: &Object) -> Option<String> {
     let token: Token = value(item);
     token.person.map(|person| person.name).or(token.name)
+}
+
+fn latest_alert(item: &Object) -> Cell {
+    let latest = value::<AlertRecord>(item).firings.pop();
+    text(latest.map(|firing| firing.name).as_deref())
 }
 
 fn token_environments(item: &Object) -> Cell {

@@ -114,6 +114,7 @@ fn screen(alert: &NotifiedAlert) -> AlertResult {
 fn firing(alert: &NotifiedAlert) -> Option<AlertFiring> {
     let started: jiff::Timestamp = alert.starts_at.parse().ok()?;
     Some(build!(AlertFiring {
+        name: shortened(name(alert).into()),
         fingerprint: format!("{:016x}", xxh3_64(json::text(&alert.labels).as_bytes())),
         started_ms: started.as_millisecond().try_into().ok()?
     }))

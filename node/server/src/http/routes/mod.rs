@@ -94,13 +94,12 @@ static OTHER_ROUTES: &[Route] = &[
     },
     Route {
         query: &[TIMEOUT, HOLD],
-        conditions: Conditions::Nothing,
+        conditions: Conditions::WriteInBody,
         ..switch(
             ops::PostAlerts::SPEC,
             "Disable the flags of firing alerts, as the webhook of Alertmanager or Grafana.",
             |call| Box::pin(super::handlers::alerts::post(call)),
         )
-        .body_max(8 * MIB)
         .etag(false)
     },
     Route {

@@ -137,12 +137,16 @@ impl Host {
         generations
     }
 
-    /// Whether its processes have ended on several occasions since then.
-    pub(super) fn is_recycled_since(&self, from_ms: u64) -> bool {
+    /// Whether its processes have ended on several occasions since then, and may go on doing so. A host that has been quiet
+    /// for twice as long as those took had an incident, such as an earlier canary, and no routine.
+    pub(super) fn is_recycled(&self, from_ms: u64, now_ms: u64) -> bool {
         let exits = self.exits_since(from_ms);
-        let ends = exits.first().zip(exits.last());
-        self.generations_since(from_ms) > 1
-            || ends.is_some_and(|(first, last)| last.at_ms - first.at_ms > DEPLOY_MAX_MS)
+        let (Some(first), Some(last)) = (exits.first(), exits.last()) else {
+            return false;
+        };
+        let span_ms = last.at_ms - first.at_ms;
+        (self.generations_since(from_ms) > 1 || span_ms > DEPLOY_MAX_MS)
+            && now_ms <= last.at_ms + 2 * span_ms
     }
 }
 

@@ -24,6 +24,8 @@ const FAILURES_MAX: u32 = 2;
 /// Including the attempts whose processes only lost contact.
 const ATTEMPTS_MAX: u32 = 5;
 const NAMED_MAX: usize = 5;
+const NO_READER: &str = "no host has reported reading the flag since the rollout began. Reads of all flags, \
+    reads as a prerequisite and clients before 0.4.0 do not count; advance the rollout to skip the canary";
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum CanaryVerdict {
@@ -58,6 +60,10 @@ fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     }
 }
 
+fn counted(hosts: usize) -> String {
+    format!("{hosts} {}", if hosts == 1 { "host" } else { "hosts" })
+}
+
 impl Situation<'_> {
     pub(super) fn judge(&self) -> CanaryVerdict {
         let verdict = match (self.is_canary_step, self.canary.is_serving) {
@@ -85,7 +91,8 @@ impl Situation<'_> {
     }
 
     fn is_recycled(&self, host: &Host) -> bool {
-        host.is_recycled_since(self.ago((3 * self.every_ms).clamp(HISTORY_MS.0, HISTORY_MS.1)))
+        let history_ms = (3 * self.every_ms).clamp(HISTORY_MS.0, HISTORY_MS.1);
+        host.is_recycled(self.ago(history_ms), self.fleet.now_ms)
     }
 
     /// The readers that are not watched yet, unless they are jobs or recycle their workers, whose exits mean nothing.
@@ -160,7 +167,10 @@ impl Situation<'_> {
         }
         let has_served = |host: &Host| host.reads.served_ms > self.canary.since_ms;
         match self.canaries_where(|name| !self.on(name).any(has_served)) {
-            Some(hosts) => wait(format!("waiting for {hosts} to report serving the variant")),
+            Some(hosts) => wait(format!(
+                "waiting for {hosts} to report serving the variant to a subject \
+                 that no earlier rule matches"
+            )),
             None => CanaryVerdict::Act(CanaryAction::Proceed(format!("{all} served the variant"))),
         }
     }
@@ -239,7 +249,8 @@ impl Situation<'_> {
             let others = hosts.iter().filter(|(name, _)| !own.contains(name));
             let hit = wave(others.map(|(_, host)| host), from_ms)?;
             Some(format!(
-                "processes ended on {hit} other hosts of {service} too"
+                "processes of {service} ended on {} besides",
+                counted(hit)
             ))
         })
     }
@@ -313,14 +324,15 @@ impl Situation<'_> {
                 _ if !host.is_up() => "is not connected",
                 _ if host.is_mistyped() => "reads the wrong type",
                 _ if self.is_recycled(host) => "restarts its processes often",
-                _ => "has not been up for long enough",
+                _ if !host.is_steady_since(self.ago(self.calm_ms())) => {
+                    "has not been up for long enough"
+                }
+                _ => "the other hosts of its service restart often, or already were canaries",
             };
             reasons.entry(reason).or_default().push(name.as_str());
         }
         if reasons.is_empty() {
-            return "no host has reported reading the flag; \
-                    a canary needs a server client of 0.4.0 or later"
-                .into();
+            return NO_READER.into();
         }
         let reasons = reasons
             .into_iter()
@@ -355,6 +367,19 @@ impl Situation<'_> {
         {
             return wait(why);
         }
+        // Reports come once a minute, so a shorter time could miss one.
+        let recent_ms = self
+            .canary
+            .since_ms
+            .max(self.ago(self.calm_ms().max(REPORT_DELAY_MS)));
+        let hosts = self.fleet.services.values().flatten();
+        let mistyped = hosts.filter(|(_, host)| host.reads.wrong_type_ms > recent_ms);
+        let mistyped = listed(mistyped.map(|(name, _)| name.as_str()));
+        if !mistyped.is_empty() {
+            return wait(format!(
+                "the flag is read with the wrong type on {mistyped}"
+            ));
+        }
         if self.canary.is_waiting {
             return CanaryVerdict::Act(CanaryAction::Proceed("the services are calm again".into()));
         }
@@ -379,7 +404,8 @@ impl Situation<'_> {
         let since_ms = self.canary.since_ms;
         if let Some(hit) = wave(hosts.values(), since_ms.max(self.ago(self.calm_ms()))) {
             return Some(format!(
-                "processes of {service} ended on {hit} hosts; waiting until it is calm"
+                "processes of {service} ended on {}; waiting until it is calm",
+                counted(hit)
             ));
         }
         let exits = hosts.values().flat_map(|host| host.exits_since(since_ms));
@@ -393,7 +419,10 @@ impl Situation<'_> {
             hosts.values().filter(|host| host.is_up()).count(),
         );
         (lost > 0 && 2 * up <= lost).then(|| {
-            format!("{service} lost {lost} hosts and has {up}; waiting for them to return")
+            format!(
+                "{service} lost {} and has {up}; waiting until it recovers",
+                counted(lost)
+            )
         })
     }
 }

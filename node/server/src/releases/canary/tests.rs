@@ -156,6 +156,27 @@ fn pollers_recycled_workers_and_new_processes_are_no_canaries() {
 }
 
 #[test]
+fn the_crashes_of_an_earlier_canary_soon_stop_counting() {
+    let rows = [
+        ("shop/a", 0, START - 6 * MINUTE, Closed),
+        ("shop/a", START - 6 * MINUTE, START, Closed),
+        ("shop/a", START, NOW, Streaming),
+    ];
+    expect(&begun(true), true, &rows, r#"["a"]"#);
+}
+
+#[test]
+fn a_wrong_type_at_a_later_step_holds() {
+    let mistyped = HostReads {
+        wrong_type_ms: NOW - MINUTE,
+        ..READ
+    };
+    let verdict = judge_with(&begun(false), false, &[up("shop/a")], mistyped);
+    let why = "the flag is read with the wrong type on a".into();
+    assert_eq!(verdict, CanaryVerdict::Act(CanaryAction::Wait(why)));
+}
+
+#[test]
 fn the_interval_begins_when_the_canaries_have_served_the_variant() {
     let rows = [up("shop/a"), up("shop/b")];
     expect(&serving(0), true, &rows, "waiting for a to report serving");
@@ -218,7 +239,7 @@ fn a_second_failure_rolls_back_unless_other_hosts_or_the_node_failed_too() {
         &withdrawn(1),
         true,
         &deploy,
-        "2 other hosts of shop too; resume",
+        "ended on 2 hosts besides; resume",
     );
     let lost = [("shop/a", 0, START + MINUTE, Streaming), up("shop/b")];
     expect(&withdrawn(1), true, &lost, "its node failed too; resume");
