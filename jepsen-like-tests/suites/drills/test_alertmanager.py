@@ -5,6 +5,8 @@ import re
 import sys
 import urllib.request
 
+import pytest
+from rig.cluster import Cluster
 from rig.processes import Server, free_addresses, prometheus, until
 
 RULE = {
@@ -13,6 +15,12 @@ RULE = {
     "labels": {"pennon_flag": "checkout"},
     "annotations": {"summary": "checkouts fail"},
 }
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    with Cluster(tmp_path) as started:
+        yield started
 
 
 def test_an_alert_disables_its_flag_once_per_firing(cluster, tmp_path):
