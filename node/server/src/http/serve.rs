@@ -5,6 +5,8 @@
 //! listener closes first, open connections finish their request, and streams end themselves
 //! because their source says goodbye.
 
+mod http2;
+
 use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -59,7 +61,8 @@ const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 /// Whether a connection is within the limit.
 enum Place {
-    Regular,
+    /// With the listener's places, of which HTTP/2 needs one for each further request.
+    Regular(Arc<Places>),
     Reserved {
         /// Whether another connection waits for a place.
         is_wanted: watch::Receiver<bool>,
@@ -74,13 +77,13 @@ struct Places {
 }
 
 impl Places {
-    async fn take(&self) -> io::Result<(Place, OwnedSemaphorePermit)> {
+    async fn take(self: &Arc<Self>) -> io::Result<(Place, OwnedSemaphorePermit)> {
         if self.regular.available_permits() + self.reserved.available_permits() == 0 {
             self.is_wanted.send_replace(true);
         }
         let (place, permit) = tokio::select! {
             biased;
-            permit = self.regular.clone().acquire_owned() => (Place::Regular, permit),
+            permit = self.regular.clone().acquire_owned() => (Place::Regular(self.clone()), permit),
             permit = self.reserved.clone().acquire_owned() => {
                 (Place::Reserved { is_wanted: self.is_wanted.subscribe() }, permit)
             }
@@ -139,7 +142,9 @@ async fn serve_client(
 ) {
     // In a place of its own, which is given back before a stream goes on for hours.
     let switched = match place {
-        Place::Regular => Box::pin(serve_requests(io, router, None, stop)).await,
+        Place::Regular(places) => {
+            Box::pin(serve_requests(io, router, Admission::Regular(places), stop)).await
+        }
         Place::Reserved { is_wanted } => {
             Box::pin(serve_reserved(io, router, is_wanted, stop)).await
         }
@@ -168,24 +173,33 @@ async fn serve_reserved(
     });
     tokio::select! {
         biased;
-        served = serve_requests(io, router, Some(has_request.clone()), stop) => served,
+        served = serve_requests(io, router, Admission::Reserved(has_request.clone()), stop) => served,
         Some(true) = displaced => Ok(None),
         () = tokio::time::sleep(RESERVED_MAX) => Ok(None),
     }
 }
 
-/// `reserved` is set beyond the limit, and is cancelled when a whole request has arrived.
+/// On what terms the requests of a connection are served.
+enum Admission {
+    Regular(Arc<Places>),
+    /// Beyond the limit. The token is cancelled when a whole request has arrived.
+    Reserved(CancellationToken),
+}
+
 async fn serve_requests(
-    io: Stalling<BoxedIo>,
+    mut io: Stalling<BoxedIo>,
     router: axum::Router,
-    reserved: Option<CancellationToken>,
+    admission: Admission,
     stop: CancellationToken,
 ) -> io::Result<Option<(OnUpgrade, Streaming)>> {
+    let (places, reserved, head_max) = match admission {
+        Admission::Regular(places) => (Some(places), None, HEAD_MAX),
+        Admission::Reserved(has_request) => (None, Some(has_request), RESERVED_HEAD_MAX),
+    };
     let (switch, upgrade) = (Switch::default(), Upgrade::default());
     let (to, asked) = (switch.clone(), upgrade.clone());
-    let is_regular = reserved.is_none();
     let breakage = io.breakage.clone();
-    let service = service_fn(move |mut request: Request<Incoming>| {
+    let respond = move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(breakage.clone());
         if reserved.is_some() {
             request.extensions_mut().insert(AtConnectionLimit);
@@ -199,23 +213,25 @@ async fn serve_requests(
                 Some(has_request) => received(request, &has_request).await?,
                 None => request.map(axum::body::Body::new),
             };
-            Ok::<_, hyper::Error>(
-                router
-                    .oneshot(request)
-                    .await
-                    .unwrap_or_else(|never| match never {}),
-            )
+            let Ok(response) = router.oneshot(request).await;
+            Ok::<_, hyper::Error>(response)
         }
-    });
+    };
+    let is_http2 = tokio::select! {
+        biased;
+        is_http2 = tokio::time::timeout(head_max, io.begins_with(http2::PREFACE_START)) => is_http2??,
+        () = stop.cancelled() => return Ok(None),
+    };
+    if is_http2 {
+        return Box::pin(http2::serve(io, respond, places, stop))
+            .await
+            .map(|()| None);
+    }
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(if is_regular {
-            HEAD_MAX
-        } else {
-            RESERVED_HEAD_MAX
-        })
-        .keep_alive(is_regular)
-        .serve_connection(TokioIo::new(io), service)
+        .header_read_timeout(head_max)
+        .keep_alive(places.is_some())
+        .serve_connection(TokioIo::new(io), service_fn(respond))
         .with_upgrades();
     graceful(connection, stop).await?;
     Ok(upgrade.take().zip(switch.take()))
@@ -351,11 +367,11 @@ async fn accept<F>(
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
-    let places = Places {
+    let places = Arc::new(Places {
         regular: Arc::new(Semaphore::new(regular)),
         reserved: Arc::new(Semaphore::new(reserved)),
         is_wanted: watch::Sender::new(false),
-    };
+    });
     let (tasks, mut warned) = (TaskTracker::new(), None::<tokio::time::Instant>);
     loop {
         let accepted = tokio::select! {
@@ -392,7 +408,7 @@ async fn accept<F>(
 
 async fn accept_one(
     listener: &mut Box<dyn Listen>,
-    places: &Places,
+    places: &Arc<Places>,
 ) -> io::Result<(BoxedIo, Place, OwnedSemaphorePermit)> {
     let (io, _from) = listener.accept().await?;
     let (place, permit) = places.take().await?;

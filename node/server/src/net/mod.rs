@@ -16,7 +16,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, BufWriter, DuplexStream, ReadBuf};
+use bytes::Bytes;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, BufWriter, DuplexStream, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Sleep;
@@ -444,6 +445,8 @@ pub struct Stalling<T> {
     max: Duration,
     waiting: Option<Pin<Box<Sleep>>>,
     pub(crate) breakage: Breakage,
+    /// What `begins_with` has read, and the next read returns.
+    peeked: Bytes,
 }
 
 impl<T> Stalling<T> {
@@ -454,6 +457,7 @@ impl<T> Stalling<T> {
             max,
             waiting: None,
             breakage: Breakage::default(),
+            peeked: Bytes::new(),
         }
     }
 
@@ -478,12 +482,30 @@ impl<T> Stalling<T> {
     }
 }
 
+impl<T: AsyncRead + Unpin> Stalling<T> {
+    /// Compares the first bytes of a new connection, without consuming them.
+    pub(crate) async fn begins_with<const N: usize>(
+        &mut self,
+        prefix: &[u8; N],
+    ) -> io::Result<bool> {
+        let mut first = [0; N];
+        self.inner.read_exact(&mut first).await?;
+        self.peeked = Bytes::copy_from_slice(&first);
+        Ok(first == *prefix)
+    }
+}
+
 impl<T: AsyncRead + Unpin> AsyncRead for Stalling<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !self.peeked.is_empty() {
+            let len = self.peeked.len().min(buffer.remaining());
+            buffer.put_slice(&self.peeked.split_to(len));
+            return Poll::Ready(Ok(()));
+        }
         let poll = Pin::new(&mut self.inner).poll_read(context, buffer);
         self.breakage.watch(poll)
     }

@@ -221,7 +221,8 @@ impl Current {
                 }
                 why => wrong(&files.key, &why),
             })?;
-        accept.alpn_protocols = vec![b"http/1.1".to_vec()];
+        // Peers offer no protocol, and so use HTTP/1.1.
+        accept.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         if let (Some(trusted), Some(own)) = (&trusted, own) {
             verify_both(&chain, trusted, own).map_err(|why| {
                 let why = format!("other nodes would reject this certificate for {own}: {why}");

@@ -1,0 +1,301 @@
+//! HTTP/2 under the limits of HTTP/1.1. Each concurrent request takes the place of a connection. A connection ends when it is
+//! idle, or when one of its responses is not read.
+
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use http::header::HOST;
+use http::{HeaderValue, Request, Response};
+use http_body::{Frame, SizeHint};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::{HEAD_MAX, Place, Places, STALL_MAX};
+use crate::http::framework::dispatch::AtConnectionLimit;
+use crate::net::{BoxedIo, Stalling};
+
+/// How a connection of HTTP/2 begins. No method of HTTP/1.1 does.
+pub(super) const PREFACE_START: &[u8; 3] = b"PRI";
+
+/// Concurrent requests on one connection.
+const REQUESTS_MAX: u32 = 100;
+/// A body is handed over in pieces of this size, so that a slow reader can be told from one that has stopped.
+const PIECE_LEN_MAX: usize = 16 << 10;
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// `places` is none for a connection beyond the limit, which gets one request at a time.
+pub(super) async fn serve<F>(
+    io: Stalling<BoxedIo>,
+    respond: impl Fn(Request<Incoming>) -> F + Clone + Send + 'static,
+    places: Option<Arc<Places>>,
+    stop: CancellationToken,
+) -> io::Result<()>
+where
+    F: Future<Output = hyper::Result<Response<Body>>> + Send + 'static,
+{
+    let requests_max = if places.is_some() { REQUESTS_MAX } else { 1 };
+    let activity = Arc::new(Mutex::new(Activity {
+        open: Vec::new(),
+        busy_at: Instant::now(),
+    }));
+    let own_place = Arc::new(Semaphore::new(1));
+    let watched = activity.clone();
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        let unread_since = watched
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .begin();
+        let (respond, own_place, places) = (respond.clone(), own_place.clone(), places.clone());
+        async move {
+            let (permit, is_beyond_limit) = take_place(own_place, places).await?;
+            if is_beyond_limit {
+                request.extensions_mut().insert(AtConnectionLimit);
+            }
+            copy_authority(&mut request);
+            let responding = respond(request);
+            let response = responding.await.map_err(io::Error::other)?;
+            Ok::<_, io::Error>(response.map(|body| Watched {
+                body,
+                rest: Bytes::new(),
+                unread_since,
+                _permit: permit,
+            }))
+        }
+    });
+    let mut connection = pin!(
+        hyper::server::conn::http2::Builder::new(TokioExecutor::new())
+            .max_concurrent_streams(requests_max)
+            .serve_connection(TokioIo::new(io), service)
+    );
+    let mut is_closing = false;
+    loop {
+        tokio::select! {
+            served = connection.as_mut() => return served.map_err(io::Error::other),
+            () = stop.cancelled(), if !is_closing => {}
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+        }
+        let idle = activity
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .idle_time()?;
+        if !is_closing && (stop.is_cancelled() || idle >= HEAD_MAX) {
+            is_closing = true;
+            connection.as_mut().graceful_shutdown();
+        }
+        // A graceful shutdown waits for the other side, which may never answer.
+        if idle >= HEAD_MAX * 2 || (stop.is_cancelled() && idle >= CHECK_INTERVAL) {
+            return Ok(());
+        }
+    }
+}
+
+/// The connection's own place if it is free, or else another one. Also says whether that is beyond the limit.
+async fn take_place(
+    own: Arc<Semaphore>,
+    places: Option<Arc<Places>>,
+) -> io::Result<(OwnedSemaphorePermit, bool)> {
+    let other = async {
+        match &places {
+            Some(places) => places.take().await,
+            None => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        permit = own.acquire_owned() => Ok((permit.map_err(io::Error::other)?, false)),
+        taken = other => taken.map(|(place, permit)| (permit, matches!(place, Place::Reserved { .. }))),
+    }
+}
+
+/// The check against DNS rebinding reads `Host`, which HTTP/2 calls `:authority`.
+fn copy_authority(request: &mut Request<Incoming>) {
+    let authority = request.uri().authority();
+    if let Some(Ok(host)) = authority.map(|one| HeaderValue::from_str(one.as_str())) {
+        request.headers_mut().insert(HOST, host);
+    }
+}
+
+/// When a piece of a response was handed over, until the next one is asked for.
+type UnreadSince = Mutex<Option<Instant>>;
+
+/// The requests of one connection.
+struct Activity {
+    open: Vec<Weak<UnreadSince>>,
+    busy_at: Instant,
+}
+
+impl Activity {
+    /// The request is open for as long as the result is kept.
+    fn begin(&mut self) -> Arc<UnreadSince> {
+        let request = Arc::default();
+        self.open.retain(|one| one.strong_count() > 0);
+        self.open.push(Arc::downgrade(&request));
+        self.busy_at = Instant::now();
+        request
+    }
+
+    /// For how long no request was open. Fails if a response has stalled.
+    fn idle_time(&mut self) -> io::Result<Duration> {
+        for request in self.open.iter().filter_map(Weak::upgrade) {
+            let since = *request.lock().unwrap_or_else(PoisonError::into_inner);
+            if since.is_some_and(|since| since.elapsed() > STALL_MAX) {
+                return Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "the remote end stopped reading",
+                ));
+            }
+            self.busy_at = Instant::now();
+        }
+        Ok(self.busy_at.elapsed())
+    }
+}
+
+/// A response body that keeps its place, and notes whether it is being read.
+struct Watched {
+    body: Body,
+    /// What is left of the body's last frame.
+    rest: Bytes,
+    unread_since: Arc<UnreadSince>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl http_body::Body for Watched {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        *self
+            .unread_since
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = None;
+        if self.rest.is_empty() {
+            match ready!(Pin::new(&mut self.body).poll_frame(context)?).map(Frame::into_data) {
+                Some(Ok(data)) => self.rest = data,
+                Some(Err(trailers)) => return Poll::Ready(Some(Ok(trailers))),
+                None => return Poll::Ready(None),
+            }
+        }
+        *self
+            .unread_since
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        let len = self.rest.len().min(PIECE_LEN_MAX);
+        Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(len)))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.rest.is_empty() && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let exact = self.body.size_hint().exact();
+        exact.map_or_else(SizeHint::new, |len| {
+            SizeHint::with_exact(len + self.rest.len() as u64)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::routing::get;
+    use h2::client::SendRequest;
+    use tokio::task::JoinHandle;
+
+    use super::super::{accept, serve_client};
+    use super::*;
+    use crate::net::{Connect, MemoryNetwork};
+
+    /// Connects to a server with two regular places and one in reserve. The task ends with the connection.
+    async fn connect() -> (SendRequest<Bytes>, JoinHandle<()>) {
+        let network = MemoryNetwork::new();
+        let listener = Box::new(network.listen("node:1"));
+        let stream = async |request: Request<Body>| {
+            let is_limited = request.extensions().get::<AtConnectionLimit>().is_some();
+            let never = futures_util::stream::pending::<io::Result<Bytes>>();
+            (
+                [("limited", is_limited.to_string())],
+                Body::from_stream(never),
+            )
+        };
+        let host = async |request: Request<Body>| request.headers()[HOST].as_bytes().to_vec();
+        let router = axum::Router::new()
+            .route("/host", get(host))
+            .route("/stream", get(stream))
+            .route("/large", get(async || vec![0_u8; 1 << 20]));
+        let serve = move |io, place, stop| {
+            serve_client(Stalling::new(io, STALL_MAX), router.clone(), place, stop)
+        };
+        tokio::spawn(accept(listener, [2, 1], CancellationToken::new(), serve));
+        let io = network.connect("node:1").await.unwrap();
+        let (client, connection) = h2::client::handshake(io).await.unwrap();
+        (client, tokio::spawn(async { drop(connection.await) }))
+    }
+
+    async fn fetch(client: &SendRequest<Bytes>, path: &str) -> Response<h2::RecvStream> {
+        let request = Request::get(format!("https://flags.example:1{path}"))
+            .body(())
+            .unwrap();
+        let mut client = client.clone().ready().await.unwrap();
+        client.send_request(request, true).unwrap().0.await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_authority_is_the_host() {
+        let (client, _connection) = connect().await;
+        let host = fetch(&client, "/host").await.into_body().data().await;
+        assert_eq!(host.unwrap().unwrap(), "flags.example:1");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_concurrent_request_takes_a_place() {
+        let (client, _connection) = connect().await;
+        let mut streams = Vec::new();
+        for is_limited in ["false", "false", "true"] {
+            streams.push(fetch(&client, "/stream").await);
+            assert_eq!(streams.last().unwrap().headers()["limited"], is_limited);
+        }
+        streams.clear();
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        assert_eq!(
+            fetch(&client, "/stream").await.headers()["limited"],
+            "false"
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_connection_ends_but_a_quiet_stream_does_not() {
+        let (client, connection) = connect().await;
+        let stream = fetch(&client, "/stream").await;
+        tokio::time::sleep(STALL_MAX * 3).await;
+        assert!(!connection.is_finished());
+        drop(stream);
+        tokio::time::sleep(HEAD_MAX + CHECK_INTERVAL * 2).await;
+        assert!(connection.is_finished());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_reader_is_served_and_one_that_stops_is_dropped() {
+        let (client, connection) = connect().await;
+        let mut body = fetch(&client, "/large").await.into_body();
+        for _ in 0..40 {
+            let len = body.data().await.unwrap().unwrap().len();
+            tokio::time::sleep(STALL_MAX / 10).await;
+            body.flow_control().release_capacity(len).unwrap();
+        }
+        assert!(!connection.is_finished());
+        tokio::time::sleep(STALL_MAX + CHECK_INTERVAL * 2).await;
+        assert!(connection.is_finished());
+    }
+}
