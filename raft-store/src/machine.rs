@@ -22,6 +22,7 @@ mod predecessors;
 mod projects;
 mod records;
 mod releases;
+mod visibility;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

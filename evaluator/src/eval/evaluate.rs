@@ -249,6 +249,19 @@ pub enum Reason {
 }
 
 impl Reason {
+    /// OpenFeature's name for it.
+    #[doc(hidden)]
+    pub fn for_openfeature(self, freshness: crate::Freshness) -> &'static str {
+        match (freshness, self) {
+            (crate::Freshness::Stale, _) => "STALE", // I5
+            (_, Reason::Disabled) => "DISABLED",
+            (_, Reason::TargetMatch | Reason::RuleMatch) => "TARGETING_MATCH",
+            (_, Reason::Split) => "SPLIT",
+            (_, Reason::Static) => "STATIC",
+            (_, Reason::Default | Reason::PrerequisiteFailed | Reason::FlagNotFound) => "DEFAULT",
+        }
+    }
+
     /// By number.
     const ALL: [Reason; 8] = [
         Reason::FlagNotFound,

@@ -4,4 +4,5 @@ pub(crate) mod freshness;
 mod json;
 mod patches;
 mod sse;
+mod visibility;
 pub mod wire;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::model::ids::EnvironmentKey;
 use crate::protocol::json::JsonEncoder;
-use crate::protocol::wire::{Ages, StreamMessage};
+use crate::protocol::wire::{Ages, StreamMessage, Visibility};
 use crate::snapshot::encoding::{DecodeError, EncodedState};
 
 /// A message encoded once for all connections: each sends its own head, then the shared tail.
@@ -58,13 +58,22 @@ impl SharedEvent {
             Some(version) => format!("event: {name}\nid: {version}\ndata: {{"),
             None => format!("event: {name}\ndata: {{"),
         };
-        // An object with at least one field: without its first brace it continues the head.
         let object = encoder.object([fields(message)], &states(environment, message)?)?;
-        let tail = format!("{}\n\n", object.strip_prefix('{').unwrap_or(&object));
-        Ok(SharedEvent {
+        Ok(Self::new(before_ages, &object))
+    }
+
+    /// Encodes what browsers may see.
+    pub fn visibility(visibility: &Visibility) -> SharedEvent {
+        Self::new("event: visibility\ndata: {".into(), &visibility.to_json())
+    }
+
+    /// `object` has at least one field: without its first brace it continues the head.
+    fn new(before_ages: String, object: &str) -> SharedEvent {
+        let tail = format!("{}\n\n", object.strip_prefix('{').unwrap_or(object));
+        SharedEvent {
             before_ages,
             tail: Bytes::from(tail),
-        })
+        }
     }
 
     /// Makes the head of one connection. The tail is not read again.

@@ -26,6 +26,7 @@ use crate::snapshot::{ConfigSnapshot, Delta, Digest, SnapshotRefused};
 
 pub use crate::protocol::json::{JsonEncoder, PatternCache};
 pub use crate::protocol::sse::SharedEvent;
+pub use crate::protocol::visibility::Visibility;
 
 /// Media type of a stream of frames.
 pub const MEDIA_TYPE_FRAMES: &str = "application/vnd.pennon.frames";
@@ -49,7 +50,7 @@ pub const HEADER_CLIENT_INSTANCE: &str = "Pennon-Client-Instance";
 pub const HEADER_STATE_FORMAT: &str = "pennon-state-format";
 
 /// In a request: the optional encodings that the client reads, as a list of `patch` and `deflate` for frames, or of
-/// `tables` and `edits` for JSON. In a JSON response: those that the node applies.
+/// `tables` and `edits` for JSON, and `visibility` for both. In a JSON response: those that the node applies.
 pub const HEADER_ENCODINGS: &str = "pennon-encodings";
 
 /// In a receipt or poll: the client has applied this version, but cannot evaluate all of its flags.
@@ -74,6 +75,9 @@ const DEFLATED_LEN_MIN: usize = 16 << 10;
 pub const FRAME_HEADER_LEN: usize = 26;
 /// The longest frame that a decoder takes unless told otherwise, counted as `length` is.
 pub const FRAME_LEN_MAX_DEFAULT: u32 = 256 << 20;
+
+/// The kind of a frame whose body is a [`Visibility`] in JSON.
+const VISIBILITY_KIND: u8 = 7;
 
 /// Where `length` begins to count, and the crc to cover.
 const COVERED_FROM: usize = 8;
@@ -141,6 +145,16 @@ pub enum StreamMessage {
         /// The version.
         version: Version,
     },
+}
+
+/// The contents of any frame, including those that a node sends only on request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Frame {
+    /// A message that every client gets.
+    Message(Ages, StreamMessage),
+    /// What browsers may see from the next snapshot, delta or heartbeat on.
+    Visibility(Visibility),
 }
 
 /// What follows a hello, relative to the version that the client said it has. Append only.
@@ -319,6 +333,18 @@ impl SharedFrame {
         Self::new(message.kind(), FRAME_FORMAT, body)
     }
 
+    /// Encodes a [`Frame::Visibility`].
+    ///
+    /// # Errors
+    /// As [`SharedFrame::encode`].
+    pub fn visibility(visibility: &Visibility) -> Result<SharedFrame, FrameError> {
+        Self::new(
+            VISIBILITY_KIND,
+            FRAME_FORMAT,
+            visibility.to_json().into_bytes(),
+        )
+    }
+
     /// The same frame for a client that reads `deflate`: compressed if it is long.
     #[must_use]
     pub fn deflated(self) -> SharedFrame {
@@ -493,6 +519,19 @@ impl FrameDecoder {
     /// # Errors
     /// Any [`FrameError`], and the same one ever after.
     pub fn pull(&mut self) -> Result<Option<(Ages, StreamMessage)>, FrameError> {
+        while let Some(frame) = self.pull_frame()? {
+            if let Frame::Message(ages, message) = frame {
+                return Ok(Some((ages, message)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// As [`FrameDecoder::pull`], without skipping the frames that are not a [`StreamMessage`].
+    ///
+    /// # Errors
+    /// As [`FrameDecoder::pull`].
+    pub fn pull_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
@@ -504,7 +543,7 @@ impl FrameDecoder {
         pulled
     }
 
-    fn try_pull(&mut self) -> Result<Option<(Ages, StreamMessage)>, FrameError> {
+    fn try_pull(&mut self) -> Result<Option<Frame>, FrameError> {
         let Some(len) = self.buffer.first_chunk::<4>() else {
             return Ok(None);
         };
@@ -539,7 +578,7 @@ impl FrameDecoder {
 }
 
 /// Reads what the crc covers; the caller has seen that a whole header is there.
-fn decode_covered(mut frame: &[u8], len_max: u32) -> Result<(Ages, StreamMessage), FrameError> {
+fn decode_covered(mut frame: &[u8], len_max: u32) -> Result<Frame, FrameError> {
     let (kind, format) = (frame.get_u8(), frame.get_u8());
     if format != FRAME_FORMAT && format != DEFLATED_FORMAT {
         return Err(FrameError::Format { found: format });
@@ -554,12 +593,18 @@ fn decode_covered(mut frame: &[u8], len_max: u32) -> Result<(Ages, StreamMessage
         message: why.to_string(),
     })?;
     let frame = inflated.as_deref().unwrap_or(frame);
+    if kind == VISIBILITY_KIND {
+        let visibility = serde_json::from_slice(frame).map_err(|why| FrameError::Body {
+            message: why.to_string(),
+        });
+        return visibility.map(Frame::Visibility);
+    }
     let options = positional(frame.len() as u64);
     let message: StreamMessage = options
         .deserialize(frame)
         .map_err(|error| FrameError::body(&error))?;
     match message.kind() == kind {
-        true => Ok((ages, message)),
+        true => Ok(Frame::Message(ages, message)),
         false => Err(FrameError::Kind {
             header: kind,
             body: message.kind(),
@@ -570,6 +615,23 @@ fn decode_covered(mut frame: &[u8], len_max: u32) -> Result<(Ages, StreamMessage
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_visibility_frame_has_frozen_bytes_and_is_skipped_by_pull() {
+        let mut visibility = Visibility::default();
+        visibility.server_only.insert("a".into());
+        let frame = SharedFrame::visibility(&visibility).unwrap();
+        let header = frame.header(Ages::default());
+        assert_eq!(header[8..10], [7, 1]);
+        assert_eq!(frame.body(), r#"{"server_only":["a"],"applications":{}}"#);
+        let mut decoder = FrameDecoder::default();
+        decoder.push(&[&header[..], frame.body(), &header, frame.body()].concat());
+        assert_eq!(
+            decoder.pull_frame(),
+            Ok(Some(Frame::Visibility(visibility)))
+        );
+        assert_eq!(decoder.pull(), Ok(None));
+    }
 
     // I5: rounding never makes an age look smaller.
     #[test]

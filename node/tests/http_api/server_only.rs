@@ -241,3 +241,48 @@ async fn showing_a_flag_needs_approval_where_that_is_required() {
     );
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn visibility_names_only_the_flags_that_the_client_receives() {
+    let (node, api) = furnished().await;
+    let (admin, _) = holders(&api).await;
+    for application in ["shop", "other", "without-browsers"] {
+        admin
+            .create(
+                &format!("/v1/applications/{application}"),
+                json!({"tags": [application]}),
+            )
+            .await;
+    }
+    issue(
+        &admin,
+        NewToken::browser("prod"),
+        json!({"application": "shop"}),
+    )
+    .await;
+    let other = issue(
+        &admin,
+        NewToken::server("prod"),
+        json!({"application": "other"}),
+    )
+    .await;
+    let path = format!("{PROD}/snapshot");
+    let asks = [("pennon-encodings", "visibility")];
+    let all = json!({"server_only": ["secret"], "applications": {"shop": ["secret"]}});
+    assert_eq!(
+        admin.send("GET", &path, &asks, None).await.json["visibility"],
+        all
+    );
+    let none = json!({"server_only": [], "applications": {"shop": []}});
+    assert_eq!(
+        other.send("GET", &path, &asks, None).await.json["visibility"],
+        none
+    );
+    assert!(!admin.get(&path).await.text.contains("visibility"));
+    assert!(
+        !crate::access::until(&mut admin.stream("prod").await, "digest")
+            .await
+            .contains("visibility")
+    );
+    node.shutdown().await;
+}

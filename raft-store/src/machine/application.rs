@@ -47,17 +47,18 @@ impl Machine {
 
     /// Tells whether a flag has any of an application's tags. A missing application has none.
     pub fn tagged_for(&self, application: &str) -> impl Fn(&str) -> bool + use<'_> {
-        let value = self
-            .object(&ObjectId::application(application))
-            .map(|object| &*object.value);
-        let sets: Vec<_> = tags(value)
-            .into_iter()
-            .filter_map(|tag| self.tagged.get(&*tag.0))
-            .collect();
+        let sets = self.tagged_sets(application);
         move |flag| {
             StateKey::new(StateKind::Flag, flag)
                 .is_ok_and(|key| sets.iter().any(|flags| flags.contains(&key)))
         }
+    }
+
+    /// The flags with each of an application's tags.
+    pub(super) fn tagged_sets(&self, application: &str) -> Vec<&imbl::OrdSet<StateKey>> {
+        let object = self.object(&ObjectId::application(application));
+        let tags = tags(object.map(|object| &*object.value)).into_iter();
+        tags.filter_map(|tag| self.tagged.get(&*tag.0)).collect()
     }
 
     /// The ConfigSnapshot of these states of an environment at this version, with a digest of its

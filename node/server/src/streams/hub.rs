@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::Stream;
-use pennon_evaluator::wire::{Ages, JsonEncoder, StreamMessage};
+use pennon_evaluator::wire::{Ages, JsonEncoder, StreamMessage, Visibility};
 use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, Snapshot, Version};
 use pennon_raft_store::machine::{Since, View};
 use pennon_raft_store::raft::{Blocking, Raft};
@@ -213,6 +213,8 @@ impl Hub {
                 deflate: false,
                 json: JsonEncodings::default(),
             },
+            wants_visibility: false,
+            visibility: None,
             propagation: None,
             is_caught_up: false,
         }
@@ -326,6 +328,9 @@ pub struct Streaming {
     queued: VecDeque<Bytes>,
     ended: bool,
     pub(crate) reads: Reads,
+    pub(crate) wants_visibility: bool,
+    /// The one that was sent last.
+    visibility: Option<Arc<Visibility>>,
     pub(crate) propagation: Option<Histogram>,
     /// Whether it has had all there was, so that a delta is news rather than a backlog.
     is_caught_up: bool,
@@ -407,6 +412,9 @@ impl Streaming {
                 self.say(&shown, &StreamMessage::Reset { reason });
                 continue;
             }
+            if self.lacks_visibility(&shown) {
+                self.cursor.hurry();
+            }
             let now = self.now();
             match self.cursor.next(&shown, now) {
                 Step::Wait(until) => self.wait(until.saturating_sub(now)).await?,
@@ -438,8 +446,24 @@ impl Streaming {
         }
     }
 
+    fn lacks_visibility(&self, shown: &Shown) -> bool {
+        let is_current = |sent| Arc::ptr_eq(sent, &shown.visibility);
+        self.wants_visibility && !self.visibility.as_ref().is_some_and(is_current)
+    }
+
     async fn send(&mut self, shown: &Shown, step: Step) -> Option<()> {
         let version = shown.view.version();
+        // The client applies it together with the message that follows. (I12)
+        if matches!(step, Step::Snapshot | Step::Delta(_) | Step::Heartbeat)
+            && self.lacks_visibility(shown)
+        {
+            let encoded = self
+                .open
+                .channel
+                .visibility(shown, self.subscription.encoding)?;
+            self.queue(shown, &encoded);
+            self.visibility = Some(shown.visibility.clone());
+        }
         match step {
             Step::Hello(intent) => {
                 let bound = shown.bound();

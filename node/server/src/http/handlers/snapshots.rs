@@ -89,14 +89,16 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
         let answer = answer.etag(version).named(HEADER_CLUSTER, core.cluster());
         negotiated(answer.named(HEADER_STALENESS_BOUND_MS, bound), encodings)
     };
-    if part.unchanged(&read, &tags) {
+    // The version does not tell which visibility the caller has.
+    let wants_visibility = stream::reads(&call, "visibility")?;
+    if !wants_visibility && part.unchanged(&read, &tags) {
         return Ok(finished(
             Answer::empty(StatusCode::NOT_MODIFIED).decided(decided),
         ));
     }
     Ok(finished(
         rendered(&call, decided, move || {
-            part.body(&read, since, format, encodings)
+            part.body(&read, since, format, encodings, wants_visibility)
         })
         .await?,
     ))
@@ -159,6 +161,13 @@ impl Part {
         }
     }
 
+    fn members(&self) -> Option<&BTreeSet<StateKey>> {
+        match self {
+            Self::Whole => None,
+            Self::Application(keys, _) => Some(keys),
+        }
+    }
+
     /// The version at which something of it may have changed last.
     fn changed_at(&self, read: &EnvironmentRead) -> Version {
         let compiled = read.view.compiled(&read.key);
@@ -205,7 +214,14 @@ impl Part {
         since: Option<Version>,
         format: u8,
         encodings: JsonEncodings,
+        wants_visibility: bool,
     ) -> Result<String, String> {
+        let with_visibility = |mut head: Value| {
+            if wants_visibility {
+                head["visibility"] = json!(read.view.visibility(&read.key, self.members()));
+            }
+            head
+        };
         let whole = |head: Value| {
             let whole = self.snapshot(read, format);
             let whole = whole.ok_or("the environment has no snapshot")?;
@@ -213,18 +229,21 @@ impl Part {
             text.map_err(|why| why.to_string())
         };
         let Some(since) = since else {
-            return whole(json!({}));
+            return whole(with_visibility(json!({})));
         };
         let head = |intent: &str| {
-            json!(build!(api::SnapshotHead {
+            with_visibility(json!(build!(api::SnapshotHead {
                 intent: intent.into(),
                 environment: read.key.to_string(),
                 version: read.view.version()
-            }))
+            })))
         };
         match self.since(read, since) {
             Since::Nothing => {
-                let digest = self.snapshot(read, format).map(|whole| whole.digest());
+                let digest = match (self, read.view.compiled(&read.key)) {
+                    (Self::Whole, Some(here)) if format == STATE_FORMAT_MAX => Some(here.digest()),
+                    _ => self.snapshot(read, format).map(|whole| whole.digest()),
+                };
                 let mut body = head("none");
                 body["digest"] = json!(digest.unwrap_or_default());
                 Ok(body.to_string())

@@ -118,6 +118,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         deflate: is_frames && reads(&call, "deflate")?,
         json,
     };
+    streaming.wants_visibility = reads(&call, "visibility")?;
     streaming.propagation = Some(call.app.metrics().propagation.clone());
     streaming.unreported = unreported;
     streaming.attendance = attendance;
@@ -147,7 +148,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
 }
 
 /// Whether the client lists an optional encoding.
-fn reads(call: &Call, encoding: &str) -> Result<bool, Problem> {
+pub(super) fn reads(call: &Call, encoding: &str) -> Result<bool, Problem> {
     let list = call.header(HEADER_ENCODINGS)?.unwrap_or_default();
     Ok(list.split(',').any(|one| one.trim() == encoding))
 }

@@ -10,12 +10,12 @@
 //! the proof was read before the view (I5); a message is encoded once, without holding up those
 //! who need another one.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use pennon_evaluator::wire::{JsonEncoder, SharedEvent, SharedFrame, StreamMessage};
+use pennon_evaluator::wire::{JsonEncoder, SharedEvent, SharedFrame, StreamMessage, Visibility};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::machine::View;
 use tokio::sync::watch;
@@ -61,6 +61,8 @@ pub(crate) struct Channel {
     shown: watch::Sender<Shown>,
     pace: Mutex<Pace>,
     encoded: Mutex<VecDeque<(EncodedKey, Slot)>>,
+    /// The last visibility that a stream needed, in each encoding.
+    visibility: Mutex<BTreeMap<Encoding, (Arc<Visibility>, Encoded)>>,
     streams: AtomicUsize,
 }
 
@@ -80,6 +82,7 @@ impl Channel {
             shown: watch::Sender::new(shown),
             pace: Mutex::default(),
             encoded: Mutex::default(),
+            visibility: Mutex::default(),
             streams: AtomicUsize::new(0),
         }
     }
@@ -193,6 +196,27 @@ impl Channel {
         self.slot((from, shown.view.version(), (encoding, reads)))
             .get()?
             .clone()
+    }
+
+    /// The message that says what browsers may see of what is shown.
+    pub(crate) fn visibility(&self, shown: &Shown, encoding: Encoding) -> Option<Encoded> {
+        let mut last = self
+            .visibility
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if let Some((of, encoded)) = last.get(&encoding)
+            && Arc::ptr_eq(of, &shown.visibility)
+        {
+            return Some(encoded.clone());
+        }
+        let encoded = match encoding {
+            Encoding::Frames => {
+                Encoded::Frame(SharedFrame::visibility(&shown.visibility).ok()?.into())
+            }
+            Encoding::Events => Encoded::Event(SharedEvent::visibility(&shown.visibility).into()),
+        };
+        last.insert(encoding, (shown.visibility.clone(), encoded.clone()));
+        Some(encoded)
     }
 
     fn slot(&self, key: EncodedKey) -> Slot {

@@ -68,6 +68,11 @@ impl Cursor {
         self.version
     }
 
+    /// Makes the next heartbeat due at once.
+    pub(crate) fn hurry(&mut self) {
+        self.next_heartbeat = AT_ONCE;
+    }
+
     /// Decides what comes next and assumes that it is sent; `now` is a reading of any monotonic clock.
     pub fn next(&mut self, shown: &Shown, now: Duration) -> Step {
         if self.running_out.is_some_and(|sent| shown.fresh_at > sent) {

@@ -13,7 +13,8 @@ use std::time::Duration;
 use imbl::Vector;
 use pennon_evaluator::{
     ConfigSnapshot, Delta, Digest, EnvironmentKey, STATE_FORMAT, STATE_FORMAT_MAX, StateKey,
-    Version, wire::StreamMessage,
+    Version,
+    wire::{StreamMessage, Visibility},
 };
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::{Since, View};
@@ -64,6 +65,8 @@ pub struct Shown {
     settings: Settings,
     /// What the application needs, if the scope is about one that exists.
     members: Option<Arc<Members>>,
+    /// The same allocation for as long as it does not change.
+    pub(crate) visibility: Arc<Visibility>,
 }
 
 /// What the environment says of itself, read from the object of this version.
@@ -156,6 +159,7 @@ impl Shown {
         let members = Members::of(&scope, &view).map(Arc::new);
         let settings = Settings::of(&scope, &view);
         Self {
+            visibility: Arc::new(visibility_of(&scope, &view, members.as_deref())),
             scope: Arc::new(scope),
             view,
             fresh_at,
@@ -184,8 +188,11 @@ impl Shown {
         };
         let before = (content(&self.view, self.members.as_deref()), self.bound());
         let content = (content(view, members.as_ref()), settings.bound);
-        let differs = before != content || !self.view.has_same_tokens(view);
+        let visibility = touched.then(|| visibility_of(&self.scope, view, members.as_ref()));
+        let visibility = visibility.filter(|later| *later != *self.visibility);
+        let differs = before != content || !self.view.has_same_tokens(view) || visibility.is_some();
         let later = Self {
+            visibility: visibility.map_or_else(|| self.visibility.clone(), Arc::new),
             scope: self.scope.clone(),
             view: view.clone(),
             fresh_at,
@@ -205,7 +212,9 @@ impl Shown {
             (content_version(&self.scope, view), object, settings)
         };
         // Who streams may have lost his token. (I12)
-        state(&self.view) != state(later) || !self.view.has_same_tokens(later)
+        state(&self.view) != state(later)
+            || !self.view.has_same_tokens(later)
+            || !self.view.has_same_visibility(later)
     }
 
     /// The staleness bound that holds for what is shown.
@@ -288,6 +297,13 @@ impl Shown {
             digest: members.digest,
         })
     }
+}
+
+fn visibility_of(scope: &Scope, view: &View, members: Option<&Members>) -> Visibility {
+    view.visibility(
+        &scope.environment,
+        members.map(|members| &*members.now.keys),
+    )
 }
 
 /// When the environment of a scope last changed.
